@@ -96,6 +96,7 @@ class Compactor:
             self._hashing = _hash_steps(space, before, revision)
         space.backend.put(META_BUCKET, SCHEDULED_COMPACT, row_key(revision, 0))
         space.compact_revision = revision
+        space.index.turnover.forget(revision)
 
     def step(self) -> bool:
         """Do one slice of work; False when there is none left.

@@ -6,6 +6,7 @@ Values stay in the backend; the index maps keys to revisions::
     ordered  sorted list of the live keys                       ranges by rank
     history  dict  key -> bytearray of 16-byte records          older revisions, ascending
     dead     sorted list of the keys with history but no live pair
+    turnover the keys that came and went lately                 ranges of not long ago
 
     record = main, 8 bytes BE | sub * 2 + (1 if tombstone), 8 bytes BE
 
@@ -38,6 +39,7 @@ from struct import Struct
 from typing import Final
 
 from petcd.mvcc.sorted_keys import SortedKeys
+from petcd.mvcc.turnover import Turnover
 
 # (create revision, version, main, sub, key)
 Entry = tuple[int, int, int, int, bytes]
@@ -91,7 +93,7 @@ class RevisionQueue:
 class KeyIndex:
     """See the module's text."""
 
-    __slots__ = ("buried", "dead", "history", "live", "ordered", "superseded")
+    __slots__ = ("buried", "dead", "history", "live", "ordered", "superseded", "turnover")
 
     def __init__(self) -> None:
         self.live: dict[bytes, Entry] = {}
@@ -100,6 +102,7 @@ class KeyIndex:
         self.dead = SortedKeys()
         self.superseded = RevisionQueue()
         self.buried = RevisionQueue()
+        self.turnover = Turnover(0)
 
     # ------------------------------------------------------------ writing
 
@@ -118,6 +121,7 @@ class KeyIndex:
         """A put of a key that is not live."""
         self.live[key] = (main, 1, main, sub, key)
         self.ordered.add(key)
+        self.turnover.note(main, key, True)
         if key in self.history:
             self.dead.remove(key)
             self._succeed_tombstone(key, main)
@@ -144,6 +148,7 @@ class KeyIndex:
             records += two_records
         self.superseded.push(main, key)
         self.buried.push(main, key)
+        self.turnover.note(main, key, False)
 
     def unlist(self, keys: list[bytes]) -> None:
         """Move deleted keys, ascending, from the sorted list of the live to that of the dead."""
@@ -178,7 +183,7 @@ class KeyIndex:
         self.dead = SortedKeys(key for key in self.history if key not in self.live)
 
     def finish_load_steps(self) -> Generator[None, None, None]:
-        """The same in slices, which takes twice as long; yields after some milliseconds each."""
+        """The same in slices, which takes longer; yields after some milliseconds each."""
         self.ordered, self.dead = SortedKeys(), SortedKeys()
         for count, key in enumerate(self.live, 1):
             self.ordered.add(key)

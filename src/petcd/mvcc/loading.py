@@ -21,6 +21,7 @@ from typing import Final
 from petcd.buckets import Buckets
 from petcd.mvcc.keyspace import KeySpace
 from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, unpack_row
+from petcd.mvcc.turnover import Turnover
 from petcd.wire.hot import decode_kv_key_meta
 
 # Names in the meta bucket; the values are row keys with sub 0.  As in etcd.
@@ -57,6 +58,7 @@ def load_steps(space: KeySpace, gently: bool = False) -> Generator[int, None, No
         read_mark(backend, FINISHED_COMPACT), read_mark(backend, SCHEDULED_COMPACT)
     )
     space.revision = max(space.revision, space.compact_revision)
+    space.index.turnover = Turnover(space.revision)
 
 
 def attach_leases(space: KeySpace) -> None:

@@ -6,7 +6,8 @@ request                 how it is answered
 one key                 index and one row
 current revision        rank difference for the count, a slice of the sorted list
 ... sorted or filtered  all entries of the slice; rows only of what is left
-an older revision       every key known in the range is looked up at that revision
+a recent revision       as the current one, less the keys that came, with those that went
+any other               every key known in the range is looked up at that revision
 ======================  ==========================================================
 
 ``range_steps`` is a generator that yields after every ``SLICE_KEYS`` keys (1 to 2 ms of work), or
@@ -247,7 +248,31 @@ class _Reader:
             if by_key and request.sort_order != SortOrder.DESCEND:
                 yield from self._in_key_order(wanted)
                 return self._result(wanted < count, count)
+        elif by_key and request.sort_order != SortOrder.DESCEND:
+            recent = yield from self._by_turnover()
+            if recent is not None:
+                return recent
         return (yield from self._by_walk())
+
+    def _by_turnover(self) -> Generator[None, None, RangeResult | None]:
+        """The pairs in key order; None, at once, when it is not known how keys came and went."""
+        request, index = self._request, self._space.index
+        start, end = request.key, open_end(request.range_end)
+        changed = index.turnover.since(self._revision, start, end)
+        if changed is None or self._space.hidden.revisions:
+            return None
+        new, gone = changed
+        count = index.count(start, end) - len(new) + len(gone)
+        if request.count_only:
+            return self._result(False, count)
+        wanted = min(request.limit, count) if request.limit > 0 else count
+        if wanted <= SLICE_KEYS:
+            live = index.ordered.first(start, end, wanted + len(new))
+            keys = sorted([*[key for key in live if key not in new], *gone])
+            yield from self._emit(entries_at(self._space, keys[:wanted], self._revision))
+        else:
+            yield from self._in_key_order(wanted)
+        return self._result(wanted < count, count)
 
     def _one_key(self) -> RangeResult:
         request, space = self._request, self._space
