@@ -93,6 +93,7 @@ class Reading(threading.Thread):
         self._reader = stream.open()
         self._reads = reads
         self.begun = threading.Event()
+        self.closed = threading.Event()
         self.was_told = False
 
     def run(self) -> None:
@@ -101,6 +102,8 @@ class Reading(threading.Thread):
                 self._reads -= 1
                 if not self._reads:
                     self.begun.set()
+            self.closed.wait()  # it was through before the other thread had its turn
+            self._reader.read(10_000)
         except CopyFailed:
             self.was_told = True
 
@@ -114,5 +117,6 @@ def test_the_end_waits_for_a_read_that_is_under_way(backend: LmdbBackend) -> Non
         reading.start()
         reading.begun.wait()
         stream.close()
+        reading.closed.set()
         reading.join()
         assert reading.was_told
