@@ -54,11 +54,8 @@ REASONS: Final = {
 
 _STATUS_LINES: Final = {code: b"HTTP/1.1 %d %b\r\n" % (code, why) for code, why in REASONS.items()}
 _KEPT_MAX: Final = 256
-_KEPT_LINE_BYTES_MAX: Final = 200
 _names: Final[dict[bytes, bytes]] = {}
 """Header names as they are written: `content-type` -> `Content-Type: `."""
-_lines: Final[dict[Header, bytes]] = {}
-"""Whole headers as they are written; most are the same in every answer."""
 
 
 def _written_name(name: bytes) -> bytes:
@@ -68,32 +65,34 @@ def _written_name(name: bytes) -> bytes:
     return written
 
 
-def _written_line(header: Header) -> bytes:
-    name, value = header
-    line = (_names.get(name) or _written_name(name)) + value + b"\r\n"
-    if len(_lines) >= _KEPT_MAX:
-        _lines.clear()
-    if len(line) <= _KEPT_LINE_BYTES_MAX:
-        _lines[header] = line
-    return line
-
-
 class LastHead:
-    """The first lines of a connection's last answer, which its next one has as well, as a rule."""
+    """The first lines of a connection's last answer. Its next one has most of them as well."""
 
-    __slots__ = ("headers", "status", "written")
+    __slots__ = ("headers", "lines", "status", "written")
 
     def __init__(self) -> None:
         self.status = 0
-        self.headers: list[Header] = []
+        self.headers: list[object] = []
+        self.lines = [b""]  # that of the status, then one for each header
         self.written = b""
 
     def of(self, status: int, headers: Sequence[Header]) -> bytes:
         """The first line of an answer and those of these headers."""
-        if status != self.status or headers != self.headers:
-            lines = [_lines.get(header) or _written_line(header) for header in headers]
-            self.written = status_line(status) + b"".join(lines)
-            self.status, self.headers = status, list(headers)
+        given: list[Any] = list(headers)  # whole, not taken apart by compiled code
+        known, lines = self.headers, self.lines
+        if status == self.status and given == known:
+            return self.written
+        if len(given) != len(known):
+            known = [None] * len(given)
+            lines = self.lines = [b""] * (len(given) + 1)
+        lines[0] = status_line(status)
+        for place in range(len(given)):
+            header = given[place]
+            if header is not known[place]:
+                name: bytes = header[0]
+                value: bytes = header[1]
+                lines[place + 1] = b"%b%b\r\n" % (_names.get(name) or _written_name(name), value)
+        self.status, self.headers, self.written = status, given, b"".join(lines)
         return self.written
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from petcd.wire.v2request import Request
-from petcd.wire.varint import read_varint, uvarint
+from petcd.wire.varint import VARINT_BYTES_MAX, read_varint, uvarint
 
 PREFIX: Final = b"/1"
 _METHOD: Final = b"\x12\x03PUT\x1a"
@@ -39,11 +39,13 @@ def plain_set(request_id: int, path: bytes, value: bytes) -> bytes:
 
 def parse_plain_set(body: bytes) -> tuple[bytes, bytes] | None:
     """(path, value) of what ``plain_set`` wrote; None: ``Request.decode`` must look at it."""
-    if not body.endswith(_REST) or body[:1] != b"\x08":
+    if not body.endswith(_REST) or body[0] != 0x08:
         return None
     try:
-        _, pos = read_varint(body, 1)
-        if body[pos : pos + 6] != _METHOD:
+        pos = 2
+        while body[pos - 1] > 127:  # the ID
+            pos += 1
+        if pos > 1 + VARINT_BYTES_MAX or body[pos : pos + 6] != _METHOD:
             return None
         size, pos = read_varint(body, pos + 6)
         path = body[pos : pos + size]

@@ -6,7 +6,7 @@ X-Raft-Index, -Term  only with success
 """
 
 from collections.abc import Sequence
-from typing import Final
+from typing import Any, Final
 
 from petcd.api.service_host import Host
 from petcd.api.v2.errors import KeysError
@@ -29,16 +29,20 @@ class Answers:
 
     def __init__(self, host: Host) -> None:
         self._member = host.member
-        self._fixed = [JSON, cluster_header(host)]
+        # Headers that stay are the same objects in each answer, by which the engine knows them.
+        self._fixed: list[Any] = [JSON, cluster_header(host)]
         self._applied = self._term = -1
-        self._of_raft: list[Header] = []
+        self._of_raft: list[Any] = []
 
     def headers(self, index: int, more: Sequence[Header]) -> list[Header]:
         """Headers of a success."""
         applied, term = self._member.applied_index, self._member.node.raft.term
-        if applied != self._applied or term != self._term:
-            self._applied, self._term = applied, term
-            self._of_raft = [(b"x-raft-index", b"%d" % applied), (b"x-raft-term", b"%d" % term)]
+        if term != self._term:
+            self._applied, self._term = -1, term
+            self._of_raft = [None, (b"x-raft-term", b"%d" % term)]
+        if applied != self._applied:
+            self._applied = applied
+            self._of_raft[0] = (b"x-raft-index", b"%d" % applied)
         return [*self._fixed, (b"x-etcd-index", b"%d" % index), *self._of_raft, *more]
 
     def send(

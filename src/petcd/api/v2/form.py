@@ -20,6 +20,8 @@ URLENCODED: Final = b"application/x-www-form-urlencoded"
 # 14 names, so only who means harm sends so many. Go reads them all, since 1.25.6 up to 10,000.
 PAIRS_MAX: Final = 100
 # Every digit of an escape looks like a zero.
+_PERCENT: Final = 0x25
+_PLUS: Final = 0x2B
 _ZEROS: Final = bytes.maketrans(b"123456789abcdefABCDEF", b"0" * 21)
 _QUOTED_PRINTABLE: Final = bytes.maketrans(b"%", b"=")
 _TOKEN: Final = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]++"
@@ -70,6 +72,8 @@ class Form:
 
 def unescape(text: bytes) -> bytes:
     """A query component decoded. Raises BadEscape."""
+    if _PERCENT not in text and _PLUS not in text:
+        return text
     return unescape_path(text.replace(b"+", b" "))
 
 

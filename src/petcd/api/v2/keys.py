@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from petcd.api.service_host import Host
+from petcd.api.service_host import Finish, Host
 from petcd.api.v2.answers import Answers, send_not_allowed
 from petcd.api.v2.callers import Check, V2Callers
 from petcd.api.v2.errors import RAFT_INTERNAL, KeysError, keys_error
@@ -49,6 +49,7 @@ _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
 # Shorter paths cannot have too many parts.
 PLAIN_PATH_BYTES_MAX: Final = 2 * paths.PARTS_MAX
 # Clients of API 2 ask for the same files again and again: answers are kept until the next write.
+AMPERSAND: Final = 0x26
 BODIES_MAX: Final = 256
 KEPT_BODY_BYTES_MAX: Final = 4096
 _DONE: Final = (nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP)
@@ -106,6 +107,7 @@ class KeysHandler:
         )
         self.look_at_rights = self._watching.look_at_rights
         self._clock_ns = clock_ns
+        self._finish_write: Finish = self._answer_write  # bound once
         self._bodies: dict[bytes, bytes] = {}
         self._bodies_revision = 0
 
@@ -174,8 +176,8 @@ class KeysHandler:
     ) -> bool:
         body = request.body
         if (
-            body[:6] != b"value="
-            or body.find(b"&") >= 0
+            not body.startswith(b"value=")
+            or AMPERSAND in body
             or request.header(b"content-type") != URLENCODED
         ):
             return False
@@ -272,7 +274,7 @@ class KeysHandler:
             data = internal_request(request_id, V2, body)
         else:
             data = internal_request(request_id, V2, body, *signed.who)
-        host.propose(request_id, data, self._answer_write, context)
+        host.propose(request_id, data, self._finish_write, context)
 
     def _answer_write(self, context: Context, outcome: object) -> None:
         respond, more, no_value, signed = context

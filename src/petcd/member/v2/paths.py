@@ -41,10 +41,11 @@ def parent_of(path: bytes) -> bytes:
 def ancestors(path: bytes) -> list[bytes]:
     """The directories above a path, without the root, the highest first."""
     found = []
-    end = path.find(b"/", 1)
-    while end > 0:
-        found.append(path[:end])
-        end = path.find(b"/", end + 1)
+    above = path.rpartition(b"/")[0]
+    while above:
+        found.append(above)
+        above = above.rpartition(b"/")[0]
+    found.reverse()
     return found
 
 
