@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
 from itertools import accumulate
 
 from petcd.lease import LeaseNotFound, Lessor
@@ -40,7 +39,7 @@ def _apply_looks_at_the_clock() -> list[Patch]:
 def _entries_applied_out_of_order() -> list[Patch]:
     """The requests of one batch are applied from the last to the first."""
 
-    def apply(self: Member, entries: Sequence[Entry], now_s: float) -> list[tuple[int, Outcome]]:
+    def apply(self: Member, entries: list[Entry], now_s: float) -> list[tuple[int, Outcome]]:
         places = [i for i, e in enumerate(entries) if e.type == EntryType.NORMAL and e.data]
         turned = list(entries)
         for place, other in zip(places, reversed(places), strict=True):

@@ -48,6 +48,10 @@ class Buckets(Lookup, Rows, Protocol):
         """Set a value; the key is not empty."""
         ...
 
+    def put_rising(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
+        """``put`` of at least one row; each key is above the one before."""
+        ...
+
     def delete(self, bucket: bytes, key: bytes) -> None:
         """Remove a key; one that is not there is no error."""
         ...

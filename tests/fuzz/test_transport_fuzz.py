@@ -237,7 +237,7 @@ class Service:
         open_calls = [s for s in self.engine.streams.values() if isinstance(s, Call)]
         unfinished = sum(call.state != 2 for call in open_calls)
         started = sum(method.started for method in self.router.methods())
-        handled = sum(sum(method.handled.values()) for method in self.router.methods())
+        handled = sum(sum(method.handled) for method in self.router.methods())
         assert started == handled + unfinished
 
 

@@ -28,6 +28,7 @@ from petcd.member.alarms import AlarmStore
 from petcd.member.bare_requests import apply_bare_request
 from petcd.member.errors import ClusterCorrupt, NoSpace, NotSupported
 from petcd.member.membership_changes import publish_member, set_cluster_version
+from petcd.member.put_runs import PutRuns
 from petcd.member.quota import LEASE_OVERHEAD_BYTES, PUT_OVERHEAD_BYTES, Quota, puts_cost, txn_cost
 from petcd.member.user_requests import AUTHENTICATE, CHANGES
 from petcd.member.v2 import V2View
@@ -35,6 +36,7 @@ from petcd.member.v2.access import V2Access
 from petcd.member.v2.errors import V2Refused
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.store import Store
+from petcd.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal, parse_put, parse_signed
 from petcd.wire.hot_txn import Puts, parse_puts
@@ -100,6 +102,7 @@ class Applier:
         self.access = AccessRules(users, lessor.keys_if_any)
         self.v2 = V2View(store, lessor, backend)
         self.v2_access = V2Access(users, self.v2)
+        self.put_runs = PutRuns(store)
         self.now_s = 0.0
         self._backend = backend
         self._who: Identity | None = None  # of the entry that is applied; None: users are off
@@ -126,6 +129,16 @@ class Applier:
         self.now_s = now_s
         self._room_bytes = self.quota.room_bytes(self._backend.size_in_use())
 
+    def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
+        """Apply the plain puts from `entries[start]` on, if there are any; see `put_runs`.
+
+        Returns (request id, outcome) of each.
+        """
+        if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
+            return []
+        outcomes, self._room_bytes = self.put_runs.apply(entries, start, self._room_bytes)
+        return outcomes
+
     def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome]:
         """Apply one normal entry, which stands at `index`. Returns (request id, outcome).
 
@@ -150,7 +163,7 @@ class Applier:
             elif field_number == AUTHENTICATE:
                 outcome = self._authenticate(body, index)
             else:
-                handler = self._handlers.get(field_number, self._user_request(field_number))
+                handler = self._handlers.get(field_number) or self._user_request(field_number)
                 outcome = handler(body)
         except REFUSALS as refusal:
             outcome = refusal

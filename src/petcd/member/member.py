@@ -23,7 +23,6 @@ failed write ends the process and is never retried.
 Nothing here reads a clock, draws a random number, opens a file or a socket.
 """
 
-from collections.abc import Sequence
 from typing import Final
 
 from petcd.buckets import Buckets
@@ -33,6 +32,7 @@ from petcd.member.apply import Applier, Outcome
 from petcd.member.errors import NoLeader
 from petcd.member.membership_changes import change_membership
 from petcd.member.meta import save_applied, save_conf_state
+from petcd.member.put_runs import PUT_TAG
 from petcd.raft.changes import decode_conf_change
 from petcd.raft.errors import ProposalDropped
 from petcd.raft.kinds import STATE_NAMES
@@ -229,21 +229,29 @@ class Member:
         self._follow_leadership(now_s)
         return outcomes
 
-    def _apply(self, entries: Sequence[Entry], now_s: float) -> list[tuple[int, Outcome]]:
+    def _apply(self, entries: list[Entry], now_s: float) -> list[tuple[int, Outcome]]:
         applier = self.applier
         applier.begin_batch(now_s)
         outcomes: list[tuple[int, Outcome]] = []
-        expected = self.applied_index + 1
-        for entry in entries:
-            assert entry.index == expected, (entry.index, expected)
-            expected += 1
+        place = 0
+        while place < len(entries):
+            entry = entries[place]
+            assert entry.index == self.applied_index + 1 + place, (entry.index, place)
+            data = entry.data
+            run = applier.apply_run(entries, place) if data and data[0] == PUT_TAG else None
+            if run:
+                outcomes += run
+                place += len(run)
+                continue
+            place += 1
             if entry.type != NORMAL:
                 outcomes.append(self._apply_conf_change(entry))
-            elif entry.data:
-                outcomes.append(applier.apply(entry.data, entry.index))
+            elif data:
+                outcomes.append(applier.apply(data, entry.index))
             else:
                 self._first_commit_term = entry.term
         last = entries[-1]
+        assert last.index == self.applied_index + len(entries), (last.index, len(entries))
         self.applied_index, self.applied_term = last.index, last.term
         save_applied(self._backend, last.index, last.term)
         return outcomes

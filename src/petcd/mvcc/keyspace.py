@@ -116,6 +116,36 @@ class KeySpace:
             self.hidden.written(key, main)
         self.changes.append(Change(main, sub, PUT, key, kv, prev))
 
+    def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
+        """``put`` of pairs without leases, old or new, at (first, 0), (first + 1, 0) ..."""
+        index, changes, hidden = self.index, self.changes, self.hidden.revisions
+        live = index.live
+        rows: list[bytes] = []
+        kvs: list[bytes] = []
+        main, size = first, 0
+        for key, value in zip(keys, values, strict=True):
+            size += len(key) + len(value)
+            entry = live.get(key)
+            if entry is None:
+                kv = encode_kv(key, main, main, 1, value, 0)
+                index.add(key, main, 0)
+                changes.append(Change(main, 0, PUT, key, kv, None))
+            else:
+                create, version, prev_main, prev_sub, key = entry
+                version += 1
+                kv = encode_kv(key, create, main, version, value, 0)
+                index.supersede(entry, main)
+                live[key] = (create, version, main, 0, key)
+                changes.append(Change(main, 0, PUT, key, kv, (prev_main, prev_sub)))
+            if key in hidden:
+                self.hidden.written(key, main)
+            rows.append(_pack_row(main, SUB_ZERO))
+            kvs.append(kv)
+            main += 1
+        self.backend.put_rising(KEY_BUCKET, rows, kvs)
+        self.counts.puts += len(keys)
+        self.counts.put_bytes += size
+
     def delete(self, keys: list[bytes], main: int, sub: int) -> None:
         """Delete live keys, ascending, at (main, sub), (main, sub + 1) ..."""
         index = self.index

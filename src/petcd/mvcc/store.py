@@ -16,7 +16,8 @@ until compacted.  Values are never held in memory.
 
 Invariants
 * One entry of the replicated log is one call of ``put``, ``delete_range``, ``delete_keys``,
-  ``txn`` or ``compact``.  Outcomes and errors depend on the log alone: equal on all members.
+  ``txn`` or ``compact``, or one pair of ``put_each``.  Outcomes and errors depend on the log alone:
+  equal on all members.
 * After a call that raises, nothing has changed.
 * Rows of one call are handed to the backend in one go, so one commit holds all or none of them.
 * ``take_changes`` hands out each change exactly once, in order.
@@ -102,6 +103,11 @@ class Store:
     def compact_revision(self) -> int:
         """The newest compacted revision, still readable itself; -1 before the first compaction."""
         return self._space.compact_revision
+
+    @property
+    def leases_by_key(self) -> dict[bytes, int]:
+        """The leases of the keys that have one; to be read only."""
+        return self._space.lease_of
 
     def __len__(self) -> int:
         """How many keys there are now."""
@@ -301,6 +307,17 @@ class Store:
         space.put(key, value, 0, main, 0)
         space.revision = main
         return main
+
+    def put_each(self, keys: list[bytes], values: list[bytes]) -> int:
+        """`put_plain` of one pair after the other; returns the revision of the first.
+
+        None of the keys has a lease.
+        """
+        space = self._space
+        first = space.revision + 1
+        space.put_each(keys, values, first)
+        space.revision += len(keys)
+        return first
 
     def put(
         self,

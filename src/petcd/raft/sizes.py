@@ -32,12 +32,23 @@ def entry_size(entry: Entry) -> int:
 
 def entries_size(entries: list[Entry]) -> int:
     """Encoded bytes of all entries together."""
-    return sum(entry_size(entry) for entry in entries)
+    total = head = 0
+    term = high = -1
+    for entry in entries:
+        length = len(entry.data)
+        if entry.type or not 0 < length < 16384:
+            total += entry_size(entry)
+            continue
+        if entry.term != term or entry.index >> 7 != high:  # else they take as many bytes
+            term, high = entry.term, entry.index >> 7
+            head = 4 + _varint_size(term) + _varint_size(entry.index)
+        total += head + length + (length > 127)
+    return total
 
 
 def payloads_size(entries: list[Entry]) -> int:
     """Bytes of the payloads alone; an empty entry has none."""
-    return sum(len(entry.data) for entry in entries)
+    return sum([len(entry.data) for entry in entries])
 
 
 def limit_size(entries: list[Entry], max_size: int) -> list[Entry]:

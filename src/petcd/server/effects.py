@@ -198,9 +198,9 @@ class Effects:
             self._keep_changes()
         else:
             outcomes = self._member.complete(ready, self.now_behind_sync_s)
-        pop = self._waiters.pop
+        waiters = self._waiters
         for request_id, outcome in outcomes:
-            waiter = pop(request_id, None)
+            waiter = waiters.pop(request_id, None)
             if waiter is not None:
                 waiter[0](waiter[1], outcome)
         if 0 < len(outcomes) <= LONE_REQUESTS:

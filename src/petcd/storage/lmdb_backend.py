@@ -39,7 +39,7 @@ from typing import Any, Final
 import lmdb
 
 from petcd.buckets import CHUNK_ROWS, Row
-from petcd.slices import take_slice
+from petcd.slices import SLICE_BYTES, take_slice
 from petcd.storage import long_keys
 from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
 from petcd.storage.errors import (
@@ -399,7 +399,8 @@ def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s
     cursor = txn.cursor(database)
     append = not cursor.last() or cursor.key() < keys[0]
     puts = zip(keys, map(overlay.puts.__getitem__, keys), strict=True)
-    while pairs := take_slice(puts, rows)[0]:
+    may_be_large = overlay.row_bytes * rows > SLICE_BYTES * len(keys)
+    while pairs := _next_rows(puts, rows, may_be_large)[0]:
         consumed, added = cursor.putmulti(pairs, append=append)
         assert consumed == added == len(pairs), f"{added} of {len(pairs)} rows written"
         time.sleep(sleep_s)

@@ -69,6 +69,20 @@ class PendingWrites:
         self._active_bytes += size
         self.pending += 1
 
+    def put_rising(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
+        """See ``Backend.put_rising``."""
+        overlay = self._active[bucket]
+        if len(keys) == 1 or keys[0] <= overlay.last:
+            for place, key in enumerate(keys):
+                self.put(bucket, key, values[place])
+            return
+        overlay.last = keys[-1]
+        overlay.puts.update(zip(keys, values, strict=True))
+        size = sum(map(len, values)) + ROW_BYTES * len(keys)
+        overlay.row_bytes += size
+        self._active_bytes += size
+        self.pending += len(keys)
+
     def delete(self, bucket: bytes, key: bytes) -> None:
         """See ``Backend.delete``."""
         self._active[bucket].delete(key)

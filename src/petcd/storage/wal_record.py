@@ -31,13 +31,14 @@ Source: etcd's record.proto and raft.proto; framing as its log tools read it.
 from __future__ import annotations
 
 import struct
+from collections.abc import Callable
 from typing import Final
 
 from google_crc32c import extend
 
 from petcd.raft.types import ConfState, Entry, HardState
 from petcd.wire import raftpb, walpb
-from petcd.wire.varint import uvarint
+from petcd.wire.varint import MORE, uvarint
 
 METADATA: Final = 1
 ENTRY: Final = 2
@@ -53,18 +54,19 @@ SIZE_MASK: Final = (1 << 56) - 1
 RECORD_BYTES_MAX: Final = 1 << 30
 
 pack_frame: Final = struct.Struct("<Q").pack
+_extend: Final[Callable[[int, bytes], int]] = extend
 
-# Ready-made varints: every number below 2**14, every 14-bit group that is not the last.
-_VARINT: Final = [uvarint(i) for i in range(1 << 14)]
-_MORE_14: Final = [bytes((i & 127 | 128, i >> 7 | 128)) for i in range(1 << 14)]
-_MORE_7: Final = [bytes((i | 128,)) for i in range(128)]
-# The last four bits of a CRC, and the tag of the data that follows.
-_CRC_TOP: Final = [bytes((i, 0x1A)) for i in range(16)]
+# A CRC of at least this has five groups of seven bits; the last one by its value.
 _CRC_FULL: Final = 1 << 28
+_CRC_TOP: Final = [bytes((i,)) for i in range(16)]
+# Longer data is not copied to have one piece to checksum.
+_COPIED_BYTES: Final = 4096
 
 _FRAME_FLAGS: Final = [0] + [(0x80 | 8 - i) << 56 for i in range(1, 8)]
 _PADDING: Final = [b""] + [bytes(8 - i) for i in range(1, 8)]
 _ENTRY_START: Final = bytes((0x08, ENTRY, 0x10))
+# By the size of an entry with a full CRC: what stands before that, behind it, and behind the entry.
+_framings: Final[dict[int, list[bytes]]] = {}
 
 
 def encode_record(kind: int, crc: int, data: bytes | None) -> bytes:
@@ -80,7 +82,12 @@ def _crc_varint(crc: int) -> bytes:
     """`uvarint` keeps the upper bits of long numbers, which never come again in these."""
     if crc < _CRC_FULL:
         return uvarint(crc)
-    return _MORE_14[crc & 16383] + _MORE_14[crc >> 14 & 16383] + _VARINT[crc >> 28]
+    return b"".join(
+        (
+            MORE[crc & 127], MORE[crc >> 7 & 127], MORE[crc >> 14 & 127], MORE[crc >> 21 & 127],
+            _CRC_TOP[crc >> 28],
+        )
+    )  # fmt: skip
 
 
 def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
@@ -93,51 +100,46 @@ def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
     head = index_end = b""
     for entry in entries:
         data, index = entry.data, entry.index
-        if entry.term != term or entry.type != kind:
-            kind, term = entry.type, entry.term
+        if entry.term != term or entry.type != kind or index >> 7 != high:
+            kind, term, high = entry.type, entry.term, index >> 7
             head = b"\x08" + uvarint(kind) + b"\x10" + uvarint(term) + b"\x18"
-        if index >> 7 != high:
-            high = index >> 7
-            index_end = uvarint(high)
-        start = head + (_MORE_7[index & 127] + index_end if high else _VARINT[index])
-        if data:
-            size = len(data)
-            start += b'"' + (_VARINT[size] if size < 16384 else uvarint(size))
-            if size < 4096:
-                start += data
-                data = b""
-        crc = extend(crc, start)
-        size = len(start)
-        if data:
-            crc = extend(crc, data)
-            size += len(data)
-        length = _VARINT[size] if size < 16384 else uvarint(size)
-        if crc >= _CRC_FULL:
-            size += 9 + len(length)
-            out += (
-                pack_frame(size | _FRAME_FLAGS[size & 7]),
-                _ENTRY_START,
-                _MORE_14[crc & 16383],
-                _MORE_14[crc >> 14 & 16383],
-                _CRC_TOP[crc >> 28],
-                length,
-                start,
-                data,
-                _PADDING[size & 7],
-            )
-        else:
-            short = uvarint(crc)
-            size += 4 + len(short) + len(length)
-            out += (
-                pack_frame(size | _FRAME_FLAGS[size & 7]),
-                _ENTRY_START,
-                short,
-                b"\x1a",
-                length,
-                start,
-                data,
-                _PADDING[size & 7],
-            )
+            index_end = uvarint(high) + b'"'
+        size = len(data)
+        if not high or not 0 < size < _COPIED_BYTES:
+            crc = _encode_entry(head + uvarint(index), data, crc, out)
+            continue
+        encoded = b"".join((head, MORE[index & 127], index_end, uvarint(size), data))
+        crc = _extend(crc, encoded)
+        if crc < _CRC_FULL:
+            out.append(encode_record(ENTRY, crc, encoded))
+            continue
+        framing = _framings.get(len(encoded)) or _framing(len(encoded))
+        out += (
+            framing[0],
+            MORE[crc & 127], MORE[crc >> 7 & 127], MORE[crc >> 14 & 127], MORE[crc >> 21 & 127],
+            _CRC_TOP[crc >> 28],
+            framing[1], encoded, framing[2],
+        )  # fmt: skip
+    return crc
+
+
+def _framing(entry_bytes: int) -> list[bytes]:
+    length = b"\x1a" + uvarint(entry_bytes)
+    size = len(_ENTRY_START) + 5 + len(length) + entry_bytes
+    frame = pack_frame(size | _FRAME_FLAGS[size & 7])
+    framing = _framings[entry_bytes] = [frame + _ENTRY_START, length, _PADDING[size & 7]]
+    return framing
+
+
+def _encode_entry(start: bytes, data: bytes, crc: int, out: list[bytes]) -> int:
+    """Any entry; `start` is all of it before the data, which is not copied."""
+    if data:
+        start += b'"' + uvarint(len(data))
+    crc = _extend(_extend(crc, start), data)
+    length = uvarint(len(start) + len(data))
+    head = b"".join((_ENTRY_START, _crc_varint(crc), b"\x1a", length, start))
+    size = len(head) + len(data)
+    out += (pack_frame(size | _FRAME_FLAGS[size & 7]), head, data, _PADDING[size & 7])
     return crc
 
 

@@ -222,7 +222,7 @@ class Http2ServerEngine(Http2Answers):
         """A unary request is complete: run its handler, or hold it while too much is unsent."""
         call.state = OPEN
         call.half_closed = True
-        if self.queued_bytes > self.limits.output_bytes_max and self.is_full():
+        if self.queued_bytes and self.is_full():
             self._hold(call, body)
             return
         method = call.method

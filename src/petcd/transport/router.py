@@ -77,7 +77,7 @@ class Method:
         self.max_message_bytes = max_message_bytes
         self.observe_s: Callable[[float, int], None] | None = None
         self.started_by: dict[str, StartedCalls] = {}
-        self.handled: dict[int, int] = dict.fromkeys(range(17), 0)
+        self.handled = [0] * 17
         self.msg_received = 0
         self.msg_sent = 0
 

@@ -22,11 +22,13 @@ SIGN_64: Final = 1 << 63
 # A varint carries 64 bits in groups of 7.  More bytes are an error in every implementation.
 VARINT_BYTES_MAX: Final = 10
 
-# Numbers are put together from pieces of 14 bits, each of which is encoded when first needed.
-_PIECES: Final = 1 << 14
-_ends: Final = [b""] * _PIECES
-_starts: Final = [b""] * _PIECES  # with the bit that says that more follows
-# What stands behind the first piece of long numbers.  They are IDs mostly, which count up.
+# Numbers are put together from their first groups, with the bit that says that more follows, and
+# an end of up to 14 bits, which is encoded when first needed. Counters so use few places of the
+# large table at a time, which stay in the processor's cache.
+MORE: Final = [bytes((group,)) for group in range(128, 256)]
+_ENDS: Final = 1 << 14
+_ends: Final = [b""] * _ENDS
+# What stands behind the first group of long numbers.  They are IDs mostly, which count up.
 _TOPS_MAX: Final = 256
 _tops: Final[dict[int, bytes]] = {}
 
@@ -37,15 +39,16 @@ class DecodeError(ValueError):
 
 def uvarint(n: int) -> bytes:
     """Encode ``0 <= n < 2**64``; 1 to 10 bytes.  ValueError outside that range."""
-    if n < _PIECES:
+    if n < _ENDS:
         if n < 0:
             raise ValueError(f"{n} is negative")
         return _ends[n] or _encode_end(n)
-    low, high = n & 16383, n >> 14
-    start = _starts[low] or _encode_start(low)
-    if high < _PIECES:
-        return start + (_ends[high] or _encode_end(high))
-    return start + (_tops.get(high) or _encode_top(n))
+    high = n >> 7
+    if high < _ENDS:
+        return MORE[n & 127] + (_ends[high] or _encode_end(high))
+    if high < _ENDS << 7:
+        return MORE[n & 127] + uvarint(high)
+    return MORE[n & 127] + (_tops.get(high) or _encode_top(n))
 
 
 def svarint(n: int) -> bytes:
@@ -56,22 +59,17 @@ def svarint(n: int) -> bytes:
 
 
 def _encode_end(n: int) -> bytes:
-    encoded = _ends[n] = bytes((n,)) if n < 128 else bytes((n & 127 | 128, n >> 7))
-    return encoded
-
-
-def _encode_start(n: int) -> bytes:
-    encoded = _starts[n] = bytes((n & 127 | 128, n >> 7 | 128))
+    encoded = _ends[n] = bytes((n,)) if n < 128 else MORE[n & 127] + uvarint(n >> 7)
     return encoded
 
 
 def _encode_top(n: int) -> bytes:
-    """All of a number but its first piece."""
+    """All of a number but its first group."""
     if n > MASK_64:
         raise ValueError(f"{n} does not fit into 64 bits")
     if len(_tops) >= _TOPS_MAX:
         _tops.clear()
-    encoded = _tops[n >> 14] = uvarint(n >> 14)
+    encoded = _tops[n >> 7] = uvarint(n >> 7)
     return encoded
 
 

@@ -13,7 +13,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from petcd.mvcc import compaction, hashing, value_order
+from petcd.mvcc import compaction, hashing, turnover, value_order
 from petcd.mvcc import range as ranges
 from petcd.mvcc import txn as txns
 from petcd.mvcc.errors import MvccError
@@ -143,6 +143,7 @@ class History:
         weighted: list[tuple[int, Callable[[], None]]] = [
             (10, self.put),
             (5, self.put_plain),
+            (3, self.put_each),
             (3, self.delete),
             (8, self.txn),
             (4, self.txn_answered_later),
@@ -199,6 +200,16 @@ class History:
         self.model.apply(RequestOp(request_put=PutRequest(key=key, value=value)))
         assert self.store.put_plain(key, value) == self.model.revision
         self.clean = False
+
+    def put_each(self) -> None:
+        keys = [self.requests.key() for _ in range(self.rng.randrange(1, 5))]
+        keys = [key for key in keys if key not in self.store.leases_by_key]
+        values, first = [self.rng.choice(VALUES) for _ in keys], self.model.revision + 1
+        for key, value in zip(keys, values, strict=True):
+            self.model.apply(RequestOp(request_put=PutRequest(key=key, value=value)))
+        if keys:
+            assert self.store.put_each(keys, values) == first
+            self.clean = False
 
     def delete(self) -> None:
         request = self.requests.delete()
@@ -393,6 +404,7 @@ def fields_of(change: Any) -> tuple[Any, ...]:
 def small_slices(monkeypatch: pytest.MonkeyPatch) -> None:
     """Slices of one or two, so that the small key space takes several."""
     monkeypatch.setattr(ranges, "SLICE_KEYS", 2)
+    monkeypatch.setattr(turnover, "RECORDS_MAX", 6)
     monkeypatch.setattr(txns, "SLICE_KEYS", 2)
     monkeypatch.setattr(value_order, "SLICE_VALUES", 2)
     monkeypatch.setattr(hashing, "SLICE_ROWS", 2)

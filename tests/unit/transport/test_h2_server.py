@@ -172,7 +172,7 @@ def test_a_handler_hears_of_an_end_that_is_not_its_own(
     assert service.cancelled == [call] and call.cancelled
     service.engine.connection_lost()
     assert service.cancelled == [call]
-    assert sum(service.method("Server").handled.values()) == 1
+    assert sum(service.method("Server").handled) == 1
 
 
 def test_a_lost_connection_cancels_every_call(service: Service) -> None:
@@ -409,4 +409,4 @@ def test_started_is_the_sum_of_ended_and_open_calls(service: Service) -> None:
         still_open = sum(
             getattr(s, "method", None) is method for s in service.engine.streams.values()
         )
-        assert method.started == sum(method.handled.values()) + still_open, name
+        assert method.started == sum(method.handled) + still_open, name

@@ -13,6 +13,7 @@ from hypothesis import strategies as st
 
 from petcd.wire import hot, raftpb
 from petcd.wire.header import ResponseHeader
+from petcd.wire.hot_answers import HeaderFields, key_response
 from petcd.wire.internal import InternalRaftRequest, RequestHeader
 from petcd.wire.kv import Event, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.v2request import Request
@@ -146,6 +147,21 @@ def test_key_values_are_written_and_read(kv: KeyValue) -> None:
     assert hot.kv_value(data) == kv.value
     kv.value = b""
     assert hot.kv_without_value(data) == kv.encode()
+
+
+@pytest.mark.parametrize("first", [0, 120, 16_380, (1 << 21) - 3, (1 << 28) - 3, (1 << 62) - 3])
+def test_header_fields_follow_revisions_and_terms(first: int) -> None:
+    fields = HeaderFields(hot.header_prefix(1 << 63, 5))
+    pair = KeyValue(key=b"k", value=b"v" * 200)
+    for revision in [*range(first, first + 140), first]:
+        for term in (127, 127, 128) if revision % 50 == 0 else (127,):
+            header = ResponseHeader(
+                cluster_id=1 << 63, member_id=5, revision=revision, raft_term=term
+            )
+            field = fields.at(revision, term)
+            assert field == PutResponse(header=header).encode()
+            whole = RangeResponse(header=header, kvs=[pair], count=1)
+            assert key_response(field, pair.encode()) == whole.encode()
 
 
 def test_a_tombstone_is_the_key_alone() -> None:

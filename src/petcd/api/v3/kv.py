@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Final
 
 from petcd.api.errors import status_of
-from petcd.api.service_host import Host
+from petcd.api.service_host import Finish, Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.range_stream import RangeStreamSender
@@ -43,6 +43,7 @@ from petcd.wire.hot import (
     put_response,
     range_response,
 )
+from petcd.wire.hot_answers import HeaderFields, key_response
 from petcd.wire.hot_txn import Puts, parse_puts
 from petcd.wire.kv import (
     CompactionRequest,
@@ -73,11 +74,14 @@ class KvService:
         self._host = host
         self._member = host.member
         self._header_prefix = host.header_prefix
+        self._header_fields = HeaderFields(host.header_prefix)
         self._last_revision = self._last_term = -1
         self._last_header = b""
         self._store = host.member.store
         self._users = host.member.applier.users
+        self._put_runs = host.member.applier.put_runs
         self._rules = host.member.applier.access
+        self._finish_put: Finish = self._answer_put  # bound once
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
@@ -95,11 +99,11 @@ class KvService:
         return header_bytes(self._header_prefix, revision, self._member.node.raft.term)
 
     def _header_now(self) -> bytes:
-        """That of the newest revision, which all reads between two writes share."""
+        """The field for the newest revision, which all reads between two writes share."""
         revision, term = self._store.revision, self._member.node.raft.term
         if revision != self._last_revision or term != self._last_term:
             self._last_revision, self._last_term = revision, term
-            self._last_header = self._header(revision)
+            self._last_header = self._header_fields.at(revision, term)
         return self._last_header
 
     # -- range --------------------------------------------------------------------------------
@@ -116,26 +120,30 @@ class KvService:
             return
         is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # nothing else can follow
         if is_serializable or self._member.read_is_confirmed():
-            self._serve_key((call, key), None)
+            self._answer_key(call, key)
         else:
             self._host.read(self._serve_key, (call, key))
 
     def _serve_key(self, context: tuple[UnaryCall, bytes], refusal: object) -> None:
         call, key = context
-        if isinstance(refusal, Exception):
-            call.fail(*status_of(refusal))
-            return
-        if self._users.enabled and not self._may(
-            call, lambda: self._serve_key(context, None), self._rules.check_range, key
-        ):
+        if refusal is None:
+            self._answer_key(call, key)
+        else:
+            _fail(call, refusal)
+
+    def _answer_key(self, call: UnaryCall, key: bytes) -> None:
+        if self._users.enabled and not self._may_read_key(call, key):
             return
         store = self._store
         kv = store.get(key)
-        header = self._header_now()
         if kv is None or (key[-1] == SLASH and store.hides(key)):
-            call.reply(range_response(header, [], False, 0))
+            call.reply(self._header_now())
         else:
-            call.reply(range_response(header, [kv], False, 1))
+            call.reply(key_response(self._header_now(), kv))
+
+    def _may_read_key(self, call: UnaryCall, key: bytes) -> bool:
+        """Apart, like `_may_put`: a function with a closure pays for it at every call."""
+        return self._may(call, lambda: self._answer_key(call, key), self._rules.check_range, key)
 
     def _range_general(self, call: UnaryCall, body: bytes) -> None:
         request = RangeRequest.decode(body)
@@ -220,24 +228,27 @@ class KvService:
         if PUT_OVERHEAD_BYTES + len(key) + len(value) >= host.room_bytes:
             self._refuse_for_space(call)
             return
-        if self._users.enabled and not self._may(
-            call, lambda: self.put(call, body), self._rules.check_put, key, lease, prev_kv
-        ):
+        if self._users.enabled and not self._may_put(call, body, key, lease, prev_kv):
             return
         request_id, who = host.next_request_id(), call.identity
         if who is None:
             data = internal_put(request_id, body)
+            if not (lease or prev_kv or ignore_value or ignore_lease):
+                self._put_runs.remember(data, (request_id, key, value))
         else:
             data = internal_request(request_id, PUT, body, *who)
         if len(data) > host.max_request_bytes:
             call.fail(*status_of(RequestTooLarge(len(data), host.max_request_bytes)))
             return
-        host.propose(request_id, data, self._answer_put, (call, body))
+        host.propose(request_id, data, self._finish_put, (call, body))
+
+    def _may_put(self, call: UnaryCall, body: bytes, *what: object) -> bool:
+        return self._may(call, lambda: self.put(call, body), self._rules.check_put, *what)
 
     def _answer_put(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if type(outcome) is int:
-            call.reply(put_response(self._header(outcome), None))
+            call.reply(self._header_fields.at(outcome, self._member.node.raft.term))
         elif isinstance(outcome, PutOutcome):
             call.reply(put_response(self._header(outcome.revision), outcome.prev))
         elif self._host.callers.were_others(call, outcome):

@@ -25,6 +25,8 @@ from petcd.cli.compiling.hot_modules import HOTTEST, hot_paths
 
 # Errors are found by the lint. A build has not all packages there that petcd needs to run.
 MYPY_FLAGS = ("--config-file=", "--ignore-missing-imports", "--follow-imports=silent")
+# Nobody else calls the library's functions by name, so they may call each other directly.
+DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
 UNIT_BYTES = 2_000_000  # some fifteen units: enough for the cores of most machines
 QUICK_UNIT = "quick_unit"  # compiled with few optimisations
 
@@ -40,6 +42,7 @@ def hot_extensions(package: str) -> list[Extension]:
         multi_file=True,
     )
     library.extra_compile_args.append("-w")  # mypyc asks for -Werror, and compilers learn to warn
+    library.extra_compile_args.extend(DIRECT_CALLS)
     sources = [Path(source) for source in library.sources]
     hottest = [source for source in sources if is_hottest(source)]
     others = [source for source in sources if source not in hottest]

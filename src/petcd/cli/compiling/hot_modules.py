@@ -12,7 +12,7 @@ A module with a class that derives from a compiled one has to be compiled, too.
 from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
-    "wire": ("varint", "walking", "hot", "hot_txn", "hot_client", "v2hot"),
+    "wire": ("varint", "walking", "hot", "hot_answers", "hot_txn", "hot_client", "v2hot"),
     "raft": (
         "candidate", "config", "core", "election", "follower", "inflights", "kinds", "leader",
         "log", "membership", "progress", "quorum", "rawnode", "read_only", "reads", "ready",
@@ -20,7 +20,7 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "mvcc": (
         "revision", "index", "keyspace", "store", "txn", "txn_answer", "validation", "range",
-        "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys",
+        "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
         "watch_events", "watch_groups", "watch_hub", "watch_ranges", "watch_stream",
     ),
     "storage": (
@@ -40,7 +40,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "answers", "base64", "calls", "endpoints", "event_streams", "method_calls", "reading",
         "shapes", "stream_calls", "streams", "writing",
     ),
-    "member": ("apply", "member", "meta", "quota"),
+    "member": ("apply", "member", "meta", "put_runs", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api/v3": ("kv",),
     "api/v2": (
@@ -53,11 +53,12 @@ HOT: dict[str, tuple[str, ...]] = {
 # Of these, the ones on the way of every put and range. They are optimised; the others compile in
 # half the time without that, and run a twentieth slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "wire": ("varint", "hot", "hot_client"),
+    "wire": ("varint", "hot", "hot_answers", "hot_client"),
+    "raft": ("sizes",),
     "mvcc": ("revision", "index", "keyspace", "store"),
     "storage": ("wal_record", "pending_writes"),
     "transport": ("h2_server", "h2_answers", "h2_stream", "call", "http1_responder"),
-    "member": ("apply", "member"),
+    "member": ("apply", "member", "put_runs"),
     "api/v3": ("kv",),
     "server": ("effects", "runtime"),
 }

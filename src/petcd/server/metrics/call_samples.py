@@ -98,7 +98,7 @@ def call_families(router: Router) -> list[Family]:
             [
                 ((*names, CODE_NAMES[code]), count)
                 for names, method in methods
-                for code, count in method.handled.items()
+                for code, count in enumerate(method.handled)
             ],
         ),
         Family(

@@ -1,0 +1,90 @@
+"""Plain puts that follow each other in the log, applied in one go.
+
+A run is as long as nothing has to be decided: each of its puts has no lease and no option, finds no
+lease on its key, and leaves room below the quota. Its effect is that of `Applier.apply` on one
+entry after the other, wherever runs begin and end; a test holds it to that.
+
+It does not look at alarms and users: `Applier` has no runs while they matter.
+"""
+
+from typing import Any, Final
+
+from petcd.member.quota import PUT_OVERHEAD_BYTES
+from petcd.mvcc.store import Store
+from petcd.raft.types import Entry
+from petcd.wire.codec import DecodeError
+from petcd.wire.hot import parse_internal, parse_put
+
+PUT: Final = 4  # the field of InternalRaftRequest
+PUT_TAG: Final = 0x22
+# Entries are known by their bytes; longer ones take more time to hash than to parse.
+KNOWN_BYTES_MAX: Final = 1024
+# More than a few batches have. Entries that never came are forgotten when there are so many.
+KNOWN_MAX: Final = 10_000
+
+# (request id, key, value); of any length, so that compiled code does not take it apart and
+# make it again at each step.
+PlainPut = tuple[Any, ...]
+
+
+class PutRuns:
+    """Those of one store."""
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._known: dict[bytes, PlainPut] = {}
+
+    def remember(self, data: bytes, put: PlainPut) -> None:
+        """This member proposes `data`, which says `put`: it need not be parsed again."""
+        if len(data) <= KNOWN_BYTES_MAX:
+            if len(self._known) >= KNOWN_MAX:
+                self._known.clear()
+            self._known[data] = put
+
+    def apply(
+        self, entries: list[Entry], start: int, room_bytes: int
+    ) -> tuple[list[tuple[int, object]], int]:
+        """Apply the run that begins at `entries[start]`, which may be empty.
+
+        Returns (request id, revision) of each of its puts, and the room that is left.
+        """
+        known, leased = self._known, self._store.leases_by_key
+        ids: list[Any] = []
+        keys: list[bytes] = []
+        values: list[bytes] = []
+        for place in range(start, len(entries)):
+            entry = entries[place]
+            data = entry.data
+            if entry.type or not data or data[0] != PUT_TAG:
+                break
+            put = known.pop(data, None) if known else None
+            if put is None:
+                put = _plain_put(data)
+                if put is None:
+                    break
+            key: bytes = put[1]
+            value: bytes = put[2]
+            cost = PUT_OVERHEAD_BYTES + len(key) + len(value)
+            if cost >= room_bytes or key in leased:
+                break
+            room_bytes -= cost
+            ids.append(put[0])
+            keys.append(key)
+            values.append(value)
+        if not ids:
+            return [], room_bytes
+        first = self._store.put_each(keys, values)
+        return list(zip(ids, range(first, first + len(ids)), strict=True)), room_bytes
+
+
+def _plain_put(data: bytes) -> PlainPut | None:
+    try:
+        request_id, field_number, body = parse_internal(data)
+        if field_number != PUT:
+            return None
+        key, value, lease, prev_kv, ignore_value, ignore_lease = parse_put(body)
+    except DecodeError:
+        return None
+    if lease or prev_kv or ignore_value or ignore_lease:
+        return None
+    return request_id, key, value

@@ -1,0 +1,92 @@
+"""Puts that are applied in runs have the effect of one entry after the other."""
+
+import random
+
+import pytest
+
+from petcd.member import put_runs
+from petcd.member.apply import DELETE_RANGE, LEASE_GRANT, PUT, UnreadableEntry
+from petcd.member.errors import NoSpace
+from petcd.mvcc.store import PutOutcome
+from petcd.raft.types import Entry
+from petcd.wire.hot import internal_put, internal_request
+from petcd.wire.kv import DeleteRangeRequest, PutRequest
+from petcd.wire.lease import LeaseGrantRequest
+
+LEASE = 7
+
+
+def requests(rng, rig):
+    """Entries' data; of some plain puts the member knows what they say, as of its own."""
+    for request_id in range(1000, 1300):
+        key, value = b"k%d" % rng.randrange(12), b"v" * rng.choice([0, 1, 200, 2000])
+        kind = rng.randrange(16)
+        if kind == 0:
+            yield internal_request(request_id, DELETE_RANGE, DeleteRangeRequest(key=key).encode())
+            continue
+        put = PutRequest(key=key, value=value, lease=LEASE * (kind == 1), prev_kv=kind == 2)
+        put.ignore_lease = kind == 3
+        data = internal_put(request_id, put.encode())
+        if kind > 9:
+            rig.member.applier.put_runs.remember(data, (request_id, key, value))
+        yield data
+
+
+def told(outcome):
+    if isinstance(outcome, PutOutcome):
+        return outcome.revision, outcome.prev
+    return outcome if isinstance(outcome, int) else type(outcome)
+
+
+def effects(rig, seed):
+    rng = random.Random(seed)
+    rig.request(LEASE_GRANT, LeaseGrantRequest(ID=LEASE, TTL=60))
+    waiting = list(requests(rng, rig))
+    while waiting:
+        size = rng.choice([1, 2, 40])
+        rig.member.propose(waiting[:size])
+        del waiting[:size]
+        rig.settle()
+    store = rig.member.store
+    changes = [(repr(change), change.kv) for change in store.take_changes()]
+    return {
+        "outcomes": [(request_id, told(outcome)) for request_id, outcome in rig.outcomes.items()],
+        "changes": changes,
+        "rows": list(rig.backend.scan(b"key", b"", None)),
+        "pending": (rig.backend.pending, rig.backend.pending_bytes()),
+        "counts": (store.counts.puts, store.counts.put_bytes),
+        "leased": sorted(rig.member.lessor.keys(LEASE)),
+    }
+
+
+@pytest.mark.parametrize("quota_bytes", [-1, 100_000])
+@pytest.mark.parametrize("seed", range(5))
+def test_runs_do_what_single_entries_do(make_rig, monkeypatch, seed, quota_bytes):
+    in_runs = effects(make_rig(quota_bytes), seed)
+    single = make_rig(quota_bytes)
+    monkeypatch.setattr(single.member.applier, "apply_run", lambda entries, start: [])
+    assert in_runs == effects(single, seed)
+    assert (NoSpace in dict(in_runs["outcomes"]).values()) == (quota_bytes > 0)
+
+
+def plain(request_id):
+    return internal_put(request_id, PutRequest(key=b"k", value=b"v").encode())
+
+
+def test_a_run_ends_before_an_entry_of_another_type_with_the_same_bytes(rig):
+    entries = [Entry(0, 1, 5, plain(1)), Entry(0, 1, 6, plain(2)), Entry(1, 1, 7, plain(3))]
+    assert rig.member.applier.apply_run(entries, 0) == [(1, 2), (2, 3)]
+
+
+def test_a_damaged_put_behind_a_run_ends_the_member(rig):
+    rig.member.propose([plain(1), internal_request(2, PUT, b"\x0a\x05k")])
+    with pytest.raises(UnreadableEntry):
+        rig.settle()
+
+
+def test_proposals_that_never_come_do_not_pile_up(rig, monkeypatch):
+    monkeypatch.setattr(put_runs, "KNOWN_MAX", 10)
+    runs = rig.member.applier.put_runs
+    for request_id in range(1, 100):
+        runs.remember(plain(request_id), (request_id, b"k", b"v"))
+    assert len(runs._known) <= 10
