@@ -7,6 +7,7 @@ module and what it imports stay small, for every call of the program pays for th
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 
@@ -42,6 +43,9 @@ FLAGS_ONLY_IN_SET_2 = frozenset(
 )
 """Flags in front of a command that API 3 has not, as in `etcdctl -o extended get /key`."""
 
+GC_OBJECTS = 50_000
+"""New objects before the collector looks: more than the imports of a short command make."""
+
 Run = Callable[[Sequence[str], Mapping[str, str], Console], int]
 
 
@@ -57,6 +61,7 @@ def program(run: Run) -> NoReturn:
     long as the rest of a short command.
     """
     signal(SIGINT, SIG_DFL)
+    gc.set_threshold(GC_OBJECTS)
     console = Console(*_streams())
     try:
         code = run(sys.argv[1:], variables(os.environ, "ETCDCTL_"), console)

@@ -49,7 +49,8 @@ class PutRuns:
         Returns (request id, revision) of each of its puts, and the room that is left.
         """
         known, leased = self._known, self._store.leases_by_key
-        ids: list[Any] = []
+        outcomes: list[tuple[int, object]] = []
+        revision = self._store.revision
         keys: list[bytes] = []
         values: list[bytes] = []
         for place in range(start, len(entries)):
@@ -68,13 +69,13 @@ class PutRuns:
             if cost >= room_bytes or key in leased:
                 break
             room_bytes -= cost
-            ids.append(put[0])
+            revision += 1
+            outcomes.append((put[0], revision))
             keys.append(key)
             values.append(value)
-        if not ids:
-            return [], room_bytes
-        first = self._store.put_each(keys, values)
-        return list(zip(ids, range(first, first + len(ids)), strict=True)), room_bytes
+        if keys:
+            self._store.put_each(keys, values)
+        return outcomes, room_bytes
 
 
 def _plain_put(data: bytes) -> PlainPut | None:

@@ -123,7 +123,7 @@ class KeySpace:
         rows: list[bytes] = []
         kvs: list[bytes] = []
         main, size = first, 0
-        for key, value in zip(keys, values, strict=True):
+        for key, value in zip(keys, values):  # noqa: B905 - only so mypyc makes it a plain loop
             size += len(key) + len(value)
             entry = live.get(key)
             if entry is None:

@@ -308,16 +308,11 @@ class Store:
         space.revision = main
         return main
 
-    def put_each(self, keys: list[bytes], values: list[bytes]) -> int:
-        """`put_plain` of one pair after the other; returns the revision of the first.
-
-        None of the keys has a lease.
-        """
+    def put_each(self, keys: list[bytes], values: list[bytes]) -> None:
+        """`put_plain` of one pair after the other, at least one; none of the keys has a lease."""
         space = self._space
-        first = space.revision + 1
-        space.put_each(keys, values, first)
+        space.put_each(keys, values, space.revision + 1)
         space.revision += len(keys)
-        return first
 
     def put(
         self,

@@ -480,7 +480,7 @@ class Runtime:
         """What is proposed together: the first proposals of the queue, at least one."""
         queue = self._queue
         batch = queue[:BATCH_PROPOSALS_MAX]
-        size = sum(map(len, batch))
+        size = sum(map(len, batch)) if len(batch) > 1 else 0
         while size > BATCH_BYTES_MAX and len(batch) > 1:
             size -= len(batch.pop())
         del queue[: len(batch)]

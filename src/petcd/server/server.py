@@ -363,6 +363,8 @@ class Server:
         def receive() -> None:
             polling.received()
             runtime.received()
+            if listener.has_lone_answer():  # to a read
+                answer()
 
         runtime.effects.flush, listener.after_receive = answer, receive
 

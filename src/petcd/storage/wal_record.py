@@ -71,11 +71,12 @@ _framings: Final[dict[int, list[bytes]]] = {}
 
 def encode_record(kind: int, crc: int, data: bytes | None) -> bytes:
     """One whole record, frame and padding included.  `crc` is the chain after `data`."""
-    body = b"\x08" + uvarint(kind) + b"\x10" + _crc_varint(crc)
-    if data is not None:
-        body += b"\x1a" + uvarint(len(data)) + data
+    if data is None:
+        body = b"\x08%b\x10%b" % (uvarint(kind), _crc_varint(crc))
+    else:
+        body = b"\x08%b\x10%b\x1a%b%b" % (uvarint(kind), _crc_varint(crc), uvarint(len(data)), data)
     size = len(body)
-    return pack_frame(size | _FRAME_FLAGS[size & 7]) + body + _PADDING[size & 7]
+    return b"%b%b%b" % (pack_frame(size | _FRAME_FLAGS[size & 7]), body, _PADDING[size & 7])
 
 
 def _crc_varint(crc: int) -> bytes:
@@ -102,7 +103,7 @@ def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
         data, index = entry.data, entry.index
         if entry.term != term or entry.type != kind or index >> 7 != high:
             kind, term, high = entry.type, entry.term, index >> 7
-            head = b"\x08" + uvarint(kind) + b"\x10" + uvarint(term) + b"\x18"
+            head = b"\x08%b\x10%b\x18" % (uvarint(kind), uvarint(term))
             index_end = uvarint(high) + b'"'
         size = len(data)
         if not high or not 0 < size < _COPIED_BYTES:
@@ -145,10 +146,7 @@ def _encode_entry(start: bytes, data: bytes, crc: int, out: list[bytes]) -> int:
 
 def encode_hard_state(state: HardState) -> bytes:
     """Data of a STATE record."""
-    return (
-        b"\x08" + uvarint(state.term) + b"\x10" + uvarint(state.vote)
-        + b"\x18" + uvarint(state.commit)
-    )  # fmt: skip
+    return b"\x08%b\x10%b\x18%b" % (uvarint(state.term), uvarint(state.vote), uvarint(state.commit))
 
 
 def encode_snapshot(index: int, term: int, conf_state: ConfState | None) -> bytes:

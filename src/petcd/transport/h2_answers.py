@@ -97,6 +97,10 @@ class Http2Answers(Http2Connection):
         if self.idle:
             self.wake()
 
+    def has_lone_answer(self) -> bool:
+        """Whether all that waits to be sent is one short answer."""
+        return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
+
     def begin(self, call: Call, metadata: list[Field]) -> None:
         """The response headers, when they have not been sent."""
         if not call.headers_sent:

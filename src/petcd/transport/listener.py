@@ -196,6 +196,11 @@ class Listener:
             self.loop.call_soon(self.flush)
         self._dirty.append(connection)
 
+    def has_lone_answer(self) -> bool:
+        """Within `after_receive`: whether the bytes were one call, which is answered already."""
+        engine = None if self.receiving is None else self.receiving.engine
+        return isinstance(engine, Http2ServerEngine) and engine.has_lone_answer()
+
     def flush(self) -> None:
         """Write what connections have gathered, now."""
         if self.receiving is not None:

@@ -10,8 +10,8 @@ import pytest
 # together as much as all the rest.
 LIGHT = {
     *("__future__", "_collections", "_operator", "_socket", "_struct", "_weakref"),
-    *("binascii", "collections", "collections.abc", "errno", "itertools", "keyword", "operator"),
-    *("reprlib", "select", "struct"),
+    *("binascii", "collections", "collections.abc", "errno", "gc", "itertools", "keyword"),
+    *("operator", "reprlib", "select", "struct"),
 }
 HEAVY = {
     *("asyncio", "uvloop", "argparse", "subprocess", "threading", "logging", "ssl"),

@@ -204,11 +204,11 @@ class History:
     def put_each(self) -> None:
         keys = [self.requests.key() for _ in range(self.rng.randrange(1, 5))]
         keys = [key for key in keys if key not in self.store.leases_by_key]
-        values, first = [self.rng.choice(VALUES) for _ in keys], self.model.revision + 1
+        values = [self.rng.choice(VALUES) for _ in keys]
         for key, value in zip(keys, values, strict=True):
             self.model.apply(RequestOp(request_put=PutRequest(key=key, value=value)))
         if keys:
-            assert self.store.put_each(keys, values) == first
+            self.store.put_each(keys, values)
             self.clean = False
 
     def delete(self) -> None:

@@ -229,8 +229,7 @@ class Connection:
                 return
             self._unsent = b"" if sent == len(output) else memoryview(output)[sent:]
         else:
-            if self._writing:
-                self._stop_writing()
+            self._stop_writing()
             return
         if not self._writing:
             self._writing = True
