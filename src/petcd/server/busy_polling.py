@@ -5,21 +5,30 @@ processor halts, and waking it costs more than the request (30 to 60 us on a vir
 put's 350). So after a lone answer the loop looks at its sockets without sleeping, for as long as
 such a client would take.
 
-    answer written -> bytes within `POLL_S`?  yes: poll after the next lone answer as well
-                                              no:  sleep until some client is as quick again
+    answer written -> bytes within `QUICK_S`?  yes: poll after the next `PATIENCE` lone answers
+                                               no:  one of them is used up
+
+While both sides sleep, the time until the next request includes two awakenings, and on a busy host
+a quick client looks slow for good. So one that asks again within `SOON_S` is tried now and then.
 
 This is what the kernel's `SO_BUSY_POLL` does for network cards, and `haltpoll` for a guest's
-processors. A poll that found nothing is not repeated, so an idle member stays idle, and a client
-that thinks between its requests costs nothing. A member that shares its machine's only processor
-with the client never polls, nor does one in a container that may use less than two: it would spend
-what its next requests need. A member of a larger cluster does not either: it waits for others.
+processors. An idle member stays idle, and a client that pauses between its requests costs nothing.
+A member that shares its machine's only processor with the client never polls, nor does one in a
+container that may use less than two: it would spend what its next requests need. A member of a
+larger cluster does not either: it waits for others.
 """
 
 import asyncio
 from collections.abc import Callable
+from typing import Final
 
-# A local client's turnaround, woken from sleep, is 40 to 100 us.
-POLL_S = 0.0002
+# A local client's turnaround is 40 to 100 us; more when its processor has slept for long.
+QUICK_S: Final = 0.0002
+POLL_S: Final = 0.0005
+PATIENCE: Final = 3
+SOON_S: Final = 0.001
+# So many requests that come soon, but not quickly, earn another try.
+TRY_AFTER: Final = 30
 
 
 class BusyPolling:
@@ -38,30 +47,35 @@ class BusyPolling:
         self._stopwatch_s = stopwatch_s
         self._alone = alone
         self._answered_s = 0.0  # when the last lone answer was written; 0: bytes came since
-        self._asks_again = False  # whether they came soon
+        self._patience = 0  # answers that are still followed by a poll
+        self._came_soon = 0  # requests since there is none
         self._polling = False
 
     def answered(self) -> None:
         """A lone request's answer was written just now."""
         self._answered_s = self._stopwatch_s()
-        if self._asks_again and not self._polling and self._alone():
+        if self._patience and not self._polling and self._alone():
             self._polling = True
             self._loop.call_soon(self._poll)
 
     def received(self) -> None:
         """A socket brought bytes."""
-        if self._answered_s:
-            self._asks_again = self._stopwatch_s() - self._answered_s < POLL_S
-            self._answered_s = 0.0
+        if not self._answered_s:
+            return
+        pause_s, self._answered_s = self._stopwatch_s() - self._answered_s, 0.0
+        if pause_s < QUICK_S or self._came_soon >= TRY_AFTER:
+            self._patience, self._came_soon = PATIENCE, 0
+        elif self._patience:
+            self._patience -= 1
+        elif pause_s < SOON_S:
+            self._came_soon += 1
 
     def _poll(self) -> None:
         """One round of the loop: its next look at the sockets does not sleep."""
-        if self._answered_s:
-            if self._stopwatch_s() - self._answered_s < POLL_S:
-                self._loop.call_soon(self._poll)
-                return
-            self._asks_again = False
-        self._polling = False
+        if self._answered_s and self._stopwatch_s() - self._answered_s < POLL_S:
+            self._loop.call_soon(self._poll)
+        else:
+            self._polling = False
 
 
 def has_spare_processor(processors: float) -> bool:

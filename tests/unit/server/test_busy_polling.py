@@ -6,7 +6,15 @@ from typing import Any, cast
 
 import pytest
 
-from petcd.server.busy_polling import POLL_S, BusyPolling, has_spare_processor
+from petcd.server.busy_polling import (
+    PATIENCE,
+    POLL_S,
+    QUICK_S,
+    SOON_S,
+    TRY_AFTER,
+    BusyPolling,
+    has_spare_processor,
+)
 
 ROUND_S = 0.00001
 
@@ -51,37 +59,47 @@ def test_the_first_answer_is_not_followed_by_a_poll() -> None:
 def test_a_client_that_asks_again_at_once_is_waited_for() -> None:
     rounds, polling = made()
     polling.answered()
-    asks_again_after(rounds, polling, POLL_S / 2)
+    asks_again_after(rounds, polling, QUICK_S / 2)
     polling.answered()
     assert rounds.rounds_awake() == pytest.approx(POLL_S / ROUND_S, abs=1)
 
 
-def test_a_poll_that_found_nothing_is_not_repeated() -> None:
-    rounds, polling = made()
-    polling.answered()
-    asks_again_after(rounds, polling, POLL_S / 2)
-    polling.answered()
-    assert rounds.rounds_awake() > 1
-    asks_again_after(rounds, polling, 10 * POLL_S)
-    polling.answered()
-    assert rounds.rounds_awake() == 0
+def polls(rounds: Rounds, polling: BusyPolling, pauses_s: list[float]) -> list[bool]:
+    """Whether each answer was followed by a poll, when the client pauses so long behind it."""
+    found = []
+    for pause_s in pauses_s:
+        polling.answered()
+        found.append(bool(rounds.due))
+        asks_again_after(rounds, polling, pause_s)
+        rounds.rounds_awake()
+    return found
+
+
+def test_polls_that_find_nothing_end_after_a_few() -> None:
+    found = polls(*made(), [QUICK_S / 2] + [1.0] * 200)
+    assert found == [False] + [True] * PATIENCE + [False] * (200 - PATIENCE)
+
+
+def test_a_quick_client_that_is_late_once_is_still_waited_for() -> None:
+    assert all(polls(*made(), [QUICK_S / 2, 1.0] * 20)[1:])
 
 
 def test_a_client_that_thinks_is_not_waited_for() -> None:
-    rounds, polling = made()
-    for _ in range(5):
-        polling.answered()
-        assert rounds.rounds_awake() == 0
-        asks_again_after(rounds, polling, 2 * POLL_S)
+    assert not any(polls(*made(), [2 * SOON_S] * 200))
+
+
+def test_a_client_that_may_be_slow_only_from_sleeping_is_tried_now_and_then() -> None:
+    found = polls(*made(), [SOON_S * 0.9] * 10 * (TRY_AFTER + 1 + PATIENCE))
+    assert sum(found) == 10 * PATIENCE
 
 
 def test_one_poll_runs_at_a_time_and_ends_with_the_requests() -> None:
     rounds, polling = made()
     polling.answered()
-    asks_again_after(rounds, polling, POLL_S / 2)
+    asks_again_after(rounds, polling, QUICK_S / 2)
     polling.answered()
     for _ in range(5):  # each request comes while the loop still polls for it
-        rounds.now_s += POLL_S / 2
+        rounds.now_s += QUICK_S / 2
         polling.received()
         polling.answered()
         assert len(rounds.due) == 1
@@ -92,7 +110,7 @@ def test_one_poll_runs_at_a_time_and_ends_with_the_requests() -> None:
 def test_a_member_that_waits_for_others_sleeps() -> None:
     rounds, polling = made(alone=False)
     polling.answered()
-    asks_again_after(rounds, polling, POLL_S / 2)
+    asks_again_after(rounds, polling, QUICK_S / 2)
     polling.answered()
     assert rounds.rounds_awake() == 0
 
