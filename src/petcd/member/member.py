@@ -85,6 +85,8 @@ class Member:
         self._first_commit_term = 0
         self._was_leader = False
         self.leader_changes = 0
+        # Entries that were applied outside of runs of plain puts: they may have changed anything.
+        self.others_applied = 0
         # When this member learned of the present leader, or of the last one when there is none.
         self.leader_since_s = 0.0
         self._last_leader_id = 0
@@ -244,6 +246,7 @@ class Member:
                 place += len(run)
                 continue
             place += 1
+            self.others_applied += 1
             if entry.type != NORMAL:
                 outcomes.append(self._apply_conf_change(entry))
             elif data:

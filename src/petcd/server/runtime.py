@@ -110,6 +110,8 @@ class Runtime:
         self.max_txn_ops = max_txn_ops
         self.room_bytes = room()
         self.quota_bytes = quota_bytes
+        # Not behind a lone client's plain put, which changes nothing but a key: they would take a
+        # tenth of its time. The next tick's turn makes up for it.
         self.after_turn: list[Callable[[], None]] = []
         # Called before a turn when no worker is at the WAL. On a slow disk one is at the end of
         # every turn, as long as there is something to write.
@@ -150,6 +152,8 @@ class Runtime:
         # when the process was stopped in between.
         self._gathering_s = environment.loop.time()
         self._crowded = self._stopped = self._is_spare = False
+        self._was_asked = True  # for a turn, since the hooks ran; proposals do not count
+        self._others_seen = 0  # `Member.others_applied` when they ran
         self._id_prefix = (member.id & 0xFFFF) << 48
         self._id_suffix = (environment.wall_ns() // 1_000_000 & 0xFF_FFFF_FFFF) << 8
 
@@ -343,7 +347,7 @@ class Runtime:
 
     def schedule_turn(self) -> None:
         """Have a turn soon."""
-        self._is_spare = False
+        self._is_spare, self._was_asked = False, True
         if not self._turn_due:
             self._turn_due = True
             self._gathering_s = self._loop.time()
@@ -363,7 +367,7 @@ class Runtime:
         other sockets bring is gathered first, so that they share a sync.
         """
         if self._turn_due and not self._crowded and 0 < len(self._queue) <= LONE_REQUESTS:
-            self.turn()
+            self._turn(is_lone=True)
             # The loop has still to call the turn that this was. There may be something left for it,
             # such as the question of a read that came meanwhile.
             has_more = self._turn_due or self.effects.is_syncing or self.member.node.has_ready()
@@ -409,6 +413,9 @@ class Runtime:
 
     def turn(self) -> None:
         """Take everything that is queued through the log and back; normally called by the loop."""
+        self._turn(is_lone=False)
+
+    def _turn(self, is_lone: bool) -> None:
         self._turn_due = False
         if self._stopped:
             return
@@ -430,8 +437,10 @@ class Runtime:
             effects.perform()
             if self._queue and not had_leader and self.member.leader_id != NONE:
                 more = True  # what waited for this election
-            for hook in self.after_turn:
-                hook()
+            if not is_lone or self._was_asked or self.member.others_applied != self._others_seen:
+                self._was_asked, self._others_seen = False, self.member.others_applied
+                for hook in self.after_turn:
+                    hook()
             self.mailbox.send_held()
         except Exception as error:  # a broken invariant or a failed write: stop before worse
             self._die(error)

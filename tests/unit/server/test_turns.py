@@ -286,18 +286,47 @@ def test_reads_are_refused_when_the_disk_hangs_for_longer_than_they_may_take(in_
     assert isinstance(outcome[0], TimedOut)
 
 
-def test_after_a_lone_proposal_the_loop_finds_nothing_left_to_do(lone):
-    runtime = lone["a"].engine.runtime
-    lone.run(0.05)  # between two heartbeats
+def hooked(cluster):
+    """A list that gets an item whenever the hooks behind a turn are called."""
+    cluster.run(0.05)  # between two heartbeats
     turns = []
-    runtime.after_turn.append(lambda: turns.append(lone.loop.time()))
-    arrive(lone, 1)
+    cluster["a"].engine.runtime.after_turn.append(lambda: turns.append(cluster.loop.time()))
+    return turns
+
+
+def lone_grant(runtime):
+    request_id = runtime.next_request_id()
+    grant = LeaseGrantRequest(ID=request_id >> 1, TTL=60).encode()
+    data = internal_request(request_id, LEASE_GRANT, grant)
+    runtime.propose(request_id, data, lambda context, outcome: None, None)
+    runtime.received()
+
+
+def test_after_a_lone_proposal_the_loop_finds_nothing_left_to_do(lone):
+    runtime, turns = lone["a"].engine.runtime, hooked(lone)
+    lone_grant(runtime)
     lone.run(0.001)
     assert len(turns) == 1
-    arrive(lone, 1)
+    lone_grant(runtime)
     runtime.schedule_turn()  # something else came up
     lone.run(0.001)
     assert len(turns) == 3
+
+
+def test_hooks_wait_for_the_next_tick_behind_a_lone_plain_put(lone):
+    turns = hooked(lone)
+    assert all(arrive(lone, 1))
+    lone.run(0.001)
+    assert not turns
+    lone.run(0.1)
+    assert turns
+
+
+def test_a_lone_put_that_takes_the_turn_of_something_else_calls_the_hooks(lone):
+    turns = hooked(lone)
+    lone["a"].engine.runtime.schedule_turn()
+    assert all(arrive(lone, 1))
+    assert len(turns) == 1
 
 
 def slices_in_one_go(runtime, jobs):
