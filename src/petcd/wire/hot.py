@@ -184,32 +184,34 @@ def _encode_kv(
 
 # (key start, key end, create_revision, mod_revision, version, value start, value end, lease)
 _Walk = tuple[int, int, int, int, int, int, int, int]
+# Not None: compiled code would have to make an object of each walk.
+_LOST: Final[_Walk] = (-1, 0, 0, 0, 0, 0, 0, 0)
 
 
-def _walk_kv(data: bytes) -> _Walk | None:
+def _walk_kv(data: bytes) -> _Walk:
     """Walk a KeyValue as ``encode_kv`` writes it: whole, or a tombstone (the key alone).
 
-    None when it is anything else.  An absent value has an empty range.
+    `_LOST` when it is anything else.  An absent value has an empty range.
     """
     size = len(data)
     try:
         if data[0] != 0x0A:
-            return None
+            return _LOST
         start, pos = data[1], 2
         if start > 127:
             start, pos = read_varint(data, 1)
         start, pos = pos, pos + start
         end = pos
         if end >= size:  # before indexing with it: a length may be huge
-            return (start, end, 0, 0, 0, end, end, 0) if end == size else None
+            return (start, end, 0, 0, 0, end, end, 0) if end == size else _LOST
         if data[pos] != 0x10:
-            return None
+            return _LOST
         create_revision, pos = read_varint(data, pos + 1)
         if data[pos] != 0x18:
-            return None
+            return _LOST
         mod_revision, pos = read_varint(data, pos + 1)
         if data[pos] != 0x20:
-            return None
+            return _LOST
         version, pos = read_varint(data, pos + 1)
         value_start = value_end = pos
         lease = 0
@@ -221,16 +223,16 @@ def _walk_kv(data: bytes) -> _Walk | None:
             if lease >= SIGN_64:
                 lease -= TWO_64
     except IndexError:
-        return None
+        return _LOST
     if pos != size or (create_revision | mod_revision | version) >= SIGN_64:
-        return None
+        return _LOST
     return start, end, create_revision, mod_revision, version, value_start, value_end, lease
 
 
 def decode_kv_meta(data: bytes) -> tuple[int, int, int, int]:
     """Read a KeyValue's (create_revision, mod_revision, version, lease)."""
     walk = _walk_kv(data)
-    if walk is None:
+    if walk[0] < 0:
         kv = KeyValue.decode(data)
         return kv.create_revision, kv.mod_revision, kv.version, kv.lease
     return walk[2], walk[3], walk[4], walk[7]
@@ -239,7 +241,7 @@ def decode_kv_meta(data: bytes) -> tuple[int, int, int, int]:
 def decode_kv_key_meta(data: bytes) -> tuple[bytes, int, int, int, int]:
     """Read a KeyValue's (key, create_revision, mod_revision, version, lease), not its value."""
     walk = _walk_kv(data)
-    if walk is None:
+    if walk[0] < 0:
         kv = KeyValue.decode(data)
         return kv.key, kv.create_revision, kv.mod_revision, kv.version, kv.lease
     return data[walk[0] : walk[1]], walk[2], walk[3], walk[4], walk[7]
@@ -248,7 +250,7 @@ def decode_kv_key_meta(data: bytes) -> tuple[bytes, int, int, int, int]:
 def decode_kv(data: bytes) -> tuple[bytes, int, int, int, bytes, int]:
     """Read a KeyValue: (key, create_revision, mod_revision, version, value, lease)."""
     walk = _walk_kv(data)
-    if walk is None:
+    if walk[0] < 0:
         kv = KeyValue.decode(data)
         return kv.key, kv.create_revision, kv.mod_revision, kv.version, kv.value, kv.lease
     return data[walk[0] : walk[1]], walk[2], walk[3], walk[4], data[walk[5] : walk[6]], walk[7]
@@ -257,13 +259,13 @@ def decode_kv(data: bytes) -> tuple[bytes, int, int, int, bytes, int]:
 def kv_key(data: bytes) -> bytes:
     """Read a KeyValue's key."""
     walk = _walk_kv(data)
-    return KeyValue.decode(data).key if walk is None else data[walk[0] : walk[1]]
+    return KeyValue.decode(data).key if walk[0] < 0 else data[walk[0] : walk[1]]
 
 
 def kv_value(data: bytes) -> bytes:
     """Read a KeyValue's value."""
     walk = _walk_kv(data)
-    return KeyValue.decode(data).value if walk is None else data[walk[5] : walk[6]]
+    return KeyValue.decode(data).value if walk[0] < 0 else data[walk[5] : walk[6]]
 
 
 def kv_without_value(data: bytes) -> bytes:

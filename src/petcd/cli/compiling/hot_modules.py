@@ -31,7 +31,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "h2_stream", "h2_output", "call", "client_call", "client_heads", "hpack", "huffman",
         "grpc_answers", "request_head", "head_cache", "timed_heads", "h2_timeouts", "router",
         "deadlines", "abuse_limits", "http", "http1_server", "http1_responder", "http1_head",
-        "http1_body",
+        "http1_body", "listener", "server_connection",
     ),
     "client/blocking": ("connection", "pool"),
     "peer": ("messages", "streams"),
@@ -42,6 +42,7 @@ HOT: dict[str, tuple[str, ...]] = {
     ),
     "member": ("apply", "member", "meta", "put_runs", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
+    "api": ("http",),
     "api/v3": ("kv",),
     "api/v2": (
         "keys", "answers", "go_json", "keys_request", "form", "endpoints",

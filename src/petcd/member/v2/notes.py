@@ -15,6 +15,7 @@ and lives as long as one of them can be read or watched.
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Generator, Iterator
 from struct import Struct
 from typing import Final
@@ -103,20 +104,22 @@ class Note:
 class Notes:
     """The bucket of notes."""
 
-    __slots__ = ("_any", "_backend", "_trimmed")
+    __slots__ = ("_backend", "_newest", "_trimmed")
 
     def __init__(self, backend: Buckets) -> None:
         self._backend = backend
-        self._any = True
+        self._newest = sys.maxsize  # no note is of a later revision
         self._trimmed = 0  # up to here notes were looked through since the start
 
     def load(self) -> None:
-        """Look whether there are notes at all; without one, looking for them costs nothing."""
-        self._any = any(True for _ in self._backend.scan(BUCKET, b"", None, 1))
+        """Find the newest note: to look for one behind it costs nothing."""
+        self._newest = 0
+        for rows in self._backend.scan_chunks(BUCKET, b"", None):
+            self._newest = int.from_bytes(rows[-1][0], "big")
 
     def get(self, revision: int) -> Note | None:
         """The note of a revision."""
-        if not self._any:
+        if revision > self._newest:
             return None
         data = self._backend.get(BUCKET, revision.to_bytes(8, "big"))
         return None if data is None else Note.decode(data)
@@ -124,7 +127,7 @@ class Notes:
     def put(self, revision: int, note: Note, proves: bool = False) -> None:
         """Write a note, unless it says nothing and proves no markers."""
         if proves or note.says_something:
-            self._any = True
+            self._newest = max(self._newest, revision)
             self._backend.put(BUCKET, revision.to_bytes(8, "big"), note.encode())
 
     def scan(self) -> Iterator[tuple[int, Note]]:
