@@ -71,7 +71,6 @@ class RawNode:
     __slots__ = (
         "_apply_index",
         "_apply_payload",
-        "_apply_size",
         "_async",
         "_last_commit",
         "_last_lead",
@@ -102,7 +101,6 @@ class RawNode:
         self._stable_log_term = 0
         self._stable_snapshot: Snapshot | None = None
         self._apply_index = 0
-        self._apply_size = 0
         self._apply_payload = 0
 
     def bootstrap(self, peers: list[Peer]) -> None:
@@ -230,11 +228,12 @@ class RawNode:
         if r.read_states:
             ready.read_states = r.read_states
             r.read_states = []
-        size = log.applying_bytes(committed) if committed else 0
+        # Otherwise all of them are applied before the next Ready, and their sum decides nothing.
+        size = log.applying_bytes(committed) if committed and self._async else 0
         if self._async:
             self._order_storage_work(ready)
         else:
-            self._note_for_advance(ready, size)
+            self._note_for_advance(ready)
         r.msgs_after_append = []
         unstable.accept_in_progress()
         if committed:
@@ -260,7 +259,7 @@ class RawNode:
         if ready.committed_entries:
             ready.messages.append(storage_apply_message(r, ready.committed_entries))
 
-    def _note_for_advance(self, ready: Ready, size: int) -> None:
+    def _note_for_advance(self, ready: Ready) -> None:
         """Promises to others go out with this Ready; those to ourselves wait for advance()."""
         r = self.raft
         if (
@@ -284,7 +283,6 @@ class RawNode:
         committed = ready.committed_entries
         if committed:
             self._apply_index = committed[-1].index
-            self._apply_size = size
             if r.max_uncommitted_size < NO_LIMIT:
                 self._apply_payload = payloads_size(committed)
 
@@ -309,7 +307,7 @@ class RawNode:
         if self._apply_index:
             index = self._apply_index
             self._apply_index = 0
-            apply_done(r, index, self._apply_size, self._apply_payload)
+            apply_done(r, index, 0, self._apply_payload)
 
     def status(self) -> Status:
         """A copy of what is worth showing; the progress of the others only on a leader."""
