@@ -23,3 +23,13 @@ def test_an_answer_has_its_own_status_and_headers_whatever_the_last_one_had() ->
         site.responders[-1].send(status, headers, b"")
         first, second, *_ = site.take().split(b"\r\n")
         assert (int(first.split()[1]), second) == (status, b"X-Count: " + count)
+
+
+def test_headers_that_change_places_or_number_are_written_as_given() -> None:
+    site = Site(wait=True)
+    a, b = (b"x-a", b"1"), (b"x-b", b"2")
+    for headers in ([a, b], [b, a], [b], [b, b], [], [a, b], [a, (b"x-b", b"3")]):
+        site.say(GET)
+        site.responders[-1].send(200, headers, b"")
+        lines = [line for line in site.take().split(b"\r\n") if line.startswith(b"X-")]
+        assert lines == [name.upper() + b": " + value for name, value in headers]
