@@ -1,8 +1,8 @@
 """Backend commits off the request path.
 
-Writes wait in the backend's buffer, where reads see them. Every 100 ms, or after 10,000 of them,
-the buffer becomes one LMDB transaction, written and synced by a worker thread. The log is durable
-already, so nothing is lost if the process dies first: the entries are applied again.
+Writes wait in the backend's buffer, where reads see them. Every 100 ms, or after 10,000 of them
+or 4 MiB, the buffer becomes one LMDB transaction, written and synced by a worker thread. The log is
+durable already, so nothing is lost if the process dies first: the entries are applied again.
 
 Law: `synced_index` is the applied index that the disk certainly holds; log segments may only be
 released up to there. One commit runs at a time. What is written meanwhile is in the next one, also
@@ -15,6 +15,9 @@ from concurrent.futures import Future
 
 from petcd.server.loop_and_clocks import Environment
 from petcd.storage.backend import Backend, Batch
+
+# A commit holds its rows twice, in the buffer and in LMDB's pages.
+COMMIT_BYTES = 4 << 20
 
 
 class Committer:
@@ -49,11 +52,15 @@ class Committer:
         self._waiting: list[tuple[int, Callable[[], None]]] = []
 
     def maybe_commit(self) -> None:
-        """Commit when enough operations or enough time have gathered."""
+        """Commit when enough operations, bytes or time have gathered."""
         pending = self._backend.pending
         if not pending or self._running or self._held:
             return
-        if pending >= self._operations_max or self._loop.time() - self._last_s >= self._interval_s:
+        if (
+            pending >= self._operations_max
+            or self._loop.time() - self._last_s >= self._interval_s
+            or self._backend.pending_bytes() >= COMMIT_BYTES
+        ):
             self._start()
 
     def when_synced(self, done: Callable[[], None]) -> None:

@@ -77,6 +77,10 @@ class Backend(Buckets, Protocol):
     def pending(self) -> int:
         """Operations since the last ``begin_commit``."""
 
+    def pending_bytes(self) -> int:
+        """Estimate of what the pending writes, those under way included, take in the file."""
+        ...
+
     def begin_commit(self) -> Batch | None:
         """Take the pending writes; None when there are none, or when it may not be done now."""
 

@@ -4,7 +4,7 @@ from concurrent.futures import Future
 
 import pytest
 
-from petcd.server.committer import Committer
+from petcd.server.committer import COMMIT_BYTES, Committer
 from petcd.server.loop_and_clocks import Environment
 from petcd.storage.memory import MemoryBackend
 
@@ -214,3 +214,11 @@ def test_an_install_tells_those_who_wait_for_what_it_holds(rig):
     assert told == [1] and rig.committer.synced_index == rig.applied + 5
     rig.committer.resume()
     assert not rig.executor.work
+
+
+def test_long_values_do_not_wait_for_the_interval():
+    rig = Rig(operations_max=100)
+    for key, commits in ((b"a", 0), (b"b", 1)):
+        rig.backend.put(b"meta", key, bytes(COMMIT_BYTES // 2))
+        rig.committer.maybe_commit()
+        assert len(rig.executor.work) == commits
