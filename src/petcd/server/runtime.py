@@ -56,6 +56,8 @@ BATCH_PROPOSALS_MAX: Final = 1_000
 BATCH_BYTES_MAX: Final = 4 << 20
 # So many proposals are enough for a sync.
 GATHERED_PROPOSALS: Final = 64
+# Longer proposals, one after the other, fill memory before the next tick has the log cut.
+SLIGHT_BYTES: Final = 4096
 # Who waits for the outcome of a proposal that was given up.
 _NOBODY: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
 # How long a slice of background work may hold the loop between two looks at the sockets.
@@ -110,9 +112,7 @@ class Runtime:
         self.max_txn_ops = max_txn_ops
         self.room_bytes = room()
         self.quota_bytes = quota_bytes
-        # Not behind a lone client's plain put, which changes nothing but a key: they would take a
-        # tenth of its time. The next tick's turn makes up for it.
-        self.after_turn: list[Callable[[], None]] = []
+        self.after_turn: list[Callable[[], None]] = []  # but see `_turn`
         # Called before a turn when no worker is at the WAL. On a slow disk one is at the end of
         # every turn, as long as there is something to write.
         self.wal_is_free: Callable[[], None] = lambda: None
@@ -152,8 +152,7 @@ class Runtime:
         # when the process was stopped in between.
         self._gathering_s = environment.loop.time()
         self._crowded = self._stopped = self._is_spare = False
-        self._was_asked = True  # for a turn, since the hooks ran; proposals do not count
-        self._others_seen = 0  # `Member.others_applied` when they ran
+        self._others_seen = -1  # `Member.others_applied` when the hooks ran; -1: they are due
         self._id_prefix = (member.id & 0xFFFF) << 48
         self._id_suffix = (environment.wall_ns() // 1_000_000 & 0xFF_FFFF_FFFF) << 8
 
@@ -347,7 +346,7 @@ class Runtime:
 
     def schedule_turn(self) -> None:
         """Have a turn soon."""
-        self._is_spare, self._was_asked = False, True
+        self._is_spare, self._others_seen = False, -1
         if not self._turn_due:
             self._turn_due = True
             self._gathering_s = self._loop.time()
@@ -367,7 +366,7 @@ class Runtime:
         other sockets bring is gathered first, so that they share a sync.
         """
         if self._turn_due and not self._crowded and 0 < len(self._queue) <= LONE_REQUESTS:
-            self._turn(is_lone=True)
+            self._turn(is_slight=len(self._queue) == 1 and len(self._queue[0]) <= SLIGHT_BYTES)
             # The loop has still to call the turn that this was. There may be something left for it,
             # such as the question of a read that came meanwhile.
             has_more = self._turn_due or self.effects.is_syncing or self.member.node.has_ready()
@@ -413,9 +412,11 @@ class Runtime:
 
     def turn(self) -> None:
         """Take everything that is queued through the log and back; normally called by the loop."""
-        self._turn(is_lone=False)
+        self._turn(is_slight=False)
 
-    def _turn(self, is_lone: bool) -> None:
+    def _turn(self, is_slight: bool) -> None:
+        """`is_slight`: it is for one short proposal. If that is a plain put, it changes nothing but
+        a key, and the hooks would take a tenth of its time: they wait for the next tick."""
         self._turn_due = False
         if self._stopped:
             return
@@ -437,8 +438,8 @@ class Runtime:
             effects.perform()
             if self._queue and not had_leader and self.member.leader_id != NONE:
                 more = True  # what waited for this election
-            if not is_lone or self._was_asked or self.member.others_applied != self._others_seen:
-                self._was_asked, self._others_seen = False, self.member.others_applied
+            if not is_slight or self.member.others_applied != self._others_seen:
+                self._others_seen = self.member.others_applied
                 for hook in self.after_turn:
                     hook()
             self.mailbox.send_held()

@@ -11,7 +11,7 @@ import pytest
 from petcd.member.apply import LEASE_GRANT
 from petcd.member.errors import TimedOut
 from petcd.server.busy_polling import BusyPolling
-from petcd.server.runtime import EARNED_SLICES_MAX, GATHERED_PROPOSALS
+from petcd.server.runtime import EARNED_SLICES_MAX, GATHERED_PROPOSALS, SLIGHT_BYTES
 from petcd.server.slow_requests import SlowRequests
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
@@ -321,6 +321,13 @@ def test_hooks_wait_for_the_next_tick_behind_a_lone_plain_put(lone):
     assert not turns
     lone.run(0.1)
     assert turns
+
+
+def test_a_long_put_calls_the_hooks_which_cut_the_log(lone):
+    turns = hooked(lone)
+    outcome = lone.put("a", b"k", bytes(SLIGHT_BYTES))
+    lone["a"].engine.runtime.received()
+    assert outcome and len(turns) == 1
 
 
 def test_a_lone_put_that_takes_the_turn_of_something_else_calls_the_hooks(lone):
