@@ -15,8 +15,7 @@ from petcd.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal, parse_put
 
-PUT: Final = 4  # the field of InternalRaftRequest
-PUT_TAG: Final = 0x22
+PUT_TAG: Final = 0x22  # of the field `put` of InternalRaftRequest
 # Entries are known by their bytes; longer ones take more time to hash than to parse.
 KNOWN_BYTES_MAX: Final = 1024
 # More than a few batches have. Entries that never came are forgotten when there are so many.
@@ -81,7 +80,7 @@ class PutRuns:
 def _plain_put(data: bytes) -> PlainPut | None:
     try:
         request_id, field_number, body = parse_internal(data)
-        if field_number != PUT:
+        if field_number != PUT_TAG >> 3:
             return None
         key, value, lease, prev_kv, ignore_value, ignore_lease = parse_put(body)
     except DecodeError:
