@@ -87,6 +87,8 @@ class Listener:
         self._gone_sent = 0
         self._all_gone: asyncio.Future[None] | None = None
         self.held = False
+        self.is_closed = False
+        """A socket that was accepted just before comes a turn or two later, and must go too."""
         self.farewell = ""
         """Why it stops, once it does."""
         self._date = b""
@@ -174,6 +176,7 @@ class Listener:
 
     async def close(self) -> None:
         """Stop listening and cut every connection."""
+        self.is_closed = True
         for server in self._servers:
             server.close()
         for timer in (self._sweeper, self._timer):

@@ -86,6 +86,9 @@ class ServerConnection(asyncio.Protocol):
         self.transport = cast(asyncio.Transport, transport)
         self.since = self.time()
         listener = self.listener
+        if listener.is_closed:
+            self.transport.abort()
+            return
         if len(listener.connections) >= listener.limits.max_connections:
             listener.refused += 1
             self.transport.abort()

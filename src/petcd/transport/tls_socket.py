@@ -62,7 +62,10 @@ class TlsSocket(asyncio.Protocol):
         if isinstance(name, tuple):
             self._host = name[0]
             self._peer = address_text(name)
-        self._listener.handshakes.begin(self)
+        if self._listener.is_closed:
+            self.abort()
+        else:
+            self._listener.handshakes.begin(self)
 
     def data_received(self, data: bytes) -> None:
         if self._ready:

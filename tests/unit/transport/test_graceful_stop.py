@@ -1,6 +1,8 @@
 """A listener that stops serves those who have connected and have still to say what they want."""
 
 import asyncio
+import contextlib
+import socket
 
 import pytest
 from certificates import Authority
@@ -64,3 +66,20 @@ def test_a_client_that_says_nothing_is_waited_for_half_a_second():
         writer.close()
 
     asyncio.run(run())
+
+
+@pytest.mark.parametrize("secure", [False, True])
+@pytest.mark.parametrize("turns", range(4))
+def test_a_socket_that_is_accepted_just_before_the_end_goes_too(contexts, secure, turns):
+    async def run():
+        listener = Listener(Router())
+        address = await listener.start("127.0.0.1", 0, contexts[0] if secure else None)
+        with socket.create_connection(address, timeout=5) as client:
+            for _ in range(turns):
+                await asyncio.sleep(0)
+            await listener.close()
+            with contextlib.suppress(ConnectionResetError):
+                assert await asyncio.to_thread(client.recv, 1) == b""
+        assert not listener.connections and not listener.handshakes
+
+    pytest.importorskip("uvloop").run(run())
