@@ -91,7 +91,7 @@ class Member:
         self.slow_disk(self._pace.sync_s)
 
     async def stop(self) -> None:
-        """End in order: another member leads, calls are answered, everything is durable."""
+        """End in order, with all others: calls are answered, everything is durable."""
         await self._end(abruptly=False)
 
     async def kill(self) -> None:
@@ -119,7 +119,7 @@ class Member:
         elif abruptly or not self._has_started:
             await server.kill()
         else:
-            await server.stop()
+            await server.stop(hand_over=False)
         if self._log is not None:
             self._log.close()
         self.failure, self._burial = "", None

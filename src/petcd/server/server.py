@@ -416,10 +416,11 @@ class Server:
         if self._audit is not None:
             self._audit.reopen()
 
-    async def stop(self) -> None:
-        """Stop serving, make everything durable and let the data directory go."""
+    async def stop(self, *, hand_over: bool = True) -> None:
+        """Stop serving, make everything durable and let the data directory go. A leader does not
+        `hand_over` to members that are known to stop as well."""
         engine = self._engine
-        if engine is not None:
+        if engine is not None and hand_over:
             await self._hand_over(engine)
         if self._listener is not None and engine is not None:
             farewell = status_of(Stopped())[1]

@@ -11,8 +11,8 @@ import threading
 import time
 from types import SimpleNamespace
 
+import open_files
 import pytest
-from open_files import open_files
 
 import petcd
 from petcd.client.errors import ClientError
@@ -36,21 +36,41 @@ def test_a_put_is_answered_within_a_tenth_of_a_second(connect):
     assert any(took_s() < 0.1 for _ in range(30))  # the machine may be busy
 
 
+USE_AND_LOOK = """
+import os, sys, threading
+from open_files import open_files
+import petcd
+
+with petcd.Server():  # what is imported and made once
+    pass
+threads, files = threading.enumerate(), open_files()
+options = {"members": int(sys.argv[1]), "tls": True, "users": {"root": "secret"}}
+with petcd.Server(data_dir=sys.argv[2], unsafe_no_fsync=True, **options) as server:
+    with server.client() as client:
+        client.get("a")
+    folder = os.path.dirname(server.ca)
+assert threading.enumerate() == threads
+assert open_files() == files, open_files().items() ^ files.items()
+assert not os.path.exists(folder)
+"""
+
+
 @pytest.mark.parametrize("members", [1, 3])
-def test_nothing_of_it_is_left(connect, members, tmp_path):
-    with petcd.Server():  # what is imported and made once
-        pass
-    threads, files = threading.enumerate(), open_files()
-    options = {"members": members, "tls": True, "users": {"root": "secret"}}
-    with petcd.Server(data_dir=tmp_path, unsafe_no_fsync=True, **options) as server:
-        client = connect(server, ca=server.ca, user="root", password="secret")
-        client.put(b"a")
-        client.channel.close()
-        folder = os.path.dirname(server.ca)
-    # What other tests left may have gone meanwhile.
-    assert not set(threading.enumerate()) - set(threads)
-    assert not open_files().items() - files.items()
-    assert not os.path.exists(folder)
+def test_nothing_of_it_is_left(members, tmp_path):
+    """In a process of its own: the servers of other tests open sockets at any time."""
+    command = [sys.executable, "-W", "error", "-c", USE_AND_LOOK, str(members), str(tmp_path)]
+    folder = os.path.dirname(open_files.__file__)
+    ended = subprocess.run(command, capture_output=True, text=True, cwd=folder)
+    assert ended.returncode == 0, ended.stderr
+    assert "ResourceWarning" not in ended.stderr
+
+
+def test_members_that_all_stop_hand_nothing_over(caplog, tmp_path):
+    with petcd.Server(members=3, data_dir=tmp_path, unsafe_no_fsync=True) as server:
+        server.leader()
+        caplog.set_level(logging.INFO, "petcd")
+    assert any("closed etcd server" in message for message in caplog.messages)
+    assert not [message for message in caplog.messages if "leadership transfer" in message]
 
 
 def test_what_belongs_to_the_program_stays_as_it_is():
