@@ -26,6 +26,7 @@ from petcd.client.dialing import Clock
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
 from petcd.client.methods import Metadata
+from petcd.client.quick_answers import QuickAnswers, may_look
 from petcd.transport.client_call import ClientCall
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED
 from petcd.transport.h2_client import Http2ClientEngine
@@ -57,6 +58,7 @@ class Connection:
         "_at_once",
         "_pinged_at",
         "_poll",
+        "_quick",
         "_read_at",
         "_unsent",
         "_writing",
@@ -105,6 +107,8 @@ class Connection:
         self._writing = False
         self._poll = select.poll()
         self._poll.register(sock.fileno(), select.POLLIN)
+        is_near = self._at_once and may_look(sock)
+        self._quick = QuickAnswers(self._poll.poll, time.perf_counter) if is_near else None
 
     @property
     def closed(self) -> bool:
@@ -147,6 +151,8 @@ class Connection:
         if call.status is None and (timeout_s is None or timeout_s > RECEIVE_S):
             self._write()
             if self._at_once and not self._writing and not self.engine.closed:
+                if self._quick is not None:
+                    self._quick.wait()
                 self._read(0)  # all of the answer mostly
         if call.status is None:
             self._run(call, until)

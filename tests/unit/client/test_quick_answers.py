@@ -1,0 +1,108 @@
+"""When the blocking client stays awake for an answer, and what that may cost."""
+
+import socket
+from types import SimpleNamespace
+
+import pytest
+
+from petcd.client import quick_answers
+from petcd.client.blocking.connection import Connection
+from petcd.client.dialing import connect_any
+from petcd.client.quick_answers import LOOK_S, REST_MAX, REST_MIN, QuickAnswers, may_look
+
+QUICK_S, SLOW_S = LOOK_S / 3, LOOK_S * 3
+
+
+@pytest.fixture(autouse=True)
+def threads(monkeypatch):
+    others = []
+    monkeypatch.setattr(quick_answers, "_thread", SimpleNamespace(_count=others.__len__))
+    monkeypatch.delenv("PETCD_CLIENT_POLL", raising=False)
+    return others
+
+
+class Caller:
+    def __init__(self):
+        self.now = self.due = 0.0
+        self.answers = QuickAnswers(self.look, lambda: self.now)
+
+    def look(self, timeout_ms):
+        assert timeout_ms == 0
+        self.now += LOOK_S / 100
+        return self.now >= self.due
+
+    def awake_s(self, answers_s):
+        """How long it looks for each of the answers that take so long."""
+        spent = []
+        for answer_s in answers_s:
+            began, self.due = self.now, self.now + answer_s
+            self.answers.wait()
+            spent.append(self.now - began)
+        return spent
+
+
+def test_quick_answers_are_looked_for_but_not_the_first():
+    spent = Caller().awake_s([QUICK_S] * 100)
+    assert not any(spent[:REST_MIN])
+    assert all(QUICK_S <= each < 1.1 * QUICK_S for each in spent[REST_MIN:])
+
+
+@pytest.mark.parametrize("pattern", [[SLOW_S], [QUICK_S, SLOW_S], [QUICK_S] * 4 + [SLOW_S]])
+def test_slow_answers_cost_next_to_nothing(pattern):
+    spent = Caller().awake_s(pattern * (20_000 // len(pattern)))
+    assert max(spent) < 1.1 * LOOK_S
+    assert sum(spent) / len(spent) < LOOK_S / 100
+
+
+def test_a_slow_one_now_and_then_changes_nothing():
+    caller = Caller()
+    caller.awake_s([QUICK_S] * 100)
+    assert all(caller.awake_s(([SLOW_S] + [QUICK_S] * 20) * 50))
+
+
+def test_it_looks_again_when_answers_have_become_quick():
+    caller = Caller()
+    caller.awake_s([SLOW_S] * 20_000)
+    assert all(caller.awake_s([QUICK_S] * 2 * REST_MAX)[REST_MAX:])
+    caller.awake_s([SLOW_S] * 4)
+    assert all(caller.awake_s([QUICK_S] * 100)[2 * REST_MIN :])  # the long rests are forgotten
+
+
+def test_it_never_looks_beside_other_threads(threads):
+    threads.append("another")
+    assert not any(Caller().awake_s([QUICK_S] * 100))
+
+
+@pytest.mark.parametrize(
+    ("peer", "own", "is_near"),
+    [
+        (("127.0.0.2", 1), ("127.0.0.1", 2), True),
+        (("::1", 1, 0, 0), ("::1", 2, 0, 0), True),
+        (("192.0.2.1", 1), ("192.0.2.1", 2), True),
+        (("192.0.2.1", 1), ("192.0.2.2", 2), False),
+        ("/run/etcd.sock", "", True),
+    ],
+)
+def test_only_members_on_this_machine_are_near(peer, own, is_near):
+    assert may_look(SimpleNamespace(getpeername=lambda: peer, getsockname=lambda: own)) == is_near
+
+
+def test_a_socket_that_is_lost_is_not():
+    with socket.socket() as sock:
+        assert not may_look(sock)
+
+
+@pytest.mark.parametrize(("setting", "waits"), [("", 3), ("0", 0)])
+def test_a_connection_looks_unless_it_is_forbidden(serve, monkeypatch, setting, waits):
+    server = serve()
+    server.unary(b"/t.T/Echo", lambda call, body: call.reply(body))
+    server.start()
+    seen = []
+    monkeypatch.setenv("PETCD_CLIENT_POLL", setting)
+    monkeypatch.setattr(QuickAnswers, "wait", lambda self: seen.append(self))
+    connection = Connection(sock=connect_any([server.endpoint], None, float)[1], authority="test")
+    try:
+        assert [connection.unary(b"/t.T/Echo", b"a", 5.0) for _ in range(3)] == [b"a"] * 3
+    finally:
+        connection.close()
+    assert len(seen) == waits
