@@ -6,6 +6,7 @@ log of single requests.
 """
 
 import asyncio
+import math
 import re
 import shutil
 import statistics
@@ -61,11 +62,19 @@ async def put_load(server: Server, shape: Shape, url: str = "") -> Figures:
 async def range_load(
     server: Server, shape: Shape, url: str = "", message: bytes = one_range()
 ) -> Figures:
-    """Reads the one key that the put loads write."""
-    figures, data_bytes = await run(server, RANGE, message, shape, url)
-    if data_bytes < shape.requests * PUT_VALUE_BYTES:
-        raise LoadFailed(f"{server.kind}: {shape.requests} ranges gave {data_bytes} bytes")
-    return figures
+    """Reads the one key that the put loads write.
+
+    h2load's log costs it a system call for each request, and at this rate all of its core. So many
+    ranges in flight are asked twice: with the log for the latencies, without it for the rate.
+    """
+    runs = [await run(server, RANGE, message, shape, url)]
+    if shape.streams > 1:
+        runs.append(await run(server, RANGE, message, shape, url, logged=False))
+    for _, data_bytes in runs:
+        if data_bytes < shape.requests * PUT_VALUE_BYTES:
+            raise LoadFailed(f"{server.kind}: {shape.requests} ranges gave {data_bytes} bytes")
+    first, last = runs[0][0], runs[-1][0]
+    return last._replace(p50_ms=first.p50_ms, p99_ms=first.p99_ms)
 
 
 async def put_once(server: Server) -> None:
@@ -82,25 +91,28 @@ async def current_revision(server: Server) -> int:
 
 
 async def run(
-    server: Server, path: str, message: bytes, shape: Shape, url: str = ""
+    server: Server, path: str, message: bytes, shape: Shape, url: str = "", logged: bool = True
 ) -> tuple[Figures, int]:
     """Sends the same message over and over; returns figures and the bytes of data that came."""
     with tempfile.TemporaryDirectory() as folder:
-        body, log = Path(folder) / "body", Path(folder) / "log"
+        body, log = Path(folder) / "body", Path(folder) / "log" if logged else None
         body.write_bytes(b"\0" + len(message).to_bytes(4, "big") + message)
         where = (url or f"http://127.0.0.1:{server.port}") + path
         return await measured(server, shape, h2load_command(where, shape, body, log))
 
 
 async def measured(server: Server, shape: Shape, command: list[str]) -> tuple[Figures, int]:
-    """Runs h2load, which is told a log file; returns figures and the bytes of data that came."""
-    log = Path(command[command.index("--log-file") + 1])
+    """Runs h2load; returns figures and the bytes of data that came. Without a log file there are
+    no latencies: NaN."""
     before = server.usage().cpu_s
     output = await finished(command)
     if command[-1].startswith("https:"):
         expect(r"TLS Protocol: (TLSv1\.[23])", output)
     cpu_s = server.usage().cpu_s - before
-    latencies_us = sorted(int(line.split("\t")[2]) for line in log.read_text().splitlines())
+    latencies_us = [math.nan]
+    if "--log-file" in command:
+        lines = Path(command[command.index("--log-file") + 1]).read_text().splitlines()
+        latencies_us = sorted(float(line.split("\t")[2]) for line in lines)
     check_all_succeeded(server, shape, output)
     per_second = float(expect(r"finished in [^,]*, ([\d.]+) req/s", output))
     data_bytes = int(expect(r"\((\d+)\) data", output))
@@ -108,11 +120,12 @@ async def measured(server: Server, shape: Shape, command: list[str]) -> tuple[Fi
     return Figures(per_second, p50, p99, cpu_s / shape.requests * 1e6), data_bytes
 
 
-def h2load_command(url: str, shape: Shape, body: Path, log: Path) -> list[str]:
+def h2load_command(url: str, shape: Shape, body: Path, log: Path | None) -> list[str]:
     return [
         "h2load",
         *("-n", str(shape.requests), "-c", str(shape.connections), "-m", str(shape.streams)),
-        *("-t", "1", "-d", str(body), "--log-file", str(log)),
+        *("-t", "1", "-d", str(body)),
+        *(("--log-file", str(log)) if log else ()),
         *("-H", "content-type: application/grpc", "-H", "te: trailers"),
         url,
     ]
