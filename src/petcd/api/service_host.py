@@ -5,7 +5,7 @@ coroutines: an outcome belongs to a batch of hundreds, and one plain call each i
 afford.
 """
 
-from collections.abc import Callable, Generator, Sequence
+from collections.abc import Callable, Generator, Iterable, Sequence
 from typing import Any, Protocol
 
 from petcd.auth import Identity
@@ -231,6 +231,16 @@ class Host(Protocol):
 
     def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
         """Put an encoded internal request into the log and call back with its outcome."""
+        ...
+
+    def next_request_ids(self, count: int) -> int:
+        """The first of so many request ids that count up."""
+        ...
+
+    def propose_each(
+        self, first_id: int, payloads: list[bytes], finish: Finish, contexts: Iterable[Any]
+    ) -> None:
+        """`propose` for requests whose ids count up."""
         ...
 
     def read(self, serve: Callable[[Any, object], None], context: Any) -> None:

@@ -14,16 +14,28 @@ from petcd.mvcc.store import Store
 from petcd.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal, parse_put
+from petcd.wire.hot_puts import PlainPuts
 
 PUT_TAG: Final = 0x22  # of the field `put` of InternalRaftRequest
 # Entries are known by their bytes; longer ones take more time to hash than to parse.
 KNOWN_BYTES_MAX: Final = 1024
 # More than a few batches have. Entries that never came are forgotten when there are so many.
 KNOWN_MAX: Final = 10_000
+BATCHED_BYTES_MAX: Final = 8 << 20
 
 # (request id, key, value); of any length, so that compiled code does not take it apart and
 # make it again at each step.
 PlainPut = tuple[Any, ...]
+
+
+class _Batch:
+    """Plain puts that were proposed together; their request ids count up."""
+
+    def __init__(self, first_id: int, payloads: list[bytes], puts: PlainPuts) -> None:
+        self.first_id = first_id
+        self.payloads = payloads
+        self.puts = puts
+        self.cost = PUT_OVERHEAD_BYTES * len(payloads) + puts.size
 
 
 class PutRuns:
@@ -32,6 +44,8 @@ class PutRuns:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._known: dict[bytes, PlainPut] = {}
+        self._batches: dict[bytes, _Batch] = {}  # by their first entry
+        self._batched_bytes = 0
 
     def remember(self, data: bytes, put: PlainPut) -> None:
         """This member proposes `data`, which says `put`: it need not be parsed again."""
@@ -39,6 +53,13 @@ class PutRuns:
             if len(self._known) >= KNOWN_MAX:
                 self._known.clear()
             self._known[data] = put
+
+    def remember_batch(self, first_id: int, payloads: list[bytes], puts: PlainPuts) -> None:
+        """The same for puts that are proposed together, and are likely to come so."""
+        if self._batched_bytes >= BATCHED_BYTES_MAX:
+            self._batches, self._batched_bytes = {}, 0
+        batch = self._batches[payloads[0]] = _Batch(first_id, payloads, puts)
+        self._batched_bytes += batch.cost
 
     def apply(
         self, entries: list[Entry], start: int, room_bytes: int
@@ -52,11 +73,23 @@ class PutRuns:
         revision = self._store.revision
         keys: list[bytes] = []
         values: list[bytes] = []
-        for place in range(start, len(entries)):
+        place = start
+        while place < len(entries):
             entry = entries[place]
             data = entry.data
             if entry.type or not data or data[0] != PUT_TAG:
                 break
+            batch = self._take_batch(entries, place) if self._batches else None
+            if batch is not None and batch.cost < room_bytes:
+                count = len(batch.payloads)
+                ids = range(batch.first_id, batch.first_id + count)
+                outcomes += zip(ids, range(revision + 1, revision + 1 + count), strict=True)
+                keys += batch.puts.keys
+                values += batch.puts.values
+                room_bytes -= batch.cost
+                revision += count
+                place += count
+                continue
             put = known.pop(data, None) if known else None
             if put is None:
                 put = _plain_put(data)
@@ -69,12 +102,24 @@ class PutRuns:
                 break
             room_bytes -= cost
             revision += 1
+            place += 1
             outcomes.append((put[0], revision))
             keys.append(key)
             values.append(value)
         if keys:
             self._store.put_each(keys, values)
         return outcomes, room_bytes
+
+    def _take_batch(self, entries: list[Entry], start: int) -> _Batch | None:
+        """The one that begins at `start`, if all of it stands there and no key has a lease."""
+        batch = self._batches.pop(entries[start].data, None)
+        if batch is None:
+            return None
+        keys, leased = batch.puts.keys, self._store.leases_by_key
+        self._batched_bytes -= batch.cost
+        found = [entry.data for entry in entries[start : start + len(keys)] if not entry.type]
+        is_plain = not leased or leased.keys().isdisjoint(keys)
+        return batch if is_plain and found == batch.payloads else None
 
 
 def _plain_put(data: bytes) -> PlainPut | None:

@@ -36,7 +36,7 @@ from petcd.mvcc.revision import (
     row_key,
     tombstone_value,
 )
-from petcd.wire.hot import encode_kv
+from petcd.wire.hot_puts import PairEncoder
 
 _pack_row: Final = Struct(">Q9s").pack
 
@@ -63,6 +63,7 @@ class KeySpace:
     """See the module's text."""
 
     __slots__ = (
+        "_encoder",
         "backend",
         "changes",
         "compact_revision",
@@ -86,6 +87,7 @@ class KeySpace:
         self.changes: list[Change] = []
         self.pins: list[int] = []
         self.counts = Counts()
+        self._encoder = PairEncoder()
 
     # ------------------------------------------------------------ writing
 
@@ -98,13 +100,13 @@ class KeySpace:
         entry = index.live.get(key)
         prev: tuple[int, int] | None
         if entry is None:
-            kv = encode_kv(key, main, main, 1, value, lease)
+            kv = self._encoder.encode(key, main, main, 1, value, lease)
             index.add(key, main, sub)
             prev = None
         else:
             create, version, prev_main, prev_sub, key = entry
             version += 1
-            kv = encode_kv(key, create, main, version, value, lease)
+            kv = self._encoder.encode(key, create, main, version, value, lease)
             index.supersede(entry, main)
             index.live[key] = (create, version, main, sub, key)
             prev = (prev_main, prev_sub) if prev_main < main else index.at(key, main - 1)
@@ -119,7 +121,7 @@ class KeySpace:
     def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
         """``put`` of pairs without leases, old or new, at (first, 0), (first + 1, 0) ..."""
         index, changes, hidden = self.index, self.changes, self.hidden.revisions
-        live = index.live
+        live, encoder = index.live, self._encoder
         rows: list[bytes] = []
         kvs: list[bytes] = []
         main, size = first, 0
@@ -127,17 +129,17 @@ class KeySpace:
             size += len(key) + len(value)
             entry = live.get(key)
             if entry is None:
-                kv = encode_kv(key, main, main, 1, value, 0)
+                kv = encoder.encode(key, main, main, 1, value, 0)
                 index.add(key, main, 0)
                 changes.append(Change(main, 0, PUT, key, kv, None))
             else:
                 create, version, prev_main, prev_sub, key = entry
                 version += 1
-                kv = encode_kv(key, create, main, version, value, 0)
+                kv = encoder.encode(key, create, main, version, value, 0)
                 index.supersede(entry, main)
                 live[key] = (create, version, main, 0, key)
                 changes.append(Change(main, 0, PUT, key, kv, (prev_main, prev_sub)))
-            if key in hidden:
+            if hidden and key in hidden:
                 self.hidden.written(key, main)
             rows.append(_pack_row(main, SUB_ZERO))
             kvs.append(kv)

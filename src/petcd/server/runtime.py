@@ -9,8 +9,9 @@ nothing. Whatever fails in a turn ends the process: a broken invariant, or a fai
 """
 
 import os
-from collections.abc import Callable, Generator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import suppress
+from itertools import repeat
 from typing import Any, Final, Protocol
 
 from petcd.api.service_host import (
@@ -58,6 +59,7 @@ BATCH_BYTES_MAX: Final = 4 << 20
 GATHERED_PROPOSALS: Final = 64
 # Longer proposals, one after the other, fill memory before the next tick has the log cut.
 SLIGHT_BYTES: Final = 4096
+_ID_MASK: Final = (1 << 48) - 1
 # Who waits for the outcome of a proposal that was given up.
 _NOBODY: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
 # How long a slice of background work may hold the loop between two looks at the sockets.
@@ -146,8 +148,7 @@ class Runtime:
         self._reads = LinearReads(member, self.next_request_id, request_timeout_s, slow_requests)
         self.effects = self._make_effects(environment, wal, election_timeout_s)
         self._proposed_to = 0  # the leader that the last proposals were handed to
-        self._alarm_due = False
-        self._turn_due = False
+        self._alarm_due = self._turn_due = False
         # When the loop was first told of what the next turn takes. The last turn may be long past,
         # when the process was stopped in between.
         self._gathering_s = environment.loop.time()
@@ -179,7 +180,7 @@ class Runtime:
         """Two bytes of the member id, five of the start time in ms, a counter: unique enough to
         tell apart the requests of all members over restarts. The rule is etcd's."""
         self._id_suffix += 1
-        return self._id_prefix | self._id_suffix & 0xFFFF_FFFF_FFFF
+        return self._id_prefix | self._id_suffix & _ID_MASK
 
     def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
         """See `petcd.api.service_host.Host`."""
@@ -187,11 +188,37 @@ class Runtime:
             finish(context, Stopped() if self._stopped else TooManyRequests())
             return
         if not self._turn_due:
-            self._turn_due = True
-            self._gathering_s = self._loop.time()
-            self._loop.call_soon(self._gather)
+            self._ask_for_gathering()
         self._queue.append(data)
         self._waiters[request_id] = (finish, context, self._gathering_s)
+
+    def next_request_ids(self, count: int) -> int:
+        """See `petcd.api.service_host.Host`."""
+        if self._id_suffix & _ID_MASK >= _ID_MASK - count:  # the counter would begin again
+            self._id_suffix += count
+        first_id = self.next_request_id()
+        self._id_suffix += count - 1
+        return first_id
+
+    def propose_each(
+        self, first_id: int, payloads: list[bytes], finish: Finish, contexts: Iterable[Any]
+    ) -> None:
+        """See `petcd.api.service_host.Host`."""
+        ids = range(first_id, first_id + len(payloads))
+        if self._stopped or len(self._queue) + len(payloads) > PROPOSALS_MAX:
+            for request_id, data, context in zip(ids, payloads, contexts, strict=True):
+                self.propose(request_id, data, finish, context)
+            return
+        if not self._turn_due:
+            self._ask_for_gathering()
+        self._queue += payloads
+        waiters = zip(repeat(finish), contexts, repeat(self._gathering_s), strict=False)
+        self._waiters.update(zip(ids, waiters, strict=True))
+
+    def _ask_for_gathering(self) -> None:
+        self._turn_due = True
+        self._gathering_s = self._loop.time()
+        self._loop.call_soon(self._gather)
 
     def _is_urgent(self, data: bytes) -> bool:
         """The end of a lease gets through longer than the writes that keep the member busy."""

@@ -95,26 +95,31 @@ def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
     """Append the records of `entries` to `out`, in pieces to be joined; returns the new chain.
 
     Entries of one batch nearly always share type and term and count up, so what is equal is
-    encoded once: the head, and the upper bits of the index.
+    encoded once: the head, the upper bits of the index, and what depends on a size that stays.
     """
-    kind = term = high = -1
-    head = index_end = b""
+    kind = term = base = size = -1
+    head = index_end = between = b""
+    framing: list[bytes] = []
     for entry in entries:
-        data, index = entry.data, entry.index
-        if entry.term != term or entry.type != kind or index >> 7 != high:
-            kind, term, high = entry.type, entry.term, index >> 7
+        data, low = entry.data, entry.index - base
+        if entry.term != term or entry.type != kind or not 0 <= low < 128:
+            low = entry.index & 127
+            kind, term, base, size = entry.type, entry.term, entry.index - low, -1
             head = b"\x08%b\x10%b\x18" % (uvarint(kind), uvarint(term))
-            index_end = uvarint(high) + b'"'
-        size = len(data)
-        if not high or not 0 < size < _COPIED_BYTES:
-            crc = _encode_entry(head + uvarint(index), data, crc, out)
-            continue
-        encoded = b"".join((head, MORE[index & 127], index_end, uvarint(size), data))
+            index_end = uvarint(base >> 7) + b'"'
+        if len(data) != size:
+            if not base or not 0 < len(data) < _COPIED_BYTES:
+                crc = _encode_entry(head + uvarint(entry.index), data, crc, out)
+                continue
+            size = len(data)
+            between = index_end + uvarint(size)
+            entry_bytes = len(head) + 1 + len(between) + size
+            framing = _framings.get(entry_bytes) or _framing(entry_bytes)
+        encoded = b"".join((head, MORE[low], between, data))
         crc = _extend(crc, encoded)
         if crc < _CRC_FULL:
             out.append(encode_record(ENTRY, crc, encoded))
             continue
-        framing = _framings.get(len(encoded)) or _framing(len(encoded))
         out += (
             framing[0],
             MORE[crc & 127], MORE[crc >> 7 & 127], MORE[crc >> 14 & 127], MORE[crc >> 21 & 127],

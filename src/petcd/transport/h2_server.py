@@ -4,6 +4,7 @@
   receive(data, now)
     HEADERS --- known block? ---> Call in `streams`             (one dict lookup)
     DATA, END_STREAM, whole message ---> handler(call, body)    (no object per frame)
+      several in a row for a method that takes many ---> take_many(calls, bodies)
     anything else ---> Http2Connection.frame                    (general, strict)
   call.reply(body) ---> Http2Answers.reply                      (one join of bytes)
 ```
@@ -48,11 +49,13 @@ from petcd.transport.limits import (
 )
 from petcd.transport.options import TransportLimits
 from petcd.transport.request_head import Refusal, RequestHead
-from petcd.transport.router import UNARY, Router
+from petcd.transport.router import UNARY, Method, Router
 
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
 """Payloads of our PINGs, to tell their answers apart."""
+MANY_CALLS: Final = 4
+"""Fewer are handled sooner one by one."""
 
 
 def no_clock(at: float) -> None:
@@ -170,53 +173,90 @@ class Http2ServerEngine(Http2Answers):
     def _frames(self, data: bytes, pos: int) -> None:
         """All frames of `data` from `pos`; what is left of an incomplete one becomes `rest`."""
         end = len(data)
-        limit = end - 14
-        streams = self.streams
-        memory = self.memory
-        heads = memory.heads
-        unpack = f.read_message_frame_header
-        word_max = f.WORD_MAX
         while end - pos >= 9:
-            if pos <= limit and self.block is None:
-                word, flags, sid, compressed, size = unpack(data, pos)
-                stop = pos + 9 + (word >> 8)
-                if stop <= end and word <= word_max:
-                    kind = word & 0xFF
-                    if kind == 0:
-                        call = streams.get(sid)
-                        if (
-                            flags == 1
-                            and call is not None
-                            and call.state == AWAITS_UNARY
-                            and not compressed
-                            and size == stop - pos - 14
-                            and call.intake is None
-                        ):
-                            self.received += size + 5
-                            self.dispatch(call, data[pos + 14 : stop])  # type: ignore[arg-type]
-                            pos = stop
-                            continue
-                    elif (
-                        kind == 1
-                        and flags & 0x0D == 4
-                        and self.last_sid < sid < b"\x80"
-                        and sid[3] & 1
-                    ):
-                        block = data[pos + 14 if flags & 0x20 else pos + 9 : stop]
-                        head = heads.get(block) if heads else None
-                        self.last_sid = sid
-                        if head is not None:
-                            self.open(sid, head, head.timeout_s)
-                        else:
-                            head = memory.read_new(block)
-                            self.open(sid, head, memory.timeout_s)
-                        pos = stop
-                        continue
+            if self.block is None:
+                pos = self._usual_frames(data, pos)
+                if end - pos < 9:
+                    break
             stop = self.frame(data, pos, end)
             if stop < 0 or self.closed:
                 break
             pos = stop
         self.rest = data[pos:]
+
+    def _usual_frames(self, data: bytes, pos: int) -> int:
+        """Frames that begin a call, or end it with a whole message; returns where another is.
+
+        Complete calls of a method that takes many gather until anything but new headers comes.
+        """
+        end = len(data)
+        limit = end - 14
+        streams, memory = self.streams, self.memory
+        heads = memory.heads
+        unpack, word_max = f.read_message_frame_header, f.WORD_MAX
+        calls: list[Call] = []
+        bodies: list[bytes] = []
+        gathering: Method | None = None
+        while pos <= limit:
+            word, flags, sid, compressed, size = unpack(data, pos)
+            stop = pos + 9 + (word >> 8)
+            if stop > end or word > word_max:
+                break
+            kind = word & 0xFF
+            if kind == 0:
+                stream = streams.get(sid)
+                if stream is None or stream.state != AWAITS_UNARY or stream.intake is not None:
+                    break
+                if flags != 1 or compressed or size != stop - pos - 14:
+                    break
+                call: Call = stream  # type: ignore[assignment]  # no other has this state
+                self.received += size + 5
+                if call.method is not gathering:
+                    if calls:
+                        self._dispatch_gathered(calls, bodies)
+                        calls, bodies, gathering = [], [], None
+                    if call.method.take_many is None:
+                        self.dispatch(call, data[pos + 14 : stop])
+                        pos = stop
+                        continue
+                    gathering = call.method
+                call.state = OPEN
+                call.half_closed = True
+                calls.append(call)
+                bodies.append(data[pos + 14 : stop])
+            elif kind == 1 and flags & 0x0D == 4 and self.last_sid < sid < b"\x80" and sid[3] & 1:
+                block = data[pos + 14 if flags & 0x20 else pos + 9 : stop]
+                head = heads.get(block) if heads else None
+                self.last_sid = sid
+                if head is not None:
+                    self.open(sid, head, head.timeout_s)
+                else:
+                    head = memory.read_new(block)
+                    self.open(sid, head, memory.timeout_s)
+            else:
+                break
+            pos = stop
+        if calls:
+            self._dispatch_gathered(calls, bodies)
+        return pos
+
+    def _dispatch_gathered(self, calls: list[Call], bodies: list[bytes]) -> None:
+        """Complete calls of one method, and their requests."""
+        if len(calls) >= MANY_CALLS and not self.is_full() and self._take_many(calls, bodies):
+            self.message_bytes_received += sum(map(len, bodies))
+            calls[0].method.msg_received += len(calls)
+            return
+        for place, call in enumerate(calls):
+            if call.state != DONE:
+                self.dispatch(call, bodies[place])
+
+    def _take_many(self, calls: list[Call], bodies: list[bytes]) -> bool:
+        try:
+            return calls[0].method.offer(calls, bodies)
+        except Exception as error:
+            for call in calls:
+                self._failed(call, error)
+            return True
 
     def dispatch(self, call: Call, body: bytes) -> None:
         """A unary request is complete: run its handler, or hold it while too much is unsent."""

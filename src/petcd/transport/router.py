@@ -40,12 +40,17 @@ class Method:
     the whole request message; the other kinds as `handler(call)` when the request's headers are in.
     `max_message_bytes` None means the listener's default.
 
+    `take_many(calls, bodies)` may take several unary calls that came together in place of the
+    handler; when it returns False it has done nothing, and the handler gets each. It stands for the
+    handler that the method was made with: while that is replaced, it is not asked.
+
     Counters (plain ints, for the metrics): `started_by` version of the client, `handled[code]`
     ended calls by status code, `msg_received` and `msg_sent` messages. `observe_s`, when set, is
     told of each ended call how long it took, by the connection's `clock`, and its status code.
     """
 
     __slots__ = (
+        "_first_handler",
         "handled",
         "handler",
         "kind",
@@ -57,6 +62,7 @@ class Method:
         "path",
         "service",
         "started_by",
+        "take_many",
     )
 
     def __init__(
@@ -65,6 +71,8 @@ class Method:
         kind: int,
         handler: Callable[..., None],
         max_message_bytes: int | None = None,
+        *,
+        take_many: Callable[[list[Any], list[bytes]], bool] | None = None,
     ) -> None:
         service, _, name = path.lstrip(b"/").decode("ascii").rpartition("/")
         assert service and name and path[:1] == b"/", path
@@ -74,12 +82,20 @@ class Method:
         self.name = name
         self.kind = kind
         self.handler: Callable[..., Any] = handler
+        self._first_handler = handler
+        self.take_many = take_many
         self.max_message_bytes = max_message_bytes
         self.observe_s: Callable[[float, int], None] | None = None
         self.started_by: dict[str, StartedCalls] = {}
         self.handled = [0] * 17
         self.msg_received = 0
         self.msg_sent = 0
+
+    def offer(self, calls: list[Any], bodies: list[bytes]) -> bool:
+        """Whether `take_many` has taken these calls."""
+        if self.take_many is None or self.handler is not self._first_handler:
+            return False
+        return self.take_many(calls, bodies)
 
     @property
     def started(self) -> int:

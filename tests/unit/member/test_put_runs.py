@@ -7,13 +7,27 @@ import pytest
 from petcd.member import put_runs
 from petcd.member.apply import DELETE_RANGE, LEASE_GRANT, PUT, UnreadableEntry
 from petcd.member.errors import NoSpace
+from petcd.member.quota import PUT_OVERHEAD_BYTES
 from petcd.mvcc.store import PutOutcome
 from petcd.raft.types import Entry
 from petcd.wire.hot import internal_put, internal_request
+from petcd.wire.hot_puts import internal_puts, parse_plain_puts
 from petcd.wire.kv import DeleteRangeRequest, PutRequest
 from petcd.wire.lease import LeaseGrantRequest
 
 LEASE = 7
+
+
+def some_put(rng):
+    return PutRequest(key=b"k%d" % rng.randrange(40), value=b"v" * rng.choice([1, 200]))
+
+
+def batch(rig, first_id, puts):
+    """The data of entries that the member has proposed together."""
+    bodies = [put.encode() for put in puts]
+    payloads = internal_puts(first_id, bodies)
+    rig.member.applier.put_runs.remember_batch(first_id, payloads, parse_plain_puts(bodies, 9999))
+    return payloads
 
 
 def requests(rng, rig):
@@ -27,6 +41,9 @@ def requests(rng, rig):
         put = PutRequest(key=key, value=value, lease=LEASE * (kind == 1), prev_kv=kind == 2)
         put.ignore_lease = kind == 3
         data = internal_put(request_id, put.encode())
+        if kind == 4 and value:
+            yield from batch(rig, request_id * 100, [put] + [some_put(rng) for _ in range(5)])
+            continue
         if kind > 9:
             rig.member.applier.put_runs.remember(data, (request_id, key, value))
         yield data
@@ -90,3 +107,33 @@ def test_proposals_that_never_come_do_not_pile_up(rig, monkeypatch):
     for request_id in range(1, 100):
         runs.remember(plain(request_id), (request_id, b"k", b"v"))
     assert len(runs._known) <= 10
+
+
+def test_nor_do_batches(rig, monkeypatch):
+    monkeypatch.setattr(put_runs, "BATCHED_BYTES_MAX", 10 * PUT_OVERHEAD_BYTES)
+    for first_id in range(1000, 1100):
+        batch(rig, first_id, [PutRequest(key=b"k", value=b"v")])
+    assert len(rig.member.applier.put_runs._batches) <= 10
+
+
+def test_a_batch_that_comes_whole_is_not_read_again(rig, monkeypatch):
+    monkeypatch.setattr(put_runs, "_plain_put", None)
+    payloads = batch(rig, 1000, [PutRequest(key=b"k", value=b"v")] * 2)
+    entries = [Entry(0, 1, 5 + place, data) for place, data in enumerate(payloads)]
+    assert rig.member.applier.apply_run(entries, 0) == [(1000, 2), (1001, 3)]
+
+
+def test_of_a_batch_only_that_is_applied_which_the_log_has(rig):
+    payloads = batch(rig, 1000, [PutRequest(key=b"k", value=b"lost")] * 2)
+    entries = [Entry(0, 1, 5, payloads[0]), Entry(0, 2, 6, plain(7))]
+    assert rig.member.applier.apply_run(entries, 0) == [(1000, 2), (7, 3)]
+    assert b"lost" not in rig.member.store.get(b"k")
+
+
+@pytest.mark.parametrize(("spare_bytes", "applied"), [(1, 2), (0, 1)])
+def test_a_batch_ends_where_the_quota_does(rig, spare_bytes, applied):
+    payloads = batch(rig, 1000, [PutRequest(key=b"k", value=b"v")] * 2)
+    entries = [Entry(0, 1, 5 + place, data) for place, data in enumerate(payloads)]
+    cost = PUT_OVERHEAD_BYTES + 2
+    outcomes, left = rig.member.applier.put_runs.apply(entries, 0, 2 * cost + spare_bytes)
+    assert (len(outcomes), left) == (applied, (2 - applied) * cost + spare_bytes)

@@ -9,7 +9,7 @@ from http.client import HTTPConnection
 import pytest
 
 from petcd.member.apply import LEASE_GRANT
-from petcd.member.errors import TimedOut
+from petcd.member.errors import TimedOut, TooManyRequests
 from petcd.server.busy_polling import BusyPolling
 from petcd.server.runtime import EARNED_SLICES_MAX, GATHERED_PROPOSALS, SLIGHT_BYTES
 from petcd.server.slow_requests import SlowRequests
@@ -396,3 +396,26 @@ def test_the_answer_to_a_lone_read_may_be_followed_by_a_poll(start, monkeypatch)
     for _ in range(20):  # some may share their packet with a frame that is answered, too
         member.call(b"/etcdserverpb.KV/Range", RangeRequest(key=b"k"), RangeResponse)
     assert told.wait(5)
+
+
+@pytest.mark.parametrize("left", [0, 3, 9, 10, 11, 1000])
+def test_request_ids_count_up_also_where_the_counter_begins_again(lone, left):
+    runtime = lone["a"].engine.runtime
+    member_bits = runtime.next_request_id() >> 48
+    runtime._id_suffix = (1 << 48) - 1 - left
+    first = runtime.next_request_ids(10)
+    assert first >> 48 == first + 9 >> 48 == member_bits
+    assert runtime.next_request_id() not in range(first, first + 10)
+
+
+def test_of_proposals_together_those_beyond_the_limit_are_refused(lone, monkeypatch):
+    monkeypatch.setattr("petcd.server.runtime.PROPOSALS_MAX", 5)
+    runtime, outcomes = lone["a"].engine.runtime, {}
+    for names in ("abcd", "efg"):
+        first = runtime.next_request_ids(len(names))
+        body = PutRequest(key=b"k").encode()
+        payloads = [internal_request(first + place, PUT, body) for place in range(len(names))]
+        runtime.propose_each(first, payloads, outcomes.__setitem__, names)
+    lone.run(0.1)
+    assert [outcomes[name] for name in "abcde"] == [2, 3, 4, 5, 6]
+    assert {type(outcomes[name]) for name in "fg"} == {TooManyRequests}

@@ -12,6 +12,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Finish, Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
+from petcd.api.v3.put_batches import PutBatches
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
 from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN
@@ -85,9 +86,10 @@ class KvService:
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
+        batches = PutBatches(self._host, self._finish_put)
+        router.add(Method(_SERVICE + b"Range", UNARY, self.range))
+        router.add(Method(_SERVICE + b"Put", UNARY, self.put, take_many=batches.take))
         for name, handler in (
-            (b"Range", self.range),
-            (b"Put", self.put),
             (b"DeleteRange", self.delete_range),
             (b"Txn", self.txn),
             (b"Compact", self.compact),

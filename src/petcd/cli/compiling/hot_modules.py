@@ -12,7 +12,9 @@ A module with a class that derives from a compiled one has to be compiled, too.
 from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
-    "wire": ("varint", "walking", "hot", "hot_answers", "hot_txn", "hot_client", "v2hot"),
+    "wire": (
+        "varint", "walking", "hot", "hot_answers", "hot_puts", "hot_txn", "hot_client", "v2hot",
+    ),
     "raft": (
         "candidate", "config", "core", "election", "follower", "inflights", "kinds", "leader",
         "log", "membership", "progress", "quorum", "rawnode", "read_only", "reads", "ready",
@@ -43,7 +45,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "member": ("apply", "member", "meta", "put_runs", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api": ("http",),
-    "api/v3": ("kv",),
+    "api/v3": ("kv", "put_batches"),
     "api/v2": (
         "keys", "answers", "go_json", "keys_request", "form", "endpoints",
         "pieces", "listing", "listings",
@@ -54,13 +56,13 @@ HOT: dict[str, tuple[str, ...]] = {
 # Of these, the ones on the way of every put and range. They are optimised; the others compile in
 # half the time without that, and run a twentieth slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "wire": ("varint", "hot", "hot_answers", "hot_client"),
+    "wire": ("varint", "hot", "hot_answers", "hot_puts", "hot_client"),
     "raft": ("sizes",),
     "mvcc": ("revision", "index", "keyspace", "store"),
     "storage": ("wal_record", "pending_writes"),
     "transport": ("h2_server", "h2_answers", "h2_stream", "call", "http1_responder"),
     "member": ("apply", "member", "put_runs"),
-    "api/v3": ("kv",),
+    "api/v3": ("kv", "put_batches"),
     "server": ("effects", "runtime"),
 }
 

@@ -1,0 +1,101 @@
+"""Plain puts, many at once: requests in, entries' data and pairs out.
+
+Each function equals its namesake in ``hot`` for one put after the other. What neighbours share is
+encoded once: lengths that are equal, and all but the first byte of numbers that count up.
+"""
+
+from typing import Final
+
+from petcd.wire.hot import encode_kv
+from petcd.wire.varint import MORE, uvarint
+
+_MOD_STARTS: Final = [b"\x18" + group for group in MORE]
+
+
+class PlainPuts:
+    """Keys, values, and the bytes of all of them."""
+
+    def __init__(self, *, keys: list[bytes], values: list[bytes], size: int) -> None:
+        self.keys = keys
+        self.values = values
+        self.size = size
+
+
+def parse_plain_puts(bodies: list[bytes], value_bytes_max: int) -> PlainPuts | None:
+    """PutRequests that have a key of less than 128 bytes, a value of less than 16 KiB and at most
+    ``value_bytes_max``, and nothing else; None when any is different, or damaged."""
+    keys: list[bytes] = []
+    values: list[bytes] = []
+    size, length_max = 0, min(value_bytes_max, 16383)
+    try:
+        for body in bodies:
+            end = body[1] + 2
+            if body[0] != 0x0A or not 2 < end < 130 or body[end] != 0x12:
+                return None
+            length = body[end + 1]
+            if length < 128:
+                value = body[end + 2 :]
+            else:
+                length += body[end + 2] * 128 - 128
+                value = body[end + 3 :]
+            if length != len(value) or length > length_max:
+                return None
+            keys.append(body[2:end])
+            values.append(value)
+            size += end + length
+    except IndexError:
+        return None
+    return PlainPuts(keys=keys, values=values, size=size - 2 * len(keys))
+
+
+def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
+    """``internal_put`` of each body, with ids that count up from ``first_id`` > 127."""
+    payloads: list[bytes] = []
+    size = -1
+    start = header = id_end = b""
+    low = 128  # the id's first group
+    for body in bodies:
+        if low == 128:
+            request_id = first_id + len(payloads)
+            low, id_end = request_id & 127, uvarint(request_id >> 7)
+            header = b"\xa2\x06%b\x08" % uvarint(2 + len(id_end))
+        if len(body) != size:
+            size = len(body)
+            start = b"\x22" + uvarint(size)
+        payloads.append(b"".join((start, body, header, MORE[low], id_end)))
+        low += 1
+    return payloads
+
+
+class PairEncoder:
+    """``encode_kv`` for revisions that count up."""
+
+    def __init__(self) -> None:
+        self._key_bytes = self._value_bytes = -1
+        self._key_start = self._value_start = b""
+        # Of the revisions from `_base` on, all bytes but the first, and the tag behind them.
+        self._base = -128
+        self._revision_end = b""
+
+    def encode(
+        self, key: bytes, create: int, revision: int, version: int, value: bytes, lease: int
+    ) -> bytes:
+        """Revisions and version are above 0."""
+        low = revision - self._base
+        if lease or not 0 <= low < 128:
+            if lease or revision < 128:
+                return encode_kv(key, create, revision, version, value, lease)
+            low = revision & 127
+            self._base, self._revision_end = revision - low, uvarint(revision >> 7) + b"\x20"
+        if len(key) != self._key_bytes:
+            self._key_bytes = len(key)
+            self._key_start = b"\x0a" + uvarint(len(key)) if key else b""
+        if len(value) != self._value_bytes:
+            self._value_bytes = len(value)
+            self._value_start = b"\x2a" + uvarint(len(value)) if value else b""
+        return b"".join(
+            (
+                self._key_start, key, b"\x10", uvarint(create), _MOD_STARTS[low],
+                self._revision_end, uvarint(version), self._value_start, value,
+            )
+        )  # fmt: skip
