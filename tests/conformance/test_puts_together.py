@@ -1,6 +1,9 @@
 """Puts that arrive in one piece, which petcd takes as a batch, end as they do on etcd."""
 
+import asyncio
 import contextlib
+import itertools
+from urllib.request import urlopen
 
 import pytest
 from peers import start
@@ -37,6 +40,8 @@ def check_all_are_written(endpoint):
         for (key, value), revision in zip(PAIRS, revisions, strict=True):
             pair = client.get(key, revision=revision)
             assert (pair.value, pair.revision) == (value, revision)
+    with urlopen(f"http://{endpoint.removeprefix('http://')}/metrics", timeout=30) as metrics:
+        assert b"\netcd_server_proposals_pending 0\n" in metrics.read()
 
 
 @pytest.fixture(params=[pytest.param("etcd", marks=pytest.mark.real_etcd), "petcd"])
@@ -52,9 +57,47 @@ def test_each_has_its_revision_and_a_bad_one_fails_alone(endpoint):
         assert why in refusal and all(type(other) is int for other in others)
 
 
+def test_one_whose_key_had_a_lease_takes_it_off(endpoint):
+    with petcd.Client(endpoint) as client, client.lease(60) as lease:
+        client.put("k5", "leased", lease=lease)
+        assert sorted(together(endpoint, PAIRS[:9])) == list(range(3, 12))
+        lease.revoke()
+        assert client["k5"] == "vvvvvv"
+
+
 def test_a_follower_takes_them_too():
     with petcd.Server(members=3, election_timeout=1000) as server:
         check_all_are_written(server.endpoints[server.members.index(server.leader()) - 1])
+
+
+def test_what_is_acknowledged_while_leaders_change_is_there_at_its_revision():
+    async def write(client, numbers, acknowledged, is_over):
+        while not is_over.is_set():
+            key = f"k{next(numbers)}"
+            with contextlib.suppress(petcd.errors.ClientError):
+                acknowledged[key] = (await client.put(key, key, timeout=0.5)).revision
+
+    async def run():
+        numbers, acknowledged, is_over = itertools.count(), {}, asyncio.Event()
+        async with petcd.Server(members=3) as server, contextlib.AsyncExitStack() as stack:
+            clients = [await stack.enter_async_context(petcd.AsyncClient(each))
+                       for each in server.endpoints]  # fmt: skip
+            each = [write(client, numbers, acknowledged, is_over) for client in clients * 9]
+            writers = asyncio.gather(*each)
+            for fault in (server.partition, server.restart, server.partition):
+                await fault(await server.leader())
+                wanted = len(acknowledged) + 300
+                while len(acknowledged) < wanted and not writers.done():
+                    await asyncio.sleep(0.01)
+                await server.heal()
+            is_over.set()
+            await writers
+            async with server.client() as client:
+                found = await client.range(prefix="k", timeout=30)
+        assert acknowledged.items() <= {pair.key: pair.revision for pair in found}.items()
+        assert all(pair.value == pair.key and pair.version == 1 for pair in found)
+
+    asyncio.run(run())
 
 
 def check_none_gets_into_the_log(server, pairs, refusal):

@@ -243,6 +243,10 @@ class Host(Protocol):
         """`propose` for requests whose ids count up."""
         ...
 
+    def forget_each(self, first_id: int, count: int) -> None:
+        """Nobody waits for the outcomes of these requests any more."""
+        ...
+
     def read(self, serve: Callable[[Any, object], None], context: Any) -> None:
         """Call serve(context, None) as soon as a linearizable read may be served.
 

@@ -132,7 +132,7 @@ class Applier:
     def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
         """Apply the plain puts from `entries[start]` on, if there are any; see `put_runs`.
 
-        Returns (request id, outcome) of each.
+        Returns (request id, outcome) of each put or batch.
         """
         if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
             return []

@@ -240,10 +240,11 @@ class Member:
             entry = entries[place]
             assert entry.index == self.applied_index + 1 + place, (entry.index, place)
             data = entry.data
+            revision = self.store.revision
             run = applier.apply_run(entries, place) if data and data[0] == PUT_TAG else None
             if run:
                 outcomes += run
-                place += len(run)
+                place += self.store.revision - revision  # one for each put
                 continue
             place += 1
             self.others_applied += 1

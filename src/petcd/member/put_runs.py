@@ -28,6 +28,13 @@ BATCHED_BYTES_MAX: Final = 8 << 20
 PlainPut = tuple[Any, ...]
 
 
+class Revisions:
+    """The outcome of a whole batch, under its first request id: they count up from `first`."""
+
+    def __init__(self, first: int) -> None:
+        self.first = first
+
+
 class _Batch:
     """Plain puts that were proposed together; their request ids count up."""
 
@@ -66,7 +73,8 @@ class PutRuns:
     ) -> tuple[list[tuple[int, object]], int]:
         """Apply the run that begins at `entries[start]`, which may be empty.
 
-        Returns (request id, revision) of each of its puts, and the room that is left.
+        Returns (request id, revision) of each of its puts, and the room that is left. A batch that
+        this member has proposed has one outcome, `Revisions`.
         """
         known, leased = self._known, self._store.leases_by_key
         outcomes: list[tuple[int, object]] = []
@@ -82,8 +90,7 @@ class PutRuns:
             batch = self._take_batch(entries, place) if self._batches else None
             if batch is not None and batch.cost < room_bytes:
                 count = len(batch.payloads)
-                ids = range(batch.first_id, batch.first_id + count)
-                outcomes += zip(ids, range(revision + 1, revision + 1 + count), strict=True)
+                outcomes.append((batch.first_id, Revisions(revision + 1)))
                 keys += batch.puts.keys
                 values += batch.puts.values
                 room_bytes -= batch.cost

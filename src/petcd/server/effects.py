@@ -203,7 +203,7 @@ class Effects:
             waiter = waiters.pop(request_id, None)
             if waiter is not None:
                 waiter[0](waiter[1], outcome)
-        if 0 < len(outcomes) <= LONE_REQUESTS:
+        if outcomes and len(ready.committed_entries) <= LONE_REQUESTS:
             self.flush()
         if ready.committed_entries:
             self._applied()

@@ -215,6 +215,10 @@ class Runtime:
         waiters = zip(repeat(finish), contexts, repeat(self._gathering_s), strict=False)
         self._waiters.update(zip(ids, waiters, strict=True))
 
+    def forget_each(self, first_id: int, count: int) -> None:
+        """See `petcd.api.service_host.Host`."""
+        list(map(self._waiters.pop, range(first_id, first_id + count), repeat(_NOBODY)))
+
     def _ask_for_gathering(self) -> None:
         self._turn_due = True
         self._gathering_s = self._loop.time()

@@ -2,6 +2,7 @@
 
 ```
   reply                    HEADERS + DATA + trailers in one join     (when windows and socket allow)
+  reply_many               the same for calls that came together
   send_message(s), finish  the same in steps, through the queues of `h2_output`
 ```
 
@@ -94,6 +95,40 @@ class Http2Answers(Http2Connection):
         method.handled[0] += 1
         if method.observe_s is not None:
             method.observe_s(self.clock() - call.started, 0)
+        if self.idle:
+            self.wake()
+
+    def reply_many(self, calls: list[Call], bodies: list[bytes]) -> None:
+        """`reply` to calls of one method; no body is shorter than the one before it."""
+        method, streams, size = calls[0].method, self.streams, len(bodies[0])
+        if (
+            size != len(bodies[-1])
+            or size >= SMALL_BODY
+            or size + 5 > self.fast_limit
+            or (size + 5) * len(calls) > self.send_window
+            or method.observe_s is not None
+        ):
+            for place, call in enumerate(calls):
+                self.reply(call, bodies[place])
+            return
+        start, prefix, open_before = DATA_START[size], MESSAGE_PREFIX[size], len(streams)
+        parts: list[bytes] = []
+        for call, body in zip(calls, bodies):  # noqa: B905 - only so mypyc makes it a plain loop
+            if call.state != DONE:
+                call.state = DONE
+                sid = call.sid
+                del streams[sid]
+                parts += (HEAD_START, sid, start, sid, prefix, body, TAIL_START, sid, TAIL_BLOCK)
+        count = open_before - len(streams)
+        if not count:
+            return
+        self.out.append(b"".join(parts))
+        self.send_window -= (size + 5) * count
+        self.message_bytes_sent += size * count
+        self.idle_frames = 0
+        self.answered = True
+        method.msg_sent += count
+        method.handled[0] += count
         if self.idle:
             self.wake()
 

@@ -30,6 +30,18 @@ class HeaderFields:
             self._before, self._behind = start + header[:place], header[place + 1 :]
         return start + header
 
+    def counting(self, first: int, count: int, raft_term: int) -> list[bytes]:
+        """``at`` so many revisions from ``first`` on."""
+        fields: list[bytes] = []
+        while len(fields) < count:
+            revision = first + len(fields)
+            fields.append(self.at(revision, raft_term))
+            if revision > 127:
+                low, before, behind = (revision & 127) + 1, self._before, self._behind
+                groups = MORE[low : low + count - len(fields)]
+                fields += [before + group + behind for group in groups]
+        return fields
+
 
 def key_response(header_field: bytes, kv: bytes) -> bytes:
     """An encoded RangeResponse with one pair; ``header_field`` is of ``HeaderFields``."""

@@ -16,6 +16,7 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest
 from petcd.wire.lease import LeaseGrantRequest
 
 LEASE = 7
+BATCH = 6
 
 
 def some_put(rng):
@@ -41,8 +42,8 @@ def requests(rng, rig):
         put = PutRequest(key=key, value=value, lease=LEASE * (kind == 1), prev_kv=kind == 2)
         put.ignore_lease = kind == 3
         data = internal_put(request_id, put.encode())
-        if kind == 4 and value:
-            yield from batch(rig, request_id * 100, [put] + [some_put(rng) for _ in range(5)])
+        if kind == 4:
+            yield from batch(rig, request_id * 100, [some_put(rng) for _ in range(BATCH)])
             continue
         if kind > 9:
             rig.member.applier.put_runs.remember(data, (request_id, key, value))
@@ -53,6 +54,14 @@ def told(outcome):
     if isinstance(outcome, PutOutcome):
         return outcome.revision, outcome.prev
     return outcome if isinstance(outcome, int) else type(outcome)
+
+
+def each_told(outcomes):
+    for request_id, outcome in outcomes.items():
+        if isinstance(outcome, put_runs.Revisions):
+            yield from ((request_id + place, outcome.first + place) for place in range(BATCH))
+        else:
+            yield request_id, told(outcome)
 
 
 def effects(rig, seed):
@@ -67,7 +76,7 @@ def effects(rig, seed):
     store = rig.member.store
     changes = [(repr(change), change.kv) for change in store.take_changes()]
     return {
-        "outcomes": [(request_id, told(outcome)) for request_id, outcome in rig.outcomes.items()],
+        "outcomes": list(each_told(rig.outcomes)),
         "changes": changes,
         "rows": list(rig.backend.scan(b"key", b"", None)),
         "pending": (rig.backend.pending, rig.backend.pending_bytes()),
@@ -120,7 +129,8 @@ def test_a_batch_that_comes_whole_is_not_read_again(rig, monkeypatch):
     monkeypatch.setattr(put_runs, "_plain_put", None)
     payloads = batch(rig, 1000, [PutRequest(key=b"k", value=b"v")] * 2)
     entries = [Entry(0, 1, 5 + place, data) for place, data in enumerate(payloads)]
-    assert rig.member.applier.apply_run(entries, 0) == [(1000, 2), (1001, 3)]
+    [(first_id, revisions)] = rig.member.applier.apply_run(entries, 0)
+    assert (first_id, revisions.first, rig.member.store.revision) == (1000, 2, 3)
 
 
 def test_of_a_batch_only_that_is_applied_which_the_log_has(rig):
@@ -135,5 +145,5 @@ def test_a_batch_ends_where_the_quota_does(rig, spare_bytes, applied):
     payloads = batch(rig, 1000, [PutRequest(key=b"k", value=b"v")] * 2)
     entries = [Entry(0, 1, 5 + place, data) for place, data in enumerate(payloads)]
     cost = PUT_OVERHEAD_BYTES + 2
-    outcomes, left = rig.member.applier.put_runs.apply(entries, 0, 2 * cost + spare_bytes)
-    assert (len(outcomes), left) == (applied, (2 - applied) * cost + spare_bytes)
+    _, left = rig.member.applier.put_runs.apply(entries, 0, 2 * cost + spare_bytes)
+    assert (rig.member.store.revision - 1, left) == (applied, (2 - applied) * cost + spare_bytes)

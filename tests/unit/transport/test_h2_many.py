@@ -1,6 +1,7 @@
 """Calls that one read brings go together to a method that takes many."""
 
 import pytest
+from h2.settings import SettingCodes
 
 from petcd.transport.h2_server import MANY_CALLS
 from petcd.transport.router import UNARY, Method
@@ -118,3 +119,27 @@ def test_an_exception_ends_the_calls_and_not_the_connection(taker):
     taker.service.exchange()
     assert {taker.service.answers[sid].status for sid in sids} == {("13", "internal error")}
     assert taker.service.unary("Unary", b"a").messages == [b"a"]
+
+
+@pytest.mark.parametrize("window", [3, 65_535])
+@pytest.mark.parametrize("sizes", [(7, 7), (7, 8), (1000, 1000), (2000, 2000)])
+@pytest.mark.parametrize("is_first", [True, False])
+def test_answers_together_are_those_of_each(taker, is_first, sizes, window):
+    service, count = taker.service, 80  # long ones need more than the connection's window
+    if not is_first:
+        service.unary("Unary", b"fills the table of headers")
+    window = max(window, sizes[0] // 2)
+    service.client.update_settings({SettingCodes.INITIAL_WINDOW_SIZE: window})
+    service.exchange()
+    sids = taker.ask("Many", *[b"x"] * count)
+    service.client.reset_stream(sids[1])
+    service.exchange()
+    bodies = [bytes([place]) * sizes[place > 50] for place in range(count)]
+    service.engine.reply_many(taker.calls, bodies)
+    service.exchange()
+    del sids[1], bodies[1]
+    assert [service.answers[sid].messages for sid in sids] == [[body] for body in bodies]
+    assert {service.answers[sid].status for sid in sids} == {("0", "")}
+    method = service.method("Many")
+    assert method.handled[0] == method.msg_sent == count - 1 and not service.engine.streams
+    assert service.engine.send_window == service.client.inbound_flow_control_window

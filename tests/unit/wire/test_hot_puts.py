@@ -4,7 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.wire.hot import internal_put, parse_put
+from petcd.wire.hot import header_prefix, internal_put, parse_put
+from petcd.wire.hot_answers import HeaderFields
 from petcd.wire.hot_puts import PairEncoder, internal_puts, parse_plain_puts
 from petcd.wire.kv import KeyValue, PutRequest
 
@@ -77,3 +78,13 @@ def test_pairs_are_the_same_whatever_came_before(pairs):
     names = ("key", "create_revision", "mod_revision", "version", "value", "lease")
     for pair in pairs:
         assert encoder.encode(*pair) == KeyValue(**dict(zip(names, pair, strict=True))).encode()
+
+
+@given(st.lists(st.tuples(st.integers(1, 300) | NEAR_STEPS.filter(lambda n: n < 1 << 62),
+                          st.integers(1, 300), st.sampled_from([2, 200]))))  # fmt: skip
+def test_answers_are_the_same_whatever_came_before(asked):
+    prefix = header_prefix(1 << 60, 1 << 61)
+    fields = HeaderFields(prefix)
+    for first, count, term in asked:
+        expected = [HeaderFields(prefix).at(first + place, term) for place in range(count)]
+        assert fields.counting(first, count, term) == expected
