@@ -39,7 +39,7 @@ class Head(NamedTuple):
 
 
 class ServerCall:
-    """What a handler sees of a call; stands in for `petcd.transport.call.Call`."""
+    """What a handler sees of a call; stands in for `petcd.transport.http2.call.Call`."""
 
     __slots__ = (
         "_connection",

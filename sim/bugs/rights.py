@@ -9,7 +9,7 @@ from petcd.api.v3.watch_rights import WatchRights
 from petcd.auth import AccessRules, AuthStore, Identity
 from petcd.member.apply import Applier, Outcome
 from petcd.member.user_requests import AUTHENTICATE, CHANGES
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import Method
 from petcd.wire.hot import parse_signed
 from petcd.wire.kv import RequestOp

@@ -11,7 +11,7 @@ from etcdctl_runs import StartServer
 
 from bench.requests import PUT
 from bench.servers import Server
-from petcd.transport.http_client import HttpClient, Response
+from petcd.transport.http1.client import HttpClient, Response
 from petcd.wire.internal import LeaseInternalRequest
 from petcd.wire.kv import CompactionRequest, PutRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveRequest, LeaseTimeToLiveRequest

@@ -25,7 +25,7 @@ from petcd.peer.remote_requests import ClusterMembers, get_cluster_from_remote_p
 from petcd.peer.stream_kind import APPEND, MESSAGE, StreamKind
 from petcd.peer.streams import MessageWriter
 from petcd.raft.types import Entry, Message, MessageType
-from petcd.transport.http_client import HttpClient, Response
+from petcd.transport.http1.client import HttpClient, Response
 from petcd.version import ETCD_VERSION
 
 TOKEN = "etcd-cluster"

@@ -13,7 +13,7 @@ from petcd.proxy.request_lines import HOP_BY_HOP, Unspeakable, request_bytes
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, initial_cluster
 from petcd.transport.http import HttpRequest
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.options import TransportLimits
 
 ROUNDS = settings(max_examples=100, deadline=None)

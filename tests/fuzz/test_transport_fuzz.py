@@ -16,14 +16,14 @@ from typing import Any
 import pytest
 from hpack import Encoder
 
-from petcd.transport import h2_frame_format as f
-from petcd.transport.call import Call
-from petcd.transport.client_call import ClientCall
-from petcd.transport.h2_client import Http2ClientEngine
-from petcd.transport.h2_connection import Http2Connection
-from petcd.transport.h2_server import Http2ServerEngine
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.client import Http2ClientEngine
+from petcd.transport.http2.client_call import ClientCall
+from petcd.transport.http2.connection import Http2Connection
+from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.limits import (
     FRAME_BYTES_MAX,
     HEADER_BLOCK_BYTES_MAX,

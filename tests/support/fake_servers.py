@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.transport.listener import Listener
 from petcd.transport.router import BIDI, UNARY, Method, Router
-from petcd.transport.tls_contexts import ServerTls
+from petcd.transport.tls.contexts import ServerTls
 
 Handler = Callable[..., None]
 

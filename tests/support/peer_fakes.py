@@ -12,8 +12,8 @@ from petcd.peer.context import Context
 from petcd.peer.counters import NetworkCounters
 from petcd.peer.identity import Identity
 from petcd.transport.http import Header
-from petcd.transport.http1_answer import ResponseHead
-from petcd.transport.http_client import Response
+from petcd.transport.http1.client import Response
+from petcd.transport.http1.response import ResponseHead
 
 OF_MEMBER: Header = (b"x-etcd-cluster-id", f"{CLUSTER_ID:x}".encode())
 """What a member says in its answers, and a proxy between members does not."""

@@ -1,7 +1,7 @@
-"""What keeps the code readable: functions up to 70 lines, files up to 600, named arguments.
+"""Size limits: functions of up to 70 lines, files of up to 600, and keyword-only arguments.
 
-What is longer stands in the allowance with its length, which may shrink and never grow: whoever
-splits such a function takes its line out here, whoever makes it longer is told.
+A docstring counts as one line, so that the limits never argue against documenting a parameter.
+An exception is listed in an allowance with its length, which may shrink but never grow.
 """
 
 import ast
@@ -50,11 +50,11 @@ POSITIONAL_RECORDS = {
     "storage/snapshot_store.py": "Export",
     "storage/wal_record.py": "SnapshotRecord",
     "storage/wal_segment.py": "Segment",
-    "transport/call.py": "Call",
+    "transport/http2/call.py": "Call",
     "transport/http.py": "HttpRequest",
-    "transport/http1_body.py": "BodyReader",
-    "transport/http1_head.py": "RequestLine",
-    "transport/request_head.py": "Refusal",
+    "transport/http1/body.py": "BodyReader",
+    "transport/http1/head.py": "RequestLine",
+    "transport/http2/request_headers.py": "Refusal",
 }
 # Rows of tables and the like, which read better without a word before each column.
 POSITIONAL_ROWS = {
@@ -72,13 +72,26 @@ def counted_files() -> list[Path]:
     return sorted([*files, ROOT / "dev"])
 
 
+def docstring_lines(tree: ast.AST) -> int:
+    """The number of docstring lines in `tree`, not counting the first line of each docstring."""
+    return sum(
+        node.end_lineno - node.lineno
+        for node in ast.walk(tree)
+        if isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
+    )
+
+
+def file_lines(source: str) -> int:
+    return source.count("\n") - docstring_lines(ast.parse(source))
+
+
 def long_functions(source: str, where: str) -> dict[str, int]:
     """Functions over the limit as `file:name` -> lines."""
     found = {}
     for node in ast.walk(ast.parse(source)):
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
             assert node.end_lineno is not None
-            lines = node.end_lineno - node.lineno + 1
+            lines = node.end_lineno - node.lineno + 1 - docstring_lines(node)
             if lines > FUNCTION_LINES_MAX:
                 found[f"{where}:{node.name}"] = lines
     return found
@@ -103,7 +116,7 @@ def test_no_function_is_longer_than_70_lines() -> None:
 
 
 def test_no_file_is_longer_than_600_lines() -> None:
-    lines = {str(p.relative_to(ROOT)): p.read_text().count("\n") for p in counted_files()}
+    lines = {str(p.relative_to(ROOT)): file_lines(p.read_text()) for p in counted_files()}
     found = {name: count for name, count in lines.items() if count > FILE_LINES_MAX}
     faults = over_the_allowance(found, ALLOWED_FILES)
     assert not faults, "\n" + "\n".join(faults)
@@ -121,6 +134,10 @@ def test_no_wait_swallows_a_cancel() -> None:
 def test_a_function_over_the_limit_is_caught(lines: int) -> None:
     source = "def f() -> None:\n" + "    pass\n" * (lines - 1)
     assert bool(long_functions(source, "x.py")) == (lines > FUNCTION_LINES_MAX)
+
+
+def test_a_docstring_counts_as_one_line() -> None:
+    assert file_lines('def f():\n    """One.\n\n    Two.\n    """\n    pass\n') == 3
 
 
 def test_the_allowance_may_shrink_and_never_grow() -> None:

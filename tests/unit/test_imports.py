@@ -80,7 +80,7 @@ BESIDES: dict[str, tuple[str, ...]] = {
     "petcd.cli.ctl.member_replace": ("storage",),
     "petcd.cli.ctl.snapshot": ("server.config", "server.start.restore", "storage"),
     # `check perf` keeps a thousand calls going
-    "petcd.cli.ctl.load": ("transport.client_call", "transport.h2_client"),
+    "petcd.cli.ctl.load": ("transport.http2.client_call", "transport.http2.client"),
     "petcd.cli.ctl2.member_import": (
         *("server.start.etcd_v2_keys", "server.start.etcd_v2_tree"),
         *("server.start.opening", "storage.errors"),
@@ -101,7 +101,7 @@ BESIDES: dict[str, tuple[str, ...]] = {
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),
     "petcd.cli.etcd_grpc_proxy": (
         *("proxy", "server.log", "server.config", "server.self_signed"),
-        *("transport.options", "transport.tls_contexts"),
+        *("transport.options", "transport.tls.contexts"),
     ),
     "petcd.cli.console": ("console.standalone", "server.log"),
     "petcd.cli.config_files.staging": ("storage.files",),

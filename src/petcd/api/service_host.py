@@ -11,7 +11,7 @@ from typing import Any, Protocol
 from petcd.auth import Identity
 from petcd.auth.store import Login
 from petcd.member import Member
-from petcd.transport.call import UnaryCall
+from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import RangeRequest
 
 # Called as finish(context, outcome) once the request is applied, refused or timed out.

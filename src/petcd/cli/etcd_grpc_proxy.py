@@ -33,9 +33,9 @@ from petcd.proxy.tls import ProxyTls
 from petcd.server.config.tls_checks import YEARS_MAX
 from petcd.server.log import Logger
 from petcd.server.self_signed import self_signed
-from petcd.transport import tls_contexts
 from petcd.transport.options import TransportLimits
-from petcd.transport.tls_contexts import VERSIONS, ServerTls, TlsError, TlsSettings
+from petcd.transport.tls import contexts as tls_contexts
+from petcd.transport.tls.contexts import VERSIONS, ServerTls, TlsError, TlsSettings
 
 _EVERYWHERE = ("", "0.0.0.0", "::")
 GRPC_OVERHEAD_BYTES = 512 << 10

@@ -21,7 +21,7 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Self
 
-    from petcd.transport.client_call import ClientCall
+    from petcd.transport.http2.client_call import ClientCall
 
 CONTEXT_DEADLINE = "context deadline exceeded"
 

@@ -17,8 +17,8 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.client.endpoint import Endpoint, split_host_port
-from petcd.transport import tls_contexts
-from petcd.transport.tls_contexts import TlsError, TlsSettings
+from petcd.transport.tls import contexts as tls_contexts
+from petcd.transport.tls.contexts import TlsError, TlsSettings
 
 __all__ = ["ClientTls", "TlsError", "text_of"]
 

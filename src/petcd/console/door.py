@@ -28,7 +28,7 @@ from petcd.json_gateway.routes import Route
 from petcd.json_gateway.shapes import shape_of
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http1_responder import Http1Responder
+from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import Router
 from petcd.wire.codec import Message
 from petcd.wire.console import (

@@ -18,8 +18,8 @@ from petcd.auth import Identity
 from petcd.client.ranges import FROM_KEY
 from petcd.console.walks import LOOKED_AT_MAX, Read, Search, children
 from petcd.slices import SLICE_BYTES
-from petcd.transport.call import LastingCall
 from petcd.transport.grpc_status import CANCELLED
+from petcd.transport.http2.call import LastingCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse

@@ -13,7 +13,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
-from petcd.transport.call import LastingCall
+from petcd.transport.http2.call import LastingCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import MembersResponse

@@ -25,7 +25,7 @@ from petcd.server.passwords import hash_at
 from petcd.server.server import MemberRemoved
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
-from petcd.transport.tls_contexts import TlsError
+from petcd.transport.tls.contexts import TlsError
 
 # How long members may take to agree on something: many elections.
 AGREEMENT_S = 10.0

@@ -11,7 +11,7 @@ from typing import Final, Protocol
 from petcd.go_text.json_strings import quote_json
 from petcd.transport import grpc_status as status
 from petcd.transport.http import Header
-from petcd.transport.http1_responder import REASONS
+from petcd.transport.http1.responder import REASONS
 
 JSON: Final[Header] = (b"content-type", b"application/json")
 ANSWER: Final[list[Header]] = [JSON, (b"grpc-metadata-content-type", b"application/grpc")]

@@ -1,4 +1,4 @@
-"""A request in JSON as the handler of a unary gRPC method sees it (`petcd.transport.call`)."""
+"""Presents a JSON request to the handler of a unary gRPC method as a `Call`."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from petcd.json_gateway.routes import Route
 from petcd.json_gateway.writing import write_message, write_slices
 from petcd.slices import SLICE_BYTES
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
-from petcd.transport.h2_stream import prefix_refusal
 from petcd.transport.hpack import Field
 from petcd.transport.http import Header, HttpRequest
-from petcd.transport.request_head import RequestHead
+from petcd.transport.http2.request_headers import RequestHead
+from petcd.transport.http2.stream import prefix_refusal
 from petcd.transport.router import Method
 
 Slices = Generator[None, None, list[bytes]]

@@ -23,7 +23,7 @@ from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.streams import HttpLines, JsonStream
 from petcd.transport.grpc_status import UNAVAILABLE
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.transport.http1_responder import Http1Responder
+from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import UNARY, Router
 
 # How many streams are noted before those that have ended are looked for.

@@ -35,8 +35,8 @@ from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.writing import write_message
 from petcd.transport.grpc_status import UNKNOWN
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.transport.http1_responder import Http1Responder
-from petcd.transport.request_head import RequestHead
+from petcd.transport.http1.responder import Http1Responder
+from petcd.transport.http2.request_headers import RequestHead
 from petcd.transport.router import Method
 from petcd.wire.kv import Event
 from petcd.wire.watch import WatchRequest, WatchResponse

@@ -54,7 +54,7 @@ Waits = Generator[Wait, bytes, Answer | Watch]
 
 
 class _MethodCall(Asked):
-    """A call whose outcome goes to a function; see `petcd.transport.call.UnaryCall`."""
+    """A call whose outcome goes to a function; see `petcd.transport.http2.call.UnaryCall`."""
 
     __slots__ = ("_done",)
 

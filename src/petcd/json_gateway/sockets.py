@@ -23,9 +23,8 @@ from petcd.json_gateway.reading import text_of
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.streams import JsonStream
 from petcd.transport.http import Header, HttpRequest
-from petcd.transport.http1_responder import Http1Responder
-from petcd.transport.router import UNARY
-from petcd.transport.web_socket import (
+from petcd.transport.http1.responder import Http1Responder
+from petcd.transport.http1.web_socket import (
     CLOSE,
     NORMAL,
     PING,
@@ -37,6 +36,7 @@ from petcd.transport.web_socket import (
     close_frame,
     frame,
 )
+from petcd.transport.router import UNARY
 
 _VERSION: Final = b"13"
 _BEARER: Final = b"Bearer"

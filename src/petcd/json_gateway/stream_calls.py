@@ -1,5 +1,5 @@
 """What a gRPC method that streams sees of an HTTP request, however its answers are written
-(`petcd.transport.call`)."""
+(`petcd.transport.http2.call`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A request in JSON as the handler of a gRPC method that streams sees it (`petcd.transport.call`).
+"""Presents a JSON request to the handler of a streaming gRPC method as a `Call`.
 
     JSON values, one after another  -> on_message
     send                            -> {"result":{...}}, a line each
@@ -19,7 +19,7 @@ from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.writing import write_message
 from petcd.transport.grpc_status import INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.transport.http1_responder import Http1Responder
+from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import SERVER_STREAM
 
 REQUESTS_A_TURN: Final = 100

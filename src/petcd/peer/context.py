@@ -11,7 +11,7 @@ from petcd.peer.counters import NetworkCounters, PeerCounters
 from petcd.peer.events import PeerEvents
 from petcd.peer.identity import Identity
 from petcd.raft.types import Message
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 
 
 class Timer(Protocol):

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from petcd.transport.http1_answer import ExchangeFailed
+from petcd.transport.http1.response import ExchangeFailed
 
 
 class PeerError(ExchangeFailed):

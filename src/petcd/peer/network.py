@@ -49,8 +49,8 @@ from petcd.peer.peer import Peer
 from petcd.peer.pipeline import Pipeline
 from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message
-from petcd.transport.http_client import HttpClient, Unreachable, address_of
-from petcd.transport.tls_contexts import ClientTls
+from petcd.transport.http1.client import HttpClient, Unreachable, address_of
+from petcd.transport.tls.contexts import ClientTls
 
 TICKS_PER_TIMEOUT = 10
 """How often silent streams are looked at."""

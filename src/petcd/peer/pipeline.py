@@ -16,7 +16,7 @@ from petcd.peer.messages import encode_message
 from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message, MessageType
 from petcd.transport.http import Header
-from petcd.transport.http1_answer import ExchangeFailed
+from petcd.transport.http1.response import ExchangeFailed
 
 IN_FLIGHT_MAX = 4
 QUEUED_MAX = 64

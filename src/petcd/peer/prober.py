@@ -15,7 +15,7 @@ from petcd.cluster import format_id
 from petcd.peer.context import Context
 from petcd.peer.remote_requests import ClusterMembers
 from petcd.peer.url_picker import UrlPicker
-from petcd.transport.http1_answer import ExchangeFailed
+from petcd.transport.http1.response import ExchangeFailed
 
 SKEW_MAX_S = 1.0
 SMOOTHING = 0.125

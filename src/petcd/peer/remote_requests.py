@@ -28,9 +28,9 @@ from petcd.cluster.membership import MemberInfo
 from petcd.peer.errors import ClusterIdMismatch, PeerError
 from petcd.peer.identity import CLUSTER_ID, names_other_cluster, parse_member_id
 from petcd.transport.http import Header
-from petcd.transport.http1_answer import ExchangeFailed
-from petcd.transport.http1_connection import TlsFailed
-from petcd.transport.http_client import HttpClient, Response
+from petcd.transport.http1.client import HttpClient, Response
+from petcd.transport.http1.connection import TlsFailed
+from petcd.transport.http1.response import ExchangeFailed
 
 MEMBERS_TIMEOUT_S = 10.0
 """For each URL, as in etcd."""

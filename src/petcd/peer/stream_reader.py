@@ -16,8 +16,8 @@ from petcd.peer.context import Context, PeerStatus, Timer
 from petcd.peer.errors import MalformedPeerData, MemberRemoved, PeerError
 from petcd.peer.stream_kind import APPEND, StreamKind
 from petcd.peer.url_picker import UrlPicker
-from petcd.transport.http1_answer import ResponseHead
-from petcd.transport.http_client import Stream, Unreachable
+from petcd.transport.http1.client import Stream, Unreachable
+from petcd.transport.http1.response import ResponseHead
 
 DIAL_EVERY_S = 0.1
 """Two dials of a stream are so far apart, as in etcd."""

@@ -11,9 +11,9 @@ from collections.abc import Callable
 from petcd.client.aio.connection import Connection
 from petcd.proxy.grpc_forwarding import GrpcForwarding, metadata_of, plain_fields
 from petcd.proxy.route import Route
-from petcd.transport.call import Call
-from petcd.transport.client_call import ClientCall
 from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.client_call import ClientCall
 
 
 class Asking:

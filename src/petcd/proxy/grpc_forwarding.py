@@ -27,8 +27,6 @@ from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.rewriting import Rewriting
 from petcd.proxy.route import Route
 from petcd.proxy.upstreams import Upstreams
-from petcd.transport.call import Call
-from petcd.transport.client_call import ClientCall
 from petcd.transport.grpc_status import (
     INTERNAL,
     RESOURCE_EXHAUSTED,
@@ -37,6 +35,8 @@ from petcd.transport.grpc_status import (
     decode_binary,
 )
 from petcd.transport.hpack import Field
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.client_call import ClientCall
 from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 

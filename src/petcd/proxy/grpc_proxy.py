@@ -15,12 +15,12 @@ from petcd.proxy.log import Log, rejections
 from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.proxy import METRICS_TYPE, STOP_GRACE_S
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, address_text, bind_tcp
-from petcd.transport.tls_contexts import ServerTls
+from petcd.transport.tls.contexts import ServerTls
 
 ANSWER_TIMEOUT_S = 30.0
 KEEPALIVE_S = 30

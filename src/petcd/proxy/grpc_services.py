@@ -32,7 +32,7 @@ from petcd.proxy.renewal_calls import KEEP_ALIVE, RenewalCalls
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
 from petcd.proxy.watch_calls import WATCH, WatchCalls
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, Method, Router
 

@@ -29,9 +29,9 @@ from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.request_lines import Unspeakable, end_to_end, request_bytes
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.transport.http1_answer import ExchangeFailed, ResponseHead
-from petcd.transport.http1_connection import Connection
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.connection import Connection
+from petcd.transport.http1.response import ExchangeFailed, ResponseHead
 
 GATHERED_BYTES_MAX = 64 << 10
 """Announced answers up to this are sent in one piece."""

@@ -26,8 +26,8 @@ from petcd.proxy.log import Log
 from petcd.proxy.range_cache import AGE_S, Kept, Question, RangeCache
 from petcd.proxy.rewriting import Rewriting, unchanged
 from petcd.proxy.route import ask_any
-from petcd.transport.call import Call
 from petcd.transport.grpc_status import INTERNAL, UNKNOWN
+from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, RequestOp, TxnRequest

@@ -20,9 +20,9 @@ from typing import Protocol
 from petcd.client.aio.connection import Connection
 from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.upstreams import Upstreams
-from petcd.transport.client_call import ClientCall
 from petcd.transport.grpc_status import CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN
 from petcd.transport.hpack import Field
+from petcd.transport.http2.client_call import ClientCall
 from petcd.wire.codec import DecodeError
 
 RETRIED = frozenset((CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN))

@@ -14,7 +14,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 
 from petcd.proxy.leasing import REVOKE, Answered, Leasing, Owned, range_end_of
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.kv import (
     Compare,
     CompareResult,

@@ -37,7 +37,7 @@ from petcd.client.transactions import Delete
 from petcd.client.transactions import Key as When
 from petcd.proxy.log import Log
 from petcd.proxy.range_cache import overlap
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     Compare,

@@ -19,7 +19,7 @@ from petcd.client.aio.connection import (
 from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.tls import ClientTls
 from petcd.transport.dialing import Dialer
-from petcd.transport.h2_client import RECEIVE_BYTES_MAX
+from petcd.transport.http2.client import RECEIVE_BYTES_MAX
 from petcd.version import PETCD_VERSION
 
 USER_AGENT = f"petcd-proxy/{PETCD_VERSION}".encode()

@@ -16,8 +16,8 @@ import os
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from petcd.transport.http1_answer import ExchangeFailed
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.response import ExchangeFailed
 
 ANSWER_TIMEOUT_S = 10.0
 DIRECTORY_MODE = 0o700

@@ -32,7 +32,7 @@ from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.tls import PLAIN, ProxyTls
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 

@@ -13,8 +13,8 @@ from petcd.proxy.grpc_forwarding import PROXIED
 from petcd.proxy.lasting_stream import LastingStream
 from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.upstreams import Upstreams
-from petcd.transport.call import Call
 from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
+from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 

@@ -12,7 +12,7 @@ from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.srv import Lookup, Target, client_endpoints
 from petcd.proxy.log import Log
 from petcd.proxy.remotes import Remote
-from petcd.transport.tls_contexts import TlsError, TlsSettings, client_context
+from petcd.transport.tls.contexts import TlsError, TlsSettings, client_context
 
 HANDSHAKE_TIMEOUT_S = 5.0
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from petcd.client.tls import ClientTls
-from petcd.transport import tls_contexts
-from petcd.transport.tls_contexts import ServerTls
+from petcd.transport.tls import contexts as tls_contexts
+from petcd.transport.tls.contexts import ServerTls
 
 
 class ProxyTls(NamedTuple):

@@ -16,9 +16,9 @@ from petcd.proxy.rewriting import Rewriting
 from petcd.proxy.shared_watches import SharedWatches
 from petcd.proxy.upstreams import Upstreams
 from petcd.proxy.watch_clients import WatchClient
-from petcd.transport.call import Call
 from petcd.transport.grpc_status import UNAVAILABLE
 from petcd.transport.hpack import Field
+from petcd.transport.http2.call import Call
 
 WATCH = b"/etcdserverpb.Watch/Watch"
 NEEDS_LEADER = (b"hasleader", b"true")

@@ -17,8 +17,8 @@ from petcd.proxy.shared_watches import (
     Wanted,
     revision_of,
 )
-from petcd.transport.call import Call
 from petcd.transport.grpc_status import INTERNAL
+from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse

@@ -22,7 +22,7 @@ from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import LogLines
 from petcd.server.self_signed import self_signed
-from petcd.transport.tls_contexts import ClientTls, ServerTls, TlsError, TlsSettings
+from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsError, TlsSettings
 
 
 def tls_for(config: ServerConfig, log: LogLines) -> ServerTls | None:

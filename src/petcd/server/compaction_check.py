@@ -20,7 +20,7 @@ from petcd.mvcc.hashing import HashKV
 from petcd.peer.remote_requests import ClusterMembers
 from petcd.server.corruption_check import Host, Verdict, judge, raise_corrupt_alarm
 from petcd.server.log import LogLines
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 
 
 class CompactionCheck:

@@ -28,7 +28,7 @@ from petcd.server.log import LogLines
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import HASH_TIMEOUT_S
 from petcd.storage.errors import BackendDamaged, StorageError
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import internal_request
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType

@@ -23,7 +23,7 @@ from petcd.server.start.repair import Blamed, Unrepaired, repair
 from petcd.server.start.take_over import describe_plan, needs_take_over, take_over
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendDamaged
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 
 
 class DataOnDisk:

@@ -35,8 +35,8 @@ from petcd.server.peer_requests import PATHS
 from petcd.server.start.repair import STATE_PATH
 from petcd.server.state_for_repair import StateForRepair
 from petcd.transport.http import Header, HttpHandler, HttpRequest, HttpResponder
-from petcd.transport.http1_answer import ExchangeFailed
-from petcd.transport.http_client import IDLE_CONNECTIONS_MAX, Response
+from petcd.transport.http1.client import IDLE_CONNECTIONS_MAX, Response
+from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.version import ETCD_VERSION, PETCD_VERSION

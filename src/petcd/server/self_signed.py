@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 
 from petcd.storage.datadir import make_directory
 from petcd.storage.files import OsFiles, replace_file
-from petcd.transport.tls_contexts import TlsError
+from petcd.transport.tls.contexts import TlsError
 
 if TYPE_CHECKING:
     from cryptography import x509

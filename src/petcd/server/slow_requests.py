@@ -27,7 +27,7 @@ from petcd.server.audit.calls import AuditedCall
 from petcd.server.log import LogLines
 from petcd.server.request_text import entry_text, key_text, request_text
 from petcd.server.tracing.calls import TracedCall
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.kv import RangeRequest, TxnRequest
 
 LINE_INTERVAL_S: Final = 1.0

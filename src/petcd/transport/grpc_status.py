@@ -8,7 +8,7 @@ from __future__ import annotations
 from binascii import Error as Base64Error
 from binascii import a2b_base64, b2a_base64
 
-from petcd.transport.h2_frame_format import (
+from petcd.transport.http2.frame_format import (
     CANCEL,
     ENHANCE_YOUR_CALM,
     ERROR_NAMES,

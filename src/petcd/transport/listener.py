@@ -17,15 +17,15 @@ import time
 from collections.abc import Callable
 from email.utils import formatdate
 
-from petcd.transport.h2_server import Http2ServerEngine
-from petcd.transport.handshakes import Handshakes
 from petcd.transport.http import HttpHandler, SinkOpener
+from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
 from petcd.transport.server_connection import Offer, ServerConnection
-from petcd.transport.source_addresses import SourceAddresses
-from petcd.transport.tls_contexts import ServerTls
-from petcd.transport.tls_socket import TlsSocket
+from petcd.transport.tls.contexts import ServerTls
+from petcd.transport.tls.handshakes import Handshakes
+from petcd.transport.tls.server_socket import TlsSocket
+from petcd.transport.tls.source_addresses import SourceAddresses
 
 _DEADLINE_TICK_S = 0.02
 """New deadlines are looked at this often; one timer serves a listener."""

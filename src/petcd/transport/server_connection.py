@@ -19,14 +19,14 @@ import struct
 import sys
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from petcd.transport.h2_frame_format import INADEQUATE_SECURITY, PREFACE, Http2Error
-from petcd.transport.h2_server import Http2ServerEngine
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder
-from petcd.transport.http1_head import HttpError
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.head import HttpError
+from petcd.transport.http1.server import Http1ServerEngine
+from petcd.transport.http2.frame_format import INADEQUATE_SECURITY, PREFACE, Http2Error
+from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.router import Router
 from petcd.transport.tcp_listening import address_text
-from petcd.transport.tls_contexts import common_name
+from petcd.transport.tls.contexts import common_name
 
 if TYPE_CHECKING:
     from petcd.transport.listener import Listener

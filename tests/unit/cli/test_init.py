@@ -18,7 +18,7 @@ from petcd.cli.cluster_files.members import members_from
 from petcd.cli.etcd import banner
 from petcd.cli.init import run
 from petcd.server.config.settings import load_config
-from petcd.transport.tls_contexts import ClientTls, ServerTls, TlsSettings
+from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 THREE = ["--member=m1=10.0.0.1,node1.example", "--member=m2=10.0.0.2", "--member=m3=fd00::3"]

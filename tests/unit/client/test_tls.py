@@ -15,7 +15,7 @@ from petcd.client.dialing import DialError, DialTimeout, connect_any
 from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.client.errors import Unavailable
 from petcd.client.tls import ClientTls, TlsError
-from petcd.transport.tls_contexts import ServerTls, TlsSettings
+from petcd.transport.tls.contexts import ServerTls, TlsSettings
 
 ECHO = b"/t.T/Echo"
 

@@ -12,7 +12,7 @@ from petcd.peer.pipeline import IN_FLIGHT_MAX, QUEUED_MAX, Pipeline
 from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message, MessageType
 from petcd.transport.http import Header
-from petcd.transport.http_client import Unreachable
+from petcd.transport.http1.client import Unreachable
 
 
 def message(index: int) -> Message:

@@ -8,7 +8,7 @@ from peer_fakes import Bench, response
 
 from petcd.peer.prober import Prober, parse_probe
 from petcd.peer.url_picker import UrlPicker
-from petcd.transport.http_client import Unreachable
+from petcd.transport.http1.client import Unreachable
 
 
 @pytest.mark.parametrize(

@@ -15,8 +15,8 @@ from petcd.peer.remote_requests import (
     Versions,
     get_cluster_from_remote_peers,
 )
-from petcd.transport.http1_connection import TlsFailed
-from petcd.transport.http_client import Response, Unreachable
+from petcd.transport.http1.client import Response, Unreachable
+from petcd.transport.http1.connection import TlsFailed
 
 ID = (b"x-etcd-cluster-id", b"cdf8")
 MEMBERS = b'[{"id":7,"peerURLs":["http://a:1"],"name":"a"},{"id":8,"peerURLs":["http://b:2"]}]\n'

@@ -11,7 +11,7 @@ from petcd.peer.streams import MessageWriter, frame
 from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message, MessageType
 from petcd.transport.http import Header
-from petcd.transport.http_client import Unreachable
+from petcd.transport.http1.client import Unreachable
 
 SILENCE_MAX_S = DEFAULT_TIMEOUTS.read_s
 

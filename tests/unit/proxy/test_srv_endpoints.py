@@ -8,7 +8,7 @@ from fake_servers import FakeServer, serving
 
 from petcd.client.srv import LookupFailed, Target
 from petcd.proxy.srv_endpoints import discover_remotes
-from petcd.transport.tls_contexts import ServerTls, TlsSettings
+from petcd.transport.tls.contexts import ServerTls, TlsSettings
 
 serve = pytest.fixture(serving, name="serve")
 

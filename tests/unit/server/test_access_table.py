@@ -21,7 +21,7 @@ from petcd.json_gateway.shapes import shape_of
 from petcd.json_gateway.writing import write_message
 from petcd.server.config.settings import default_config
 from petcd.server.listen_sockets import address_of
-from petcd.transport.tls_contexts import TlsSettings
+from petcd.transport.tls.contexts import TlsSettings
 from petcd.wire import auth as a
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 from petcd.wire.lease import LeaseGrantRequest, LeaseKeepAliveResponse

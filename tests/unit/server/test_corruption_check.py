@@ -21,7 +21,7 @@ from petcd.server.corruption_check import (
 )
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import BackendDamaged
-from petcd.transport.http_client import Unreachable
+from petcd.transport.http1.client import Unreachable
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal
 from petcd.wire.maintenance import AlarmMember, AlarmRequest, AlarmType

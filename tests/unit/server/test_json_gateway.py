@@ -8,7 +8,7 @@ import pytest
 
 from petcd.json_gateway.streams import REQUESTS_A_TURN, JsonStream
 from petcd.slices import SLICE_BYTES
-from petcd.transport.web_socket import CLOSE, PING, PONG, TEXT
+from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
 from tests.unit.server.conftest import Running
 from tests.unit.transport.test_web_socket import sent
 

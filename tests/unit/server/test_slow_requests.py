@@ -11,8 +11,8 @@ from petcd.raft.types import Entry
 from petcd.server.audit.calls import AuditedCall
 from petcd.server.slow_requests import SlowRequests, duration
 from petcd.server.tracing.calls import TracedCall
-from petcd.transport.call import Call
 from petcd.transport.http import HttpRequest
+from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method
 from petcd.wire.hot import internal_put, internal_request
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeRequest, TxnRequest

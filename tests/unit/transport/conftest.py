@@ -14,10 +14,10 @@ import h2.events
 import h2.settings
 import pytest
 
-from petcd.transport.call import Call
-from petcd.transport.h2_client import Http2ClientEngine
-from petcd.transport.h2_server import Http2ServerEngine
 from petcd.transport.http import HttpHandler
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.client import Http2ClientEngine
+from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, CLIENT_STREAM, SERVER_STREAM, UNARY, Method, Router
 

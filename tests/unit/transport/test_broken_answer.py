@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from petcd.transport.h2_frame_format import INTERNAL_ERROR
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
+from petcd.transport.http2.frame_format import INTERNAL_ERROR
 from petcd.transport.options import TransportLimits
 
 if TYPE_CHECKING:

@@ -2,7 +2,7 @@
 
 from itertools import product
 
-from petcd.transport.client_heads import ClientHeads
+from petcd.transport.http2.client_headers import ClientHeads
 
 
 def new_heads() -> ClientHeads:

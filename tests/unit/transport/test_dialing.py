@@ -9,7 +9,7 @@ from fake_names import FakeNames
 from skipping_loop import run_skipping
 
 from petcd.transport.dialing import STAGGER_S, Dialer
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import PATIENCE_S, HostAddress, NameLookups
 
 

@@ -9,7 +9,7 @@ from certificates import Authority
 
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
-from petcd.transport.tls_contexts import ServerTls, TlsSettings, client_context
+from petcd.transport.tls.contexts import ServerTls, TlsSettings, client_context
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n"
 

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from petcd.transport import h2_frame_format as f
 from petcd.transport.hpack import encode_block
+from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import IDLE_FRAMES_MAX, RAPID_RESETS_BURST
 from petcd.transport.options import TransportLimits
 

@@ -10,10 +10,10 @@ import h2.events
 import pytest
 from h2.settings import SettingCodes, Settings
 
-from petcd.transport import h2_frame_format as f
-from petcd.transport.client_call import ClientCall
-from petcd.transport.h2_client import MEASURING_PING, PONG_PAUSE_S, Http2ClientEngine
 from petcd.transport.hpack import encode_block
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.client import MEASURING_PING, PONG_PAUSE_S, Http2ClientEngine
+from petcd.transport.http2.client_call import ClientCall
 from petcd.transport.limits import CLIENT_STREAM_WINDOW, IDLE_FRAMES_MAX
 
 PATH = b"/test.Echo/Unary"

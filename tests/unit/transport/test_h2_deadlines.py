@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from petcd.transport.call import Call
-from petcd.transport.deadlines import Deadlines
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.deadlines import Deadlines
 from petcd.transport.options import TransportLimits
 
 if TYPE_CHECKING:

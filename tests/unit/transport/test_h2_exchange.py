@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from petcd.transport import h2_frame_format as f
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import KEPT_BYTES_MAX, RAPID_RESETS_BURST
 from petcd.transport.options import TransportLimits
 

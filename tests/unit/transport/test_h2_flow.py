@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 from h2.settings import SettingCodes, Settings
 
-from petcd.transport import h2_frame_format as f
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import (
     HTTP_REQUESTS_A_TURN,
     KEPT_BYTES_MAX,

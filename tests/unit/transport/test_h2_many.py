@@ -3,7 +3,7 @@
 import pytest
 from h2.settings import SettingCodes
 
-from petcd.transport.h2_server import MANY_CALLS
+from petcd.transport.http2.server import MANY_CALLS
 from petcd.transport.router import UNARY, Method
 
 

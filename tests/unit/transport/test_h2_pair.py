@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from petcd.transport import h2_frame_format as f
+from petcd.transport.http2 import frame_format as f
 
 if TYPE_CHECKING:
     from .conftest import Pair

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from petcd.transport.handshakes import HANDSHAKES_MAX, TIMEOUT_S, Handshakes
+from petcd.transport.tls.handshakes import HANDSHAKES_MAX, TIMEOUT_S, Handshakes
 
 STEP_S = 0.003
 

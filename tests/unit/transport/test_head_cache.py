@@ -7,9 +7,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.transport.h2_frame_format import COMPRESSION_ERROR, ENHANCE_YOUR_CALM, Http2Error
-from petcd.transport.head_cache import HeadCache
 from petcd.transport.hpack import HpackDecoder, encode_block, encode_literal
+from petcd.transport.http2.frame_format import COMPRESSION_ERROR, ENHANCE_YOUR_CALM, Http2Error
+from petcd.transport.http2.header_cache import HeadCache
 from petcd.transport.limits import HEAD_CACHE_ENTRIES_MAX
 from petcd.transport.router import UNARY, Method, Router
 

@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from petcd.transport.http1_answer import MalformedAnswer, ResponseReader
+from petcd.transport.http1.response import MalformedAnswer, ResponseReader
 
 PLAIN = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-A:  b \r\n\r\nhello"
 CHUNKED = (

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from petcd.transport.http1_answer import ResponseHead
-from petcd.transport.http1_connection import Connection
+from petcd.transport.http1.connection import Connection
+from petcd.transport.http1.response import ResponseHead
 
 
 class FakeTransport(asyncio.Transport):

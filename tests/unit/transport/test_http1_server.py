@@ -11,7 +11,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.limits import (
     HALF_CLOSED_S,
     HTTP_HEAD_BYTES_MAX,

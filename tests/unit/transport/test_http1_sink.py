@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from petcd.transport.http import BodySink, HttpRequest, HttpResponder
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.options import TransportLimits
 
 LIMITS = TransportLimits(max_http_body_bytes=4, header_timeout_s=10.0)

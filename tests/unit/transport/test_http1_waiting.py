@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.limits import HTTP_OUTPUT_A_TURN
 from petcd.transport.options import TransportLimits
 

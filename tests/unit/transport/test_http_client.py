@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.transport.http_client import Unreachable, address_of
+from petcd.transport.http1.client import Unreachable, address_of
 
 
 @pytest.mark.parametrize(

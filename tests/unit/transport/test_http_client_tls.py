@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 from certificates import Authority, Pair
 
-from petcd.transport.http1_answer import ExchangeFailed
-from petcd.transport.http1_connection import TlsFailed
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.connection import TlsFailed
+from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
-from petcd.transport.tls_contexts import ClientTls, ServerTls, TlsSettings
+from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
 
 
 class Peers:

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from petcd.transport import h2_frame_format as f
-from petcd.transport.call import Call
-from petcd.transport.h2_client import Http2ClientEngine
-from petcd.transport.h2_server import Http2ServerEngine
 from petcd.transport.http import HttpRequest, HttpResponder
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.client import Http2ClientEngine
+from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method, Router

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.transport.http1_server import Http1ServerEngine
+from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.options import TransportLimits
 
 LIMITS = TransportLimits(max_http_body_bytes=4, long_body_target="/long", max_long_body_bytes=5)

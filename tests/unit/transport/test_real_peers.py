@@ -18,8 +18,8 @@ import grpc
 import pytest
 import uvloop
 
-from petcd.transport.call import Call
 from petcd.transport.http import HttpRequest, HttpResponder
+from petcd.transport.http2.call import Call
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, CLIENT_STREAM, SERVER_STREAM, UNARY, Method, Router

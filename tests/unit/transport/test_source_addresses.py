@@ -8,13 +8,13 @@ from pathlib import Path
 import pytest
 from certificates import Authority
 
-from petcd.transport import source_addresses
-from petcd.transport.http1_answer import ExchangeFailed
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
+from petcd.transport.http1.response import ExchangeFailed
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
-from petcd.transport.source_addresses import SourceAddresses, hosts_in_doubt, is_one_of
-from petcd.transport.tls_contexts import ClientTls, ServerTls, TlsSettings
+from petcd.transport.tls import source_addresses
+from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
+from petcd.transport.tls.source_addresses import SourceAddresses, hosts_in_doubt, is_one_of
 
 LOCAL = "127.0.0.1"
 

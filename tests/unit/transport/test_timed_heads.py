@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from petcd.transport.grpc_status import parse_timeout
 from petcd.transport.hpack import Field, HpackDecoder
-from petcd.transport.request_head import RequestHead
-from petcd.transport.timed_heads import TimedHeads
+from petcd.transport.http2.request_headers import RequestHead
+from petcd.transport.http2.timed_headers import TimedHeads
 
 
 def go_fields(path: bytes, timeout: bytes, metadata: list[Field]) -> list[Field]:

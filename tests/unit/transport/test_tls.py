@@ -14,11 +14,11 @@ from typing import Any, NamedTuple
 import pytest
 from certificates import Authority, Pair
 
-from petcd.transport import tls_contexts
-from petcd.transport.h2_client import Http2ClientEngine
+from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.listener import Listener
 from petcd.transport.router import UNARY, Method, Router
-from petcd.transport.tls_contexts import ServerTls, TlsError, TlsSettings, client_context
+from petcd.transport.tls import contexts as tls_contexts
+from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings, client_context
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 

@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.transport.web_socket import (
+from petcd.transport.http1.web_socket import (
     BINARY,
     CLOSE,
     PING,

@@ -18,7 +18,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.callers import Check, anybody
 from petcd.auth.errors import PermissionDenied
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import Method
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import AlarmAction, AlarmRequest

@@ -16,7 +16,7 @@ from petcd.auth import AuthRefused, Identity
 from petcd.auth.errors import InvalidManagement
 from petcd.auth.store import NAME_BYTES_MAX
 from petcd.member import user_requests as log_fields
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire import auth as a
 from petcd.wire.codec import DecodeError, Message

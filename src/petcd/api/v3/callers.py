@@ -14,7 +14,7 @@ from typing import Any
 from petcd.api.service_host import Host
 from petcd.auth import AuthRefused, Identity
 from petcd.auth.errors import OldRevision, UserNameEmpty
-from petcd.transport.call import UnaryCall
+from petcd.transport.http2.call import UnaryCall
 
 # Who a call comes from; None: the client gave no sign of a user. Raises InvalidToken.
 Identify = Callable[[Any], Identity | None]

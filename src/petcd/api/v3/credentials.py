@@ -12,7 +12,7 @@ from typing import Final
 from petcd.api.proxied import BY_PROXIES
 from petcd.api.service_host import Host
 from petcd.auth import Identity
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 
 _BEARER: Final = b"Bearer "
 # How the names of fields begin that come through etcd's gateway from JSON.

@@ -7,7 +7,7 @@ from petcd.api.errors import UNKNOWN
 from petcd.api.v3.inner_calls import Refused, Waits, ask, handler_of
 from petcd.api.v3.observation import Observations
 from petcd.api.v3.queue_place import QueuePlace, Queues
-from petcd.transport.call import LastingCall
+from petcd.transport.http2.call import LastingCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire import election as e
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeResponse, RequestOp, TxnRequest

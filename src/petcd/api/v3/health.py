@@ -2,7 +2,7 @@
 
 from petcd.api.errors import NOT_FOUND, status_of
 from petcd.api.service_host import Host
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.health import HealthCheckRequest, HealthCheckResponse, ServingStatus

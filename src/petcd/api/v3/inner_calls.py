@@ -13,7 +13,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Final, TypeVar
 
 from petcd.api.errors import PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE, UNKNOWN, status_of
-from petcd.transport.call import LastingCall
+from petcd.transport.http2.call import LastingCall
 from petcd.wire.codec import DecodeError, Message
 
 MessageT = TypeVar("MessageT", bound=Message)
@@ -37,7 +37,7 @@ class Refused(Exception):
 
 
 class InnerCall:
-    """A request on behalf of a call; see `petcd.transport.call.UnaryCall`."""
+    """A request on behalf of a call; see `petcd.transport.http2.call.UnaryCall`."""
 
     __slots__ = ("_call", "_resume")
 

@@ -11,7 +11,7 @@ from collections import deque
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse

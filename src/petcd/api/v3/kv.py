@@ -32,7 +32,7 @@ from petcd.mvcc.validation import (
     is_readonly,
     is_serializable,
 )
-from petcd.transport.call import Call, UnaryCall
+from petcd.transport.http2.call import Call, UnaryCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import (

@@ -18,7 +18,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.access_gate import AccessGate
 from petcd.member.errors import NoLeader, NotServedByLearner
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import RangeRequest

@@ -12,7 +12,7 @@ from petcd.lease import LeaseNotFound
 from petcd.member.apply import LEASE_GRANT, LEASE_REVOKE
 from petcd.member.errors import NoSpace
 from petcd.member.quota import LEASE_OVERHEAD_BYTES
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import BIDI, UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import (

@@ -4,7 +4,7 @@ from typing import Final
 
 from petcd.api.v3.inner_calls import Waits, ask, handler_of
 from petcd.api.v3.queue_place import QueuePlace, Queues
-from petcd.transport.call import LastingCall
+from petcd.transport.http2.call import LastingCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse

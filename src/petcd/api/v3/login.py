@@ -16,7 +16,7 @@ from petcd.api.v3.proposing import propose_body
 from petcd.auth.errors import AuthRefused, NotEnabled
 from petcd.auth.store import Login
 from petcd.member.user_requests import AUTHENTICATE
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.codec import DecodeError

@@ -13,7 +13,7 @@ from petcd.api.v3.proposing import propose_body
 from petcd.api.v3.snapshot import SnapshotSender
 from petcd.member.apply import ALARM
 from petcd.member.errors import DowngradeFormat, DowngradeTarget, NoDowngrade, NoLeader
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION
 from petcd.wire.codec import DecodeError

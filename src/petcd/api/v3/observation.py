@@ -17,7 +17,7 @@ from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.queue_place import Queues
 from petcd.api.v3.watch import STREAM_QUEUE_BYTES
 from petcd.api.v3.watch_rights import WatchRights
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.election import LeaderRequest, LeaderResponse
 from petcd.wire.header import ResponseHeader

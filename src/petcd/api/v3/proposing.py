@@ -6,7 +6,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Finish, Host
 from petcd.auth.identity import NOBODY
 from petcd.member.errors import RequestTooLarge
-from petcd.transport.call import UnaryCall
+from petcd.transport.http2.call import UnaryCall
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import TxnRequest
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from petcd.api.service_host import Finish, Host
 from petcd.member.put_runs import Revisions
 from petcd.member.quota import PUT_OVERHEAD_BYTES
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.hot_answers import HeaderFields
 from petcd.wire.hot_puts import internal_puts, parse_plain_puts
 

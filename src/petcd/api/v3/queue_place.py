@@ -34,7 +34,7 @@ from petcd.member.errors import Stopped
 from petcd.mvcc.errors import StoreReplaced
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.transport.call import LastingCall
+from petcd.transport.http2.call import LastingCall
 from petcd.wire.header import ResponseHeader
 from petcd.wire.hot import decode_kv_key_meta, decode_kv_meta
 from petcd.wire.kv import (

@@ -16,7 +16,7 @@ from petcd.auth import Identity
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.validation import check_range_stream
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import header_bytes, range_response
 from petcd.wire.kv import RangeRequest

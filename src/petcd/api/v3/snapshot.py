@@ -7,7 +7,7 @@ all of it, cancels or is lost.
 from petcd.api.errors import INTERNAL, status_of
 from petcd.api.export_reader import ExportReader
 from petcd.api.service_host import Export, Host
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.version import CLUSTER_VERSION
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse

@@ -14,7 +14,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.watch_rights import WatchRights, range_to_watch
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchRequest

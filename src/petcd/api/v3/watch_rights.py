@@ -13,7 +13,7 @@ from petcd.api.rights_changes import RightsChanges
 from petcd.api.service_host import Host
 from petcd.auth import AuthRefused, Identity
 from petcd.mvcc.watch_stream import WatchStream
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 
 # Watches looked at in one go: some tenths of a millisecond.

@@ -28,12 +28,12 @@ HOT: dict[str, tuple[str, ...]] = {
     "storage": (
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",
     ),
-    "transport": (
-        "h2_frame_format", "h2_connection", "h2_server", "h2_answers", "h2_client", "h2_exchange",
-        "h2_stream", "h2_output", "call", "client_call", "client_heads", "hpack", "huffman",
-        "grpc_answers", "request_head", "head_cache", "timed_heads", "h2_timeouts", "router",
-        "deadlines", "abuse_limits", "http", "http1_server", "http1_responder", "http1_head",
-        "http1_body", "listener", "server_connection",
+    "transport": ("hpack", "huffman", "router", "http", "listener", "server_connection"),
+    "transport/http1": ("server", "responder", "head", "body"),
+    "transport/http2": (
+        "frame_format", "connection", "server", "responses", "client", "exchange", "stream",
+        "output", "call", "client_call", "client_headers", "grpc_responses", "request_headers",
+        "header_cache", "timed_headers", "timeouts", "deadlines", "abuse_limits",
     ),
     "client/blocking": ("connection", "pool"),
     "peer": ("messages", "streams"),
@@ -60,7 +60,8 @@ HOTTEST: dict[str, tuple[str, ...]] = {
     "raft": ("sizes",),
     "mvcc": ("revision", "index", "keyspace", "store"),
     "storage": ("wal_record", "pending_writes"),
-    "transport": ("h2_server", "h2_answers", "h2_stream", "call", "http1_responder"),
+    "transport/http1": ("responder",),
+    "transport/http2": ("server", "responses", "stream", "call"),
     "member": ("apply", "member", "put_runs"),
     "api/v3": ("kv", "put_batches"),
     "server": ("effects", "runtime"),

@@ -20,8 +20,8 @@ from petcd.client.dialing import DialError, connect_any
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import error_of
 from petcd.client.methods import USER_AGENT, Metadata
-from petcd.transport.client_call import ClientCall
-from petcd.transport.h2_client import Http2ClientEngine
+from petcd.transport.http2.client import Http2ClientEngine
+from petcd.transport.http2.client_call import ClientCall
 
 if TYPE_CHECKING:
     from petcd.client.tls import ClientTls

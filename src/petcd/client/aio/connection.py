@@ -33,10 +33,10 @@ from petcd.client.endpoint import AddressError, Endpoint, split_host_port
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
 from petcd.client.methods import USER_AGENT, Metadata
 from petcd.client.tls import ClientTls, text_of
-from petcd.transport.client_call import ClientCall
 from petcd.transport.dialing import Dialer, race
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED
-from petcd.transport.h2_client import Http2ClientEngine
+from petcd.transport.http2.client import Http2ClientEngine
+from petcd.transport.http2.client_call import ClientCall
 
 KEEPALIVE_S = 10.0
 """Shortest interval that grpc-go's clients allow themselves; servers punish one below 5 s."""

@@ -27,9 +27,9 @@ from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
 from petcd.client.methods import Metadata
 from petcd.client.quick_answers import QuickAnswers, may_look
-from petcd.transport.client_call import ClientCall
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED
-from petcd.transport.h2_client import Http2ClientEngine
+from petcd.transport.http2.client import Http2ClientEngine
+from petcd.transport.http2.client_call import ClientCall
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

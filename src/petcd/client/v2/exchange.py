@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from petcd.client.dialing import error_text
 from petcd.client.v2.errors import EndpointFailure
 from petcd.go_text.quoting import quote
-from petcd.transport.http1_answer import MalformedAnswer, ResponseReader
+from petcd.transport.http1.response import MalformedAnswer, ResponseReader
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:

@@ -22,8 +22,8 @@ from petcd.api.errors import INTERNAL, OK
 from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditLog
 from petcd.server.audit.long_answers import outline
-from petcd.transport.call import Call
 from petcd.transport.grpc_status import CANCELLED
+from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.auth import AuthenticateRequest
 from petcd.wire.codec import DecodeError
@@ -94,7 +94,7 @@ class _Route(NamedTuple):
 
 
 class AuditedCall:
-    """A unary call as its handler sees it (`petcd.transport.call`)."""
+    """A unary call as its handler sees it (`petcd.transport.http2.call`)."""
 
     __slots__ = ("_body", "_is_noted", "_name", "_route", "call", "lease_keys")
 

@@ -25,7 +25,7 @@ from petcd.server.config.feature_gates import GATES, apply_gates
 from petcd.server.config.flag_texts import Settings
 from petcd.server.config.log_flags import Rotation, log_rotation
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
-from petcd.transport.tls_contexts import TlsSettings
+from petcd.transport.tls.contexts import TlsSettings
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,9 +19,9 @@ from petcd.server.start.discovery_registry import (
     Entry,
     Unanswered,
 )
-from petcd.transport.http1_answer import ExchangeFailed
-from petcd.transport.http_client import HttpClient, Response
-from petcd.transport.tls_contexts import ClientTls, TlsSettings
+from petcd.transport.http1.client import HttpClient, Response
+from petcd.transport.http1.response import ExchangeFailed
+from petcd.transport.tls.contexts import ClientTls, TlsSettings
 
 REQUEST_TIMEOUT_S = 5.0
 DIAL_TIMEOUT_S = 30.0

@@ -18,9 +18,9 @@ from petcd.client.errors import AUTH_NOT_ENABLED
 from petcd.client.ranges import prefix_end
 from petcd.client.tls import ClientTls
 from petcd.server.start.discovery_registry import SIZE_NOT_FOUND, DiscoveryFailed, Entry, Unanswered
-from petcd.transport.client_call import ClientCall
 from petcd.transport.dialing import Dialer
 from petcd.transport.grpc_status import INVALID_ARGUMENT, UNAUTHENTICATED
+from petcd.transport.http2.client_call import ClientCall
 from petcd.version import PETCD_VERSION
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 from petcd.wire.codec import DecodeError, Message

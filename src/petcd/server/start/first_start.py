@@ -43,7 +43,7 @@ from petcd.server.start.versions import (
     is_joinable,
     major_minor,
 )
-from petcd.transport.http_client import HttpClient
+from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
 from petcd.wire.internal import Metadata
 

@@ -60,8 +60,8 @@ from petcd.storage.snapshot_file import check_digest, read_buckets
 from petcd.storage.snapshot_store import ARRIVED_SUFFIX, STAGED
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import Replay, read_metadata, read_wal, valid_snapshots
-from petcd.transport.http1_answer import ExchangeFailed, ResponseHead
-from petcd.transport.http_client import HttpClient, Unreachable
+from petcd.transport.http1.client import HttpClient, Unreachable
+from petcd.transport.http1.response import ExchangeFailed, ResponseHead
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
 

@@ -13,7 +13,7 @@ from functools import partial
 from typing import Any, Final, Protocol
 
 from petcd.transport import grpc_status as status
-from petcd.transport.call import Call
+from petcd.transport.http2.call import Call
 from petcd.transport.router import Method, Router
 
 # Codes that are the server's fault.

@@ -11,7 +11,7 @@ from petcd.auth import Identity
 from petcd.auth.errors import InvalidToken
 from petcd.proxy.grpc_forwarding import PROXIED
 from petcd.server.passwords import hash_at
-from petcd.transport.request_head import RequestHead
+from petcd.transport.http2.request_headers import RequestHead
 from petcd.wire.auth import (
     AuthenticateRequest,
     AuthenticateResponse,

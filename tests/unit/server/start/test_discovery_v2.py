@@ -11,7 +11,7 @@ from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, Unansw
 from petcd.server.start.discovery_v2 import V2Registry
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
-from petcd.transport.tls_contexts import ServerTls, TlsSettings
+from petcd.transport.tls.contexts import ServerTls, TlsSettings
 
 
 @asynccontextmanager

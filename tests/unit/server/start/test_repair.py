@@ -33,7 +33,7 @@ from petcd.storage.lmdb_backend import LOCK, LmdbBackend
 from petcd.storage.snapshot_store import SnapshotFiles
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import read_wal
-from petcd.transport.http_client import Unreachable
+from petcd.transport.http1.client import Unreachable
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
 

@@ -11,9 +11,9 @@ from __future__ import annotations
 from typing import Final
 
 from petcd.transport import grpc_status as status
-from petcd.transport.compression import GZIP
 from petcd.transport.grpc_status import decode_binary, is_grpc, parse_timeout
 from petcd.transport.hpack import Field
+from petcd.transport.http2.compression import GZIP
 from petcd.transport.router import Method, Router, StartedCalls
 
 _RESERVED: Final = frozenset(

@@ -5,7 +5,7 @@ Pure bookkeeping; time is passed in. A refusal is an `Http2Error` with ENHANCE_Y
 
 from __future__ import annotations
 
-from petcd.transport.h2_frame_format import ENHANCE_YOUR_CALM, Http2Error
+from petcd.transport.http2.frame_format import ENHANCE_YOUR_CALM, Http2Error
 from petcd.transport.limits import (
     PING_IDLE_INTERVAL_S,
     PING_STRIKES_MAX,

@@ -14,14 +14,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from petcd.transport import h2_frame_format as f
 from petcd.transport.grpc_status import INTERNAL, RESOURCE_EXHAUSTED
+from petcd.transport.http2 import frame_format as f
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final
 
-    from petcd.transport.h2_connection import Http2Connection
+    from petcd.transport.http2.connection import Http2Connection
 
 AWAITS_UNARY: Final = 0
 """A unary gRPC call of which nothing but the headers has come: the fast path's state."""

@@ -17,14 +17,14 @@ import asyncio
 import ssl
 from typing import TYPE_CHECKING, Any, cast
 
-from petcd.transport.source_addresses import hosts_in_doubt
 from petcd.transport.tcp_listening import address_text
-from petcd.transport.tls_contexts import reason_of
+from petcd.transport.tls.contexts import reason_of
+from petcd.transport.tls.source_addresses import hosts_in_doubt
 
 if TYPE_CHECKING:
     from petcd.transport.listener import Listener
     from petcd.transport.server_connection import ServerConnection
-    from petcd.transport.tls_contexts import ServerTls
+    from petcd.transport.tls.contexts import ServerTls
 
 _RECORD_BYTES = 16 << 10
 """A read returns one record at most."""

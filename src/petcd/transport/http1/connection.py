@@ -15,13 +15,13 @@ import ssl
 from collections.abc import Callable
 from typing import Protocol, cast
 
-from petcd.transport.http1_answer import (
+from petcd.transport.http1.response import (
     ExchangeFailed,
     MalformedAnswer,
     ResponseHead,
     ResponseReader,
 )
-from petcd.transport.tls_contexts import reason_of
+from petcd.transport.tls.contexts import reason_of
 
 
 class ConnectionLost(ExchangeFailed):

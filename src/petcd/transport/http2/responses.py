@@ -18,9 +18,11 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from petcd.transport import grpc_status as status
-from petcd.transport import h2_frame_format as f
-from petcd.transport.call import Call
-from petcd.transport.grpc_answers import (
+from petcd.transport.hpack import Field, encode_block
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.connection import Http2Connection
+from petcd.transport.http2.grpc_responses import (
     DATA_START,
     HEAD_START,
     MESSAGE_PREFIX,
@@ -29,9 +31,7 @@ from petcd.transport.grpc_answers import (
     TAIL_START,
     AnswerBlocks,
 )
-from petcd.transport.h2_connection import Http2Connection
-from petcd.transport.h2_stream import DONE, OPEN, Stream
-from petcd.transport.hpack import Field, encode_block
+from petcd.transport.http2.stream import DONE, OPEN, Stream
 
 
 def no_time() -> float:

@@ -21,8 +21,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from petcd.transport.http import BodySink, HttpHandler, HttpRequest, Share, SinkOpener
-from petcd.transport.http1_body import BodyReader
-from petcd.transport.http1_head import (
+from petcd.transport.http1.body import BodyReader
+from petcd.transport.http1.head import (
     HeaderSection,
     HttpError,
     RequestLine,
@@ -30,7 +30,7 @@ from petcd.transport.http1_head import (
     parse_header_section,
     parse_request_line,
 )
-from petcd.transport.http1_responder import REASONS, Http1Responder, LastHead, status_line
+from petcd.transport.http1.responder import REASONS, Http1Responder, LastHead, status_line
 from petcd.transport.limits import (
     HALF_CLOSED_S,
     HEAD_CACHE_BLOCK_BYTES_MAX,

@@ -12,12 +12,12 @@ One memory per connection; the HPACK decoder is its own. Bounds are in `limits`.
 from __future__ import annotations
 
 from petcd.transport.grpc_status import parse_timeout
-from petcd.transport.h2_connection import decode_block
 from petcd.transport.hpack import Field, HpackDecoder
+from petcd.transport.http2.connection import decode_block
+from petcd.transport.http2.request_headers import RequestHead, understand
+from petcd.transport.http2.timed_headers import TimedHeads
 from petcd.transport.limits import HEAD_CACHE_BLOCK_BYTES_MAX, HEAD_CACHE_ENTRIES_MAX
-from petcd.transport.request_head import RequestHead, understand
 from petcd.transport.router import Router
-from petcd.transport.timed_heads import TimedHeads
 
 
 class HeadCache:

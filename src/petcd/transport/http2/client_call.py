@@ -10,14 +10,14 @@ from collections.abc import Callable
 
 from petcd.transport import grpc_status as status
 from petcd.transport.grpc_status import status_of_reset
-from petcd.transport.h2_stream import OPEN, MessageStream, prefix_refusal
 from petcd.transport.hpack import Field
+from petcd.transport.http2.stream import OPEN, MessageStream, prefix_refusal
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Any, Final
 
-    from petcd.transport.h2_client import Http2ClientEngine
+    from petcd.transport.http2.client import Http2ClientEngine
 
 
 _NEVER: Final = float("inf")

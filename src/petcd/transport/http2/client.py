@@ -24,20 +24,20 @@ from collections import deque
 from collections.abc import Sequence
 
 from petcd.transport import grpc_status as status
-from petcd.transport import h2_frame_format as f
-from petcd.transport.client_call import ClientCall
-from petcd.transport.client_heads import ClientHeads
 from petcd.transport.grpc_status import is_grpc, percent_decode, status_of_http
-from petcd.transport.h2_connection import Http2Connection, decode_block
-from petcd.transport.h2_frame_format import Http2Error
-from petcd.transport.h2_stream import (
+from petcd.transport.hpack import Field
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.client_call import ClientCall
+from petcd.transport.http2.client_headers import ClientHeads
+from petcd.transport.http2.connection import Http2Connection, decode_block
+from petcd.transport.http2.frame_format import Http2Error
+from petcd.transport.http2.stream import (
     DONE,
     PREFIX_BYTES,
     Intake,
     Sender,
     Stream,
 )
-from petcd.transport.hpack import Field
 from petcd.transport.limits import (
     CLIENT_STREAM_WINDOW,
     CONNECTION_CREDIT_AT,

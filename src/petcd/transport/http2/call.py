@@ -15,14 +15,14 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from petcd.transport import grpc_status as status
-from petcd.transport.compression import CannotInflate, inflate
-from petcd.transport.h2_stream import DONE, MessageStream, prefix_refusal
 from petcd.transport.hpack import Field
+from petcd.transport.http2.compression import CannotInflate, inflate
+from petcd.transport.http2.stream import DONE, MessageStream, prefix_refusal
 from petcd.transport.router import UNARY, Method
 
 if TYPE_CHECKING:
-    from petcd.transport.h2_server import Http2ServerEngine
-    from petcd.transport.request_head import RequestHead
+    from petcd.transport.http2.request_headers import RequestHead
+    from petcd.transport.http2.server import Http2ServerEngine
 
 
 class UnaryCall(Protocol):

@@ -11,14 +11,14 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
-from petcd.transport import h2_frame_format as f
-from petcd.transport.h2_stream import DONE, OPEN, Stream
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import Header, HttpRequest, Share, target_text
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.stream import DONE, OPEN, Stream
 
 if TYPE_CHECKING:
-    from petcd.transport.h2_server import Http2ServerEngine
-    from petcd.transport.request_head import RequestHead
+    from petcd.transport.http2.request_headers import RequestHead
+    from petcd.transport.http2.server import Http2ServerEngine
 
 _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding", b"upgrade"))
 

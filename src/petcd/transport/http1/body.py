@@ -10,7 +10,7 @@ and dropped. Raises `HttpError`. Source: RFC 9112, sections 6 and 7.
 
 from __future__ import annotations
 
-from petcd.transport.http1_head import HttpError
+from petcd.transport.http1.head import HttpError
 from petcd.transport.limits import CHUNK_LINE_BYTES_MAX, TRAILER_BYTES_MAX
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl

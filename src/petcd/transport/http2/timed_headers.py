@@ -23,9 +23,9 @@ from typing import Final
 
 from petcd.transport.grpc_status import parse_timeout
 from petcd.transport.hpack import Field, HpackDecoder
+from petcd.transport.http2.request_headers import RequestHead
 from petcd.transport.huffman import huffman_decode
 from petcd.transport.limits import HEAD_CACHE_ENTRIES_MAX, TIMEOUTS_REMEMBERED_MAX
-from petcd.transport.request_head import RequestHead
 
 _NAME: Final = b"grpc-timeout"
 _LITERAL: Final = 0x7E

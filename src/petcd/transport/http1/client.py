@@ -23,10 +23,10 @@ from urllib.parse import urlsplit
 
 from petcd.transport.dialing import Dialer
 from petcd.transport.http import Header
-from petcd.transport.http1_answer import ExchangeFailed, MalformedAnswer, ResponseHead
-from petcd.transport.http1_connection import Connection, ConnectionLost, ResponseSink, TlsFailed
+from petcd.transport.http1.connection import Connection, ConnectionLost, ResponseSink, TlsFailed
+from petcd.transport.http1.response import ExchangeFailed, MalformedAnswer, ResponseHead
 from petcd.transport.tcp_keepalive import keep_alive
-from petcd.transport.tls_contexts import ClientTls, TlsError, reason_of
+from petcd.transport.tls.contexts import ClientTls, TlsError, reason_of
 
 IDLE_MAX_S = 4.5
 """A kept connection is not used again after this."""

@@ -13,8 +13,8 @@ from __future__ import annotations
 import re
 
 from petcd.transport.http import Header
-from petcd.transport.http1_body import BodyReader
-from petcd.transport.http1_head import HeaderSection, HttpError, parse_header_section
+from petcd.transport.http1.body import BodyReader
+from petcd.transport.http1.head import HeaderSection, HttpError, parse_header_section
 from petcd.transport.limits import HTTP_HEAD_BYTES_MAX
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})(?: [\t\x20-\x7e\x80-\xff]*)?")

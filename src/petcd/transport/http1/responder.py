@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final
 from petcd.transport.http import Header
 
 if TYPE_CHECKING:
-    from petcd.transport.http1_server import Http1ServerEngine
+    from petcd.transport.http1.server import Http1ServerEngine
 
 REASONS: Final = {
     100: b"Continue",

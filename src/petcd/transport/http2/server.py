@@ -24,18 +24,19 @@ from collections.abc import Callable
 from typing import Any, Final
 
 from petcd.transport import grpc_status as status
-from petcd.transport import h2_frame_format as f
-from petcd.transport import h2_timeouts
-from petcd.transport.abuse_limits import AbuseLimits
-from petcd.transport.call import Call
-from petcd.transport.deadlines import Deadlines
-from petcd.transport.h2_answers import Http2Answers
-from petcd.transport.h2_exchange import Exchanges, Http2Exchange
-from petcd.transport.h2_frame_format import Http2Error
-from petcd.transport.h2_stream import AWAITS_UNARY, DONE, OPEN, Intake, Stream
-from petcd.transport.h2_timeouts import ClientTimeouts
-from petcd.transport.head_cache import HeadCache
 from petcd.transport.http import HttpHandler
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2 import timeouts as h2_timeouts
+from petcd.transport.http2.abuse_limits import AbuseLimits
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.deadlines import Deadlines
+from petcd.transport.http2.exchange import Exchanges, Http2Exchange
+from petcd.transport.http2.frame_format import Http2Error
+from petcd.transport.http2.header_cache import HeadCache
+from petcd.transport.http2.request_headers import Refusal, RequestHead
+from petcd.transport.http2.responses import Http2Answers
+from petcd.transport.http2.stream import AWAITS_UNARY, DONE, OPEN, Intake, Stream
+from petcd.transport.http2.timeouts import ClientTimeouts
 from petcd.transport.limits import (
     ANNOUNCED_TABLE_BYTES,
     CONNECTION_CREDIT_AT,
@@ -48,7 +49,6 @@ from petcd.transport.limits import (
     UNSENT_PIECES_MAX,
 )
 from petcd.transport.options import TransportLimits
-from petcd.transport.request_head import Refusal, RequestHead
 from petcd.transport.router import UNARY, Method, Router
 
 _KEEPALIVE: Final = b"\0keepali"

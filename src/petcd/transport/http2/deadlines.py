@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from heapq import heappop, heappush
 
-from petcd.transport.call import Call
-from petcd.transport.h2_frame_format import CONNECTION
-from petcd.transport.h2_stream import DONE, Stream
+from petcd.transport.http2.call import Call
+from petcd.transport.http2.frame_format import CONNECTION
+from petcd.transport.http2.stream import DONE, Stream
 
 
 class Deadlines:

@@ -19,9 +19,9 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 
-from petcd.transport import h2_frame_format as f
-from petcd.transport.h2_frame_format import Http2Error
-from petcd.transport.h2_stream import Sender, Stream
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.frame_format import Http2Error
+from petcd.transport.http2.stream import Sender, Stream
 from petcd.transport.limits import (
     DEFAULT_WINDOW,
     FRAME_BYTES_MAX,

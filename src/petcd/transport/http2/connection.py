@@ -23,11 +23,11 @@ from __future__ import annotations
 
 from collections import deque
 
-from petcd.transport import h2_frame_format as f
-from petcd.transport.h2_frame_format import Http2Error
-from petcd.transport.h2_output import Http2Output
-from petcd.transport.h2_stream import DONE, Intake, Stream
 from petcd.transport.hpack import Field, HpackDecoder, HpackError
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.frame_format import Http2Error
+from petcd.transport.http2.output import Http2Output
+from petcd.transport.http2.stream import DONE, Intake, Stream
 from petcd.transport.limits import (
     CONTINUATION_FRAMES_MAX,
     FRAME_BYTES_MAX,
