@@ -19,6 +19,7 @@ from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
+from bench import etcd_releases
 from bench.connection import Connection, GrpcError, connect
 from bench.ports import free_ports
 from bench.requests import RANGE, one_range
@@ -79,10 +80,22 @@ def compiled() -> str:
     return os.environ.get("PETCD_COMPILED", "")
 
 
+def binaries_of(kind: str) -> Path:
+    """Returns the directory of etcd's binaries for kind `etcd`, or for a series as in `etcd-3.7`.
+
+    Raises ServerFailed if they are not available.
+    """
+    _, _, series = kind.partition("-")
+    try:
+        return etcd_releases.build(series) if series else real_etcd()
+    except etcd_releases.Unavailable as error:
+        raise ServerFailed(str(error)) from None
+
+
 def command_of(kind: str) -> list[str]:
     if kind == "petcd":
         return [sys.executable, "-m", "petcd.cli.etcd"]
-    return [str(real_etcd() / "etcd")]
+    return [str(binaries_of(kind) / "etcd")]
 
 
 def scratch_folder(kind: str) -> Path:
@@ -91,7 +104,7 @@ def scratch_folder(kind: str) -> Path:
 
 
 class Server:
-    """One member of one kind (`petcd` or `etcd`) on a data directory of its own.
+    """One member of one kind (`petcd`, `etcd` or `etcd-3.7`) with its own data directory.
 
     It is a cluster of itself unless `initial_cluster` names more members. Others reach it at
     `peer_url`, which may be a proxy's. Without a `folder` of the caller's it has a fresh one that

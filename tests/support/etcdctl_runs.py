@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from bench.servers import Server, real_etcd
+from bench.servers import Server, binaries_of
 from petcd.wire.varint import uvarint
 
 StartServer = Callable[..., Server]
@@ -84,10 +84,10 @@ def assert_same(wanted: Sequence[Seen], seen: Sequence[Seen]) -> None:
 
 
 def program(kind: str) -> list[str]:
-    """How to start etcdctl of a kind: `petcd` or `etcd`."""
+    """Returns the command that starts the etcdctl of `petcd`, `etcd` or a series (`etcd-3.7`)."""
     if kind == "petcd":
         return [sys.executable, "-m", "petcd.cli.etcdctl"]
-    return [str(_unwrapped(real_etcd() / "etcdctl"))]
+    return [str(_unwrapped(binaries_of(kind) / "etcdctl"))]
 
 
 def _unwrapped(path: Path) -> Path:
