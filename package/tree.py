@@ -22,8 +22,9 @@ from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode, fill, 
 from package.man_pages import pages
 from petcd.cli.completion import SHELLS
 from petcd.cli.ctl.table import ROOT as ETCDCTL
-from petcd.cli.render import CONFIG_FILE, STATE_DIR, Place, environment_file, unit
 from petcd.cli.utl.table import ROOT as ETCDUTL
+from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.systemd_files import CONFIG_FILE, STATE_DIR, environment_file, unit
 
 SETTINGS = CONFIG_FILE
 SUMMARY = "etcd in Python: a strongly consistent key-value store"

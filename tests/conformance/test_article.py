@@ -35,7 +35,8 @@ from v2_calls import Call, Player
 
 from bench.clusters import Cluster
 from bench.servers import Server, command_of
-from petcd.cli.render import Place, environment_file
+from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.systemd_files import environment_file
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
 

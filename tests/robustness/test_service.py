@@ -13,7 +13,8 @@ import urllib.request
 import pytest
 
 from bench.ports import free_ports
-from petcd.cli.render import Place, environment_file
+from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.systemd_files import environment_file
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
 WAIT_S = 30.0

@@ -62,7 +62,14 @@ LAYERS: dict[str, tuple[str, ...]] = {
         *("peer", "client", "transport", "wire", "version"),
     ),
     "pytest_plugin": ("client", "embedded"),
-    "cli": ("wire", "client", "version", "go_text", "go_template", "saved_text", "buckets"),
+    "dns_server": ("client",),
+    "config_render": ("client", "wire", "go_template", "go_text", "saved_text", "storage.files"),
+    "pki": ("server.self_signed",),
+    "cluster_files": ("pki", "server.config", "storage.datadir", "storage.files"),
+    "cli": (
+        *("wire", "client", "version", "go_text", "go_template", "saved_text", "buckets"),
+        *("dns_server", "config_render", "cluster_files"),
+    ),
 }
 # folders of a room -> what they may import of that room besides themselves
 INNER_LAYERS: dict[str, tuple[str, ...]] = {
@@ -104,14 +111,10 @@ BESIDES: dict[str, tuple[str, ...]] = {
         *("transport.options", "transport.tls.contexts"),
     ),
     "petcd.cli.console": ("console.standalone", "server.log"),
-    "petcd.cli.config_files.staging": ("storage.files",),
     "petcd.cli.keys.file": ("storage.files",),
     "petcd.cli.keys.diff": ("storage.bbolt_page",),
     "petcd.cli.keys.snapshots": (*("storage.bbolt_reader", "mvcc.revision", "member.v2.notes"),),
     "petcd.cli.keys.sources": ("storage.bbolt_page", "storage.bbolt_reader"),
-    "petcd.cli.render": ("server.config",),
-    "petcd.cli.cluster_files.authority": ("server.self_signed",),
-    "petcd.cli.cluster_files.folder": ("storage.datadir", "storage.files"),
     "petcd.cli.etcd_help": ("server.config",),
 }
 
@@ -138,7 +141,7 @@ OUTSIDE = {
 # Runs where there are these: in builds, in tests, and where somebody wants traces.
 OUTSIDE_OF_SERVERS = {
     "petcd.pytest_plugin": {"pytest"},
-    "petcd.cli.config_files.jinja": {"jinja2"},
+    "petcd.config_render.jinja": {"jinja2"},
     "petcd.server.tracing.collector": {"opentelemetry"},
     "petcd.server.tracing.provider": {"opentelemetry"},
     "petcd.cli.compiling.extensions": {"mypyc", "setuptools"},

@@ -4,7 +4,7 @@ etcd  etcd_gateway  etcd_grpc_proxy              servers; `serving` runs them un
 etcdctl      ctl/ for API 3, ctl2/ for API 2
 etcdutl      utl/
 render       files for systemd
-init         certificates and configurations; cluster_files/ makes them
+init         certificates and configurations; with init_actions and init_output
 commands  flags  help_text  text_table           what the commands are made of
 """
 

@@ -1,6 +1,6 @@
 """`petcd init`: certificates and configurations of a cluster whose ports speak TLS.
 
-The command line. What it asks for is done by `cluster_files`, which is imported only then.
+This module parses the flags. `init_actions` carries them out, and is imported only when needed.
 """
 
 import datetime
@@ -64,7 +64,7 @@ def run(words: Sequence[str], now: datetime.datetime | None = None) -> int:
 
 
 def _act(action: str, flags: FlagSet, now: datetime.datetime) -> int:
-    from petcd.cli.cluster_files.actions import act  # slow to import
+    from petcd.cli.init_actions import act  # slow to import
 
     try:
         sys.stdout.write(act(action, flags, now))

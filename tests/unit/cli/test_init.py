@@ -13,10 +13,10 @@ import yaml
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from petcd.cli.cluster_files import folder as folder_module
-from petcd.cli.cluster_files.members import members_from
 from petcd.cli.etcd import banner
 from petcd.cli.init import run
+from petcd.cluster_files import folder as folder_module
+from petcd.cluster_files.members import members_from
 from petcd.server.config.settings import load_config
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
 

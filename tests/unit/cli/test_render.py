@@ -6,7 +6,9 @@ import subprocess
 import pytest
 
 from petcd.cli.petcd import run as run_petcd
-from petcd.cli.render import Place, environment_file, places, run, unit
+from petcd.cli.render import places, run
+from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.systemd_files import environment_file, unit
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.settings import load_config
 

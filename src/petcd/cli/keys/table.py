@@ -26,7 +26,7 @@ ROOT = Group(
                 Entry(
                     "render",
                     "Write them from templates, as confd does",
-                    "petcd.cli.config_files.render:RENDER",
+                    "petcd.cli.config_render:RENDER",
                 ),
             ),
         ),
@@ -54,7 +54,7 @@ ROOT = Group(
             "Register services while they are well",
             "petcd.cli.recipes.register:REGISTER",
         ),
-        Entry("dns", "Answer for services as a name server", "petcd.cli.dns_server.command:DNS"),
+        Entry("dns", "Answer for services as a name server", "petcd.cli.dns:DNS"),
         Entry("completion", "Complete these in a shell", _HERE + "completion:COMPLETION"),
     ),
     [flag for flag in GLOBAL_FLAGS if flag.name not in _OF_OUTPUT],

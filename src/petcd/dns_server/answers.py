@@ -27,8 +27,8 @@ from dns.rdata import Rdata
 from dns.rdatatype import AAAA, CNAME, MX, NS, PTR, SOA, SRV, TXT, A, RdataType
 from dns.rrset import RRset
 
-from petcd.cli.dns_server.directory import Directory, Labels, labels_of
-from petcd.cli.dns_server.records import Record, value_of
+from petcd.dns_server.directory import Directory, Labels, labels_of
+from petcd.dns_server.records import Record, value_of
 
 NAMES_MAX: Final = 100
 """That are followed for a question. CoreDNS follows ten, one behind the other."""

@@ -28,7 +28,7 @@ from dns.opcode import QUERY
 from dns.rcode import BADVERS, FORMERR, NOTIMP, REFUSED, SERVFAIL, Rcode
 from dns.rdataclass import ANY, IN
 
-from petcd.cli.dns_server.answers import Answers
+from petcd.dns_server.answers import Answers
 
 HEADER_BYTES: Final = 12
 UDP_BYTES: Final = 512

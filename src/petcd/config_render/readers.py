@@ -14,23 +14,27 @@ from __future__ import annotations
 import os
 import posixpath
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Sequence
 from typing import Final, Protocol
 
-from petcd.cli.config_files.resources import is_below
-from petcd.cli.ctl.exits import BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
-from petcd.cli.ctl.session import Session
-from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.nodes import NOT_FOUND, open_keys
+from petcd.client.blocking.calls import Calls
+from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.codecs import BYTES
 from petcd.client.errors import COMPACTED, Compacted, DeadlineExceeded, Unavailable
 from petcd.client.ranges import prefix_end
+from petcd.client.requests import kv
+from petcd.client.requests.scan import Scan
+from petcd.client.requests.view import View
+from petcd.client.transactions import Get
 from petcd.client.v2.errors import ClusterUnavailable, KeysError, V2Failure, is_connecting
 from petcd.client.v2.keys import Keys, Node
 from petcd.client.watch_session import WatchUpdate
+from petcd.config_render.resources import is_below
 from petcd.wire.watch import WatchCreateRequest
 
+NOT_FOUND: Final = 100
+"""The v2 error code for a key that does not exist."""
 INDEX_CLEARED: Final = 401
 """etcd's number for a wait that begins before the history it keeps."""
 RETRY_S: Final = 1.0
@@ -40,48 +44,71 @@ class Unreachable(Exception):
     """No member answers; the text says why."""
 
 
+class OutageTooLong(Exception):
+    """No member has responded for longer than the configured limit."""
+
+
+class ReadFailed(Exception):
+    """The server rejected a read."""
+
+
+class WatchCanceled(Exception):
+    """The server canceled the watch for a reason that retrying cannot fix."""
+
+
 class Reader(Protocol):
     """Where the values come from."""
 
     def read(self) -> dict[str, str]:
-        """All values. Raises Unreachable, ClientError, CommandError."""
+        """All values. Raises Unreachable, ReadFailed, ClientError."""
 
     def wait(self) -> None:
         """Return when something has changed since `read`, or may have while no member answered.
-        Raises CommandError when it cannot be known any more."""
+        Raises WatchCanceled or OutageTooLong when it cannot be known any more."""
 
 
-class Patience:
-    """Reports that no member answers, once, and ends the command after `most_s` (0: never)."""
+class Outage:
+    """Reports that no member answers, once, and ends the command after `limit_s` (0: never)."""
 
-    def __init__(self, most_s: float, report: Callable[[str], None]) -> None:
-        self._most_s = most_s
+    def __init__(self, limit_s: float, report: Callable[[str], None]) -> None:
+        self._limit_s = limit_s
         self._report = report
         self._since: float | None = None
 
-    def lost(self, why: str = "") -> None:
-        """No member answers. Raises CommandError."""
+    def begin(self, why: str = "") -> None:
+        """No member answers. Raises OutageTooLong."""
         now = time.monotonic()
         if self._since is None:
             self._since = now
             self._report("no member answers, so changes are not seen" + (why and f": {why}"))
-        if self._most_s and now - self._since >= self._most_s:
-            raise CommandError(BAD_CONNECTION, f"no member has answered for {self._most_s:g} s")
+        if self._limit_s and now - self._since >= self._limit_s:
+            raise OutageTooLong(f"no member has answered for {self._limit_s:g} s")
 
-    def found(self) -> None:
+    def end(self) -> None:
         """A member answers."""
         if self._since is not None:
             self._report("a member answers again")
         self._since = None
 
 
-class ReaderOfApi3:
+class V3Reader:
     """Keys of API 3."""
 
-    def __init__(self, session: Session, keys: Sequence[str], patience: Patience) -> None:
-        self._session = session
+    def __init__(
+        self,
+        channel: Channel,
+        keys: Sequence[str],
+        outage: Outage,
+        *,
+        timeout_s: float,
+        page_timeout_s: float,
+    ) -> None:
+        """`timeout_s` limits the first request of a read, and `page_timeout_s` each later one."""
+        self._channel = channel
+        self._calls = Calls(channel, timeout_s)
+        self._page_timeout_s = page_timeout_s
         self._keys = outermost(keys)
-        self._patience = patience
+        self._outage = outage
         self._revision = 0
         self._watcher: Watcher | None = None
 
@@ -95,16 +122,23 @@ class ReaderOfApi3:
                 raise Unreachable(str(error)) from None
 
     def _read(self) -> dict[str, str]:
-        cluster = Cluster(self._session)
+        view = View(BYTES)
         values: dict[str, str] = {}
         revision = 0
         for key in self._keys:
             raw = os.fsencode(key)
-            revision = revision or cluster.count(raw).revision
-            for pair in cluster.pairs(raw, revision):
-                name = pair.key.decode("utf-8", "surrogateescape")
-                if is_below(name, key):
-                    values[name] = pair.value.decode("utf-8", "surrogateescape")
+            if not revision:
+                revision = self._calls.send(
+                    kv.page(view, Get(prefix=raw, count_only=True))
+                ).revision
+            scan = Scan(view, Get(prefix=raw, revision=revision))
+            while scan.call is not None:
+                page = self._calls.send(scan.call, self._page_timeout_s)
+                scan.received(page)
+                for pair in page:
+                    name = pair.raw_key.decode("utf-8", "surrogateescape")
+                    if is_below(name, key):
+                        values[name] = pair.raw_value.decode("utf-8", "surrogateescape")
         self._revision = revision
         return values
 
@@ -112,7 +146,7 @@ class ReaderOfApi3:
         watcher, was_lost = self._watcher or self._begun(), False
         while True:
             if watcher.opened() is None:
-                self._patience.lost()
+                self._outage.begin()
                 was_lost = True
                 continue
             if was_lost:  # what came back may be a backup, with lower revisions
@@ -126,8 +160,7 @@ class ReaderOfApi3:
                     self._watcher = None
                     if update.reason == COMPACTED:
                         return
-                    text = f"the server ended the watch: {update.reason}"
-                    raise CommandError(INTERRUPTED, text)
+                    raise WatchCanceled(update.reason)
             if any(self._is_news(update) for update in updates):
                 return
 
@@ -137,7 +170,7 @@ class ReaderOfApi3:
         return any(pair.mod_revision > self._revision for pair in pairs)
 
     def _begun(self) -> Watcher:
-        self._watcher = Watcher(self._session.channel, persistent=True)
+        self._watcher = Watcher(self._channel, persistent=True)
         for key in self._keys:
             raw = os.fsencode(key)
             self._watcher.create(
@@ -148,7 +181,7 @@ class ReaderOfApi3:
         return self._watcher
 
 
-class ReaderOfApi2:
+class V2Reader:
     """Nodes of API 2."""
 
     def __init__(self, api: Keys, timeout_s: float, keys: Sequence[str]) -> None:
@@ -173,13 +206,13 @@ class ReaderOfApi2:
             )
         except KeysError as error:
             if error.code != NOT_FOUND:
-                raise CommandError(ERROR, str(error)) from None
+                raise ReadFailed(str(error)) from None
             self._index = self._index or error.index
             return {}
         except V2Failure as error:
             if is_connecting(error) or isinstance(error, ClusterUnavailable):  # or has no leader
                 raise Unreachable(str(error).strip()) from None
-            raise CommandError(ERROR, str(error)) from None
+            raise ReadFailed(str(error)) from None
         self._index = self._index or event.index
         found: dict[str, str] = {}
         rest = [event.node]
@@ -201,7 +234,7 @@ class ReaderOfApi2:
             except KeysError as error:
                 if error.code == INDEX_CLEARED:
                     return
-                raise CommandError(INTERRUPTED, f"the server ended the watch: {error}") from None
+                raise WatchCanceled(str(error)) from None
             except V2Failure:  # what comes back may be a backup, with lower indexes
                 time.sleep(RETRY_S)
                 return
@@ -217,15 +250,3 @@ def outermost(keys: Sequence[str]) -> list[str]:
         if not any(is_below(key, above) for above in found):
             found.append(key)
     return sorted(found)
-
-
-@contextmanager
-def open_reader(
-    session: Session, api: int, keys: Sequence[str], patience: Patience
-) -> Iterator[Reader]:
-    """The reader for API 2 or 3."""
-    if api == 3:
-        yield ReaderOfApi3(session, keys, patience)
-        return
-    with open_keys(session) as found:
-        yield ReaderOfApi2(found, session.timeout_s, keys)

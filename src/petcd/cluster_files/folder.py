@@ -25,7 +25,8 @@ from typing import Any, NamedTuple
 
 import yaml
 
-from petcd.cli.cluster_files.authority import (
+from petcd.cluster_files.members import LOCAL, Member, configuration, member_of, settings
+from petcd.pki.authority import (
     CLIENT,
     PEER,
     SERVER,
@@ -34,7 +35,6 @@ from petcd.cli.cluster_files.authority import (
     Unusable,
     common_name,
 )
-from petcd.cli.cluster_files.members import LOCAL, Member, configuration, member_of, settings
 from petcd.storage.datadir import make_directory
 from petcd.storage.files import OsFiles, replace_file, sync_directory
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from petcd.cli.render import Place
+from petcd.cluster_files.addresses import Place
 
 CLIENT_PORT = 2379
 PORT_MAX = 65534

@@ -4,16 +4,16 @@ import datetime
 import os
 import shlex
 
-from petcd.cli.cluster_files.folder import Folder, FolderError, Hosts
-from petcd.cli.cluster_files.lines import (
+from petcd.cli.flags import FlagSet
+from petcd.cli.init_output import (
     copy_lines,
     etcdctl_line,
     program_called,
     start_lines,
     table,
 )
-from petcd.cli.cluster_files.members import checked_name, member_of, members_from
-from petcd.cli.flags import FlagSet
+from petcd.cluster_files.folder import Folder, FolderError, Hosts
+from petcd.cluster_files.members import checked_name, member_of, members_from
 
 FOLDER = "petcd-tls"
 MEMBER = "m1=127.0.0.1"

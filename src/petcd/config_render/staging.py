@@ -19,7 +19,7 @@ import tempfile
 from contextlib import suppress
 from typing import Final
 
-from petcd.cli.config_files.resources import BadResource, Resource
+from petcd.config_render.resources import BadResource, Resource
 from petcd.go_template.execution import Template
 from petcd.go_template.values import Source, TemplateError
 from petcd.storage.files import sync_directory

@@ -6,8 +6,8 @@ import dns.resolver
 import pytest
 from fake_dns import name_server
 
-from petcd.cli.config_files.dates import go_time, laid_out
-from petcd.cli.config_files.functions import FUNCTIONS, Keys
+from petcd.config_render.dates import go_time, laid_out
+from petcd.config_render.functions import FUNCTIONS, Keys
 from petcd.go_template.execution import Template
 from petcd.go_template.values import Source, TemplateError
 

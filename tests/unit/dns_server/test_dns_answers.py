@@ -6,11 +6,11 @@ import dns.name
 import pytest
 from dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 
-from petcd.cli.dns_server.answers import Answer, Answers
-from petcd.cli.dns_server.directory import Directory
-from petcd.cli.dns_server.mirror import Reading
-from petcd.cli.dns_server.records import name_of
 from petcd.client.results import KeyValue
+from petcd.dns_server.answers import Answer, Answers
+from petcd.dns_server.directory import Directory
+from petcd.dns_server.mirror import Reading
+from petcd.dns_server.records import name_of
 
 
 def ask(pairs: list[KeyValue], name: str, kind: str, turn: int = 0) -> Answer:

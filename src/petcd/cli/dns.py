@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+import os
+
 from petcd.cli.commands import Command
-from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
+from petcd.cli.ctl.console import Console
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import DURATION, STRING, STRINGS, Flag
 from petcd.cli.recipes.cluster import open_client, seconds
 from petcd.client.endpoint import AddressError, split_host_port
+from petcd.client.errors import PermissionDenied
 from petcd.go_text.units import SECOND
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from petcd.dns_server.service import NameServer
 
 SKYDNS_ABSENT_S = 30
 """How long it is believed that a name is not there; CoreDNS' number."""
@@ -20,9 +28,9 @@ def run(session: Session) -> None:
 
     import dns.name
 
-    from petcd.cli.dns_server.mirror import Source
-    from petcd.cli.dns_server.records import BadRecord, name_of, of_service, of_skydns
-    from petcd.cli.dns_server.service import NameServer
+    from petcd.dns_server.mirror import Source
+    from petcd.dns_server.records import BadRecord, name_of, of_service, of_skydns
+    from petcd.dns_server.service import NameServer
 
     flags = session.flags
     if session.args:
@@ -46,15 +54,53 @@ def run(session: Session) -> None:
     if not sources:
         raise CommandError(BAD_ARGUMENTS, "give a --domain, or --skydns-zones")
     with open_client(session, sources[0].prefix) as client:
-        NameServer(
+        server = NameServer(
             client,
             sources=sources,
             zones=zones,
             domain=domain,
             address=address,
             stale_s=flags.seconds("stale"),
-            console=session.console,
-        ).run()
+            report=session.console.error_line,
+        )
+        names = ", ".join(zone.to_text(omit_final_dot=True) for zone in zones)
+        _serve(server, names, session.console)
+
+
+class _Warnings:
+    """The log that `serve` writes to: prints warnings to stderr and drops everything else."""
+
+    def __init__(self, console: Console) -> None:
+        self._console = console
+
+    def info(self, message: str, **fields: object) -> None:
+        """Drop an informational message."""
+
+    def warn(self, message: str, **fields: object) -> None:
+        details = ", ".join(f"{name}: {value}" for name, value in fields.items())
+        self._console.error_line(f"{message} ({details})" if details else message)
+
+
+def _serve(server: NameServer, zones: str, console: Console) -> None:
+    """Run the server until SIGINT or SIGTERM. Raises CommandError, ClientError."""
+    from petcd.cli.serving import serve  # asyncio is slow to import
+
+    def announce() -> None:
+        console.line(f"Answering at {server.address} for {zones}")
+        console.flush()
+
+    try:
+        serve(server, _Warnings(console), announce)
+    except PermissionDenied as error:
+        raise CommandError(ERROR, f"{error}; --skydns-zones '' leaves these out") from None
+    except OSError as error:
+        hint = ""
+        if isinstance(error, PermissionError):
+            hint = "; ports below 1024 need root or CAP_NET_BIND_SERVICE"
+        # uvloop's messages repeat the address, and a failed host lookup has no positive errno.
+        number = error.errno or 0
+        why = os.strerror(number) if number > 0 else error.strerror or error
+        raise CommandError(ERROR, f"cannot listen on {server.address}: {why}{hint}") from None
 
 
 def _address(text: str) -> tuple[str, int]:

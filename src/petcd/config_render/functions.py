@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from datetime import datetime
 from typing import Any, Final
 
-from petcd.cli.config_files.dates import go_time
+from petcd.config_render.dates import go_time
 from petcd.go_template.values import ANY, Fault, Function, Record, kind_of
 from petcd.go_text.json_strings import replace_surrogates
 from petcd.go_text.numbers import NumberFault, parse_bool, parse_int

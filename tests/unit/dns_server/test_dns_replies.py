@@ -14,12 +14,12 @@ import pytest
 from commands import run
 from dns_keys import SERVICES, answers_of, registered
 
-from petcd.cli.dns_server.listeners import Listeners
-from petcd.cli.dns_server.mirror import Contact, Mirror
-from petcd.cli.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
 from petcd.cli.keys import program
 from petcd.cli.serving import event_loop
 from petcd.client.errors import ClientClosed
+from petcd.dns_server.listeners import Listeners
+from petcd.dns_server.mirror import Contact, Mirror
+from petcd.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
 
 FEW = [registered("few", f"10.0.0.{each}:80") for each in range(3)]
 MANY = [registered("many", f"10.0.1.{each}:80") for each in range(100)]

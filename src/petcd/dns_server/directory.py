@@ -17,7 +17,7 @@ from typing import Final
 
 from dns.name import Name
 
-from petcd.cli.dns_server.records import Record
+from petcd.dns_server.records import Record
 
 RECORDS_MAX: Final = 4000
 """That a question looks at, of all kinds: as many addresses fit into a reply."""

@@ -7,26 +7,28 @@ import socket
 import sys
 import tempfile
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
 from commands import run
 
 import petcd
-from petcd.cli import config_files
-from petcd.cli.config_files import readers, render
-from petcd.cli.config_files.readers import Patience, ReaderOfApi2, ReaderOfApi3, Unreachable
-from petcd.cli.config_files.resources import resources
+from petcd import config_render
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import FlagSet
 from petcd.cli.keys import program
-from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.lines import Pair
 from petcd.cli.keys.table import ROOT
 from petcd.client.blocking.watcher import Watcher
+from petcd.client.requests.scan import Scan
+from petcd.client.requests.view import View
+from petcd.client.transactions import Get
 from petcd.client.v2.errors import ClusterUnavailable, EndpointFailure
+from petcd.config_render import readers
+from petcd.config_render import renderer as renderer_module
+from petcd.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
+from petcd.config_render.resources import resources
 
 TEMPLATE = """worker_processes {{getv "/workers"}};
 {{- range getvs "/upstream/*"}}
@@ -103,7 +105,7 @@ def test_a_reload_that_failed_is_tried_again_with_the_next_change(site: Site) ->
     site.resource(reload_cmd=f'"test -e {site.folder}/up && echo x >> {site.folder}/reloads"')
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     wanted = resources(str(site.folder), "", print)
-    renderer = render.Renderer(console, wanted, shows_only=False)
+    renderer = renderer_module.Renderer(console, wanted, shows_only=False)
     values = {f"/web/{name}": value for name, value in KEYS.items()}
     assert renderer.update(values) == 1
     (site.folder / "up").touch()
@@ -236,8 +238,8 @@ def test_jinja_templates_name_the_package_that_is_missing(
     site: Site, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setitem(sys.modules, "jinja2", None)
-    monkeypatch.delitem(sys.modules, "petcd.cli.config_files.jinja", raising=False)
-    monkeypatch.delattr(config_files, "jinja", raising=False)
+    monkeypatch.delitem(sys.modules, "petcd.config_render.jinja", raising=False)
+    monkeypatch.delattr(config_render, "jinja", raising=False)
     _, _, err = jinja(site, JINJA)
     assert "nginx.j2 needs the package Jinja2: pip --python" in err
 
@@ -251,14 +253,19 @@ def test_files_in_any_encoding_of_unicode_are_read(site: Site, encoding: str) ->
     assert site.dest.read_text() == WANTED
 
 
+@contextmanager
+def v3_reader(server: petcd.Server, keys: list[str]) -> Iterator[V3Reader]:
+    flags = FlagSet(ROOT.flags)
+    flags.parse([f"--endpoints={server.endpoint}"])
+    console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
+    with closing(Session(flags, ROOT.flags, {}, console)) as session:
+        yield V3Reader(session.channel, keys, Outage(0, print), timeout_s=5, page_timeout_s=5)
+
+
 def test_a_change_that_was_compacted_before_it_was_seen_still_counts(
     petcd_server: petcd.Server, client: petcd.Client[str]
 ) -> None:
-    flags = FlagSet(ROOT.flags)
-    flags.parse([f"--endpoints={petcd_server.endpoint}"])
-    console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
-    with closing(Session(flags, ROOT.flags, {}, console)) as session:
-        reader = ReaderOfApi3(session, ["/web/workers"], Patience(0, print))
+    with v3_reader(petcd_server, ["/web/workers"]) as reader:
         assert reader.read() == {"/web/workers": "2"}
         client.put("/web/workers", "3")
         client.compact(client.put("/other", "").revision)
@@ -269,20 +276,16 @@ def test_a_change_that_was_compacted_before_it_was_seen_still_counts(
 def test_keys_are_read_again_when_their_revision_is_compacted_meanwhile(
     petcd_server: petcd.Server, client: petcd.Client[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    pairs, revisions = Cluster.pairs, list[int]()
+    revisions: set[int] = set()
 
-    def compacted_once(cluster: Cluster, prefix: bytes, revision: int) -> Iterator[Pair]:
+    def compacted_once(view: View[bytes], wanted: Get) -> Scan[bytes]:
         if not revisions:
             client.compact(client.put("/web/workers", "3").revision)
-        revisions.append(revision)
-        return pairs(cluster, prefix, revision)
+        revisions.add(wanted.revision)
+        return Scan(view, wanted)
 
-    monkeypatch.setattr(Cluster, "pairs", compacted_once)
-    flags = FlagSet(ROOT.flags)
-    flags.parse([f"--endpoints={petcd_server.endpoint}"])
-    console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
-    with closing(Session(flags, ROOT.flags, {}, console)) as session:
-        reader = ReaderOfApi3(session, ["/web/workers"], Patience(0, print))
+    monkeypatch.setattr(readers, "Scan", compacted_once)
+    with v3_reader(petcd_server, ["/web/workers"]) as reader:
         assert reader.read() == {"/web/workers": "3"}
     assert len(revisions) == 2
 
@@ -292,7 +295,7 @@ def test_an_election_is_waited_out_with_api_2() -> None:
         def get(self, *_: object, **__: object) -> None:
             raise ClusterUnavailable([EndpointFailure("client: etcd member a has no leader")])
 
-    reader = ReaderOfApi2(Electing(), 1.0, ["/web"])
+    reader = V2Reader(Electing(), 1.0, ["/web"])
     with pytest.raises(Unreachable, match="has no leader"):
         reader.read()
 
@@ -308,21 +311,18 @@ def test_keys_are_read_again_after_an_outage(
             raise next(outages)
 
     monkeypatch.setattr(readers, "RETRY_S", 0.0)
-    ReaderOfApi2(Gone(), 1.0, ["/web"]).wait()
+    V2Reader(Gone(), 1.0, ["/web"]).wait()
     streams = iter([None, "a stream"])
     monkeypatch.setattr(Watcher, "opened", lambda _: next(streams))
-    flags = FlagSet(ROOT.flags)
-    flags.parse([f"--endpoints={petcd_server.endpoint}"])
-    console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
-    with closing(Session(flags, ROOT.flags, {}, console)) as session:
-        ReaderOfApi3(session, ["/web"], Patience(0, print)).wait()
+    with v3_reader(petcd_server, ["/web"]) as reader:
+        reader.wait()
 
 
 @pytest.mark.parametrize("api", ["2", "3"])
 def test_it_ends_when_no_member_has_answered_for_too_long(
     site: Site, api: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(render, "RETRY_S", 0.001)
+    monkeypatch.setattr(renderer_module, "RETRY_S", 0.001)
     with socket.socket() as closed:  # bound, and nobody listens
         closed.bind(("127.0.0.1", 0))
         site.endpoint = f"127.0.0.1:{closed.getsockname()[1]}"

@@ -5,7 +5,7 @@ resources   conf.d/*.toml: which keys, which template, which file, which command
 readers     the keys, and the wait for their next change; API 3 and 2
 functions   what templates may call: getv, gets, ls, json, ...
 staging     the new text beside the old file: checked, compared, put in its place
-render      the command: once, or again with every change
+renderer    renders all resources, once or after every change
 ```
 
 Source: confd's documentation and behaviour.

@@ -13,11 +13,11 @@ from collections.abc import Callable, Iterable, Sequence
 from threading import Event, Thread
 from typing import Any, Final, NamedTuple
 
-from petcd.cli.dns_server.records import Record
 from petcd.client.blocking.client import Client
 from petcd.client.blocking.recipes.cache import Cache
 from petcd.client.errors import ClientClosed, ClientError
 from petcd.client.results import KeyValue
+from petcd.dns_server.records import Record
 
 CHECK_S: Final = 5.0
 """Without a change a member is asked so often whether it is there."""

@@ -7,7 +7,7 @@ answers     a question -> records, NXDOMAIN, or nothing where it is not for us
 replies     the bytes of a question -> the bytes of the reply
 mirror      the keys, followed by a watch, and since when the cluster is away
 listeners   UDP and TCP
-command     the flags
+service     connects the mirror to the listeners
 ```
 
 The first four are pure: they know no clock, socket or cluster. It asks no other server: names that

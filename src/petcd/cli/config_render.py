@@ -1,0 +1,100 @@
+"""`petcd config render`: the flags and exit codes of `petcd.config_render`."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+
+from petcd.cli.commands import Command
+from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import BOOL, DURATION, STRING, UINT, Flag
+from petcd.cli.keys.cluster import LATER_TIMEOUT_S
+from petcd.cli.keys.nodes import open_keys
+from petcd.config_render.readers import (
+    Outage,
+    OutageTooLong,
+    Reader,
+    ReadFailed,
+    Unreachable,
+    V2Reader,
+    V3Reader,
+    WatchCanceled,
+)
+from petcd.config_render.renderer import Renderer, keep_updated
+from petcd.config_render.resources import BadResource, resources
+from petcd.go_text.units import SECOND
+
+
+def run(session: Session) -> None:
+    flags, report = session.flags, session.console.error_line
+    if session.args:
+        raise CommandError(BAD_ARGUMENTS, "render takes no arguments; --confdir names the folder")
+    if flags.integer("api") not in (2, 3):
+        raise CommandError(BAD_ARGUMENTS, f"--api {flags.integer('api')}: there are 2 and 3")
+    try:
+        wanted = resources(flags.string("confdir"), flags.string("prefix"), report)
+    except BadResource as error:
+        raise CommandError(BAD_ARGUMENTS, str(error)) from None
+    keys = [key for resource in wanted for key in resource.keys]
+    outage = Outage(flags.seconds("lost-after"), report)
+    renderer = Renderer(session.console, wanted, shows_only=flags.boolean("noop"))
+    with _exit_codes(), _open_reader(session, keys, outage) as reader:
+        if flags.boolean("onetime") or flags.boolean("noop"):
+            if failed := renderer.update(reader.read()):
+                raise CommandError(ERROR, f"{failed} of the files could not be brought up to date")
+            return
+        interval_s, debounce_s = flags.seconds("interval"), flags.seconds("debounce")
+        with suppress(KeyboardInterrupt):  # Ctrl-C or SIGTERM is the normal way to stop
+            keep_updated(reader, renderer, outage, interval_s=interval_s, debounce_s=debounce_s)
+
+
+@contextmanager
+def _exit_codes() -> Iterator[None]:
+    """Convert a reader's exceptions to CommandError with the matching exit code."""
+    try:
+        yield
+    except (Unreachable, OutageTooLong) as error:
+        raise CommandError(BAD_CONNECTION, str(error)) from None
+    except ReadFailed as error:
+        raise CommandError(ERROR, str(error)) from None
+    except WatchCanceled as error:
+        raise CommandError(INTERRUPTED, f"the server ended the watch: {error}") from None
+
+
+@contextmanager
+def _open_reader(session: Session, keys: Sequence[str], outage: Outage) -> Iterator[Reader]:
+    """Connect to the API that `--api` selects. Raises CommandError."""
+    timeout_s = session.timeout_s
+    if session.flags.integer("api") == 2:
+        with open_keys(session) as api:
+            yield V2Reader(api, timeout_s, keys)
+        return
+    page_timeout_s = timeout_s if "command-timeout" in session.flags.given else LATER_TIMEOUT_S
+    yield V3Reader(
+        session.channel, keys, outage, timeout_s=timeout_s, page_timeout_s=page_timeout_s
+    )
+
+
+RENDER = Command(
+    "render [options]",
+    run,
+    """
+Writes configuration files of other programs from keys, again with every change, and has the
+programs reload them.  Reads what confd reads: conf.d/*.toml and templates/ below --confdir.""",
+    (
+        ("% config render --noop", "what would change, as diff shows it"),
+        ("% config render --onetime", "write the files once; exit code 1 if one fails"),
+        ("% config render", "write them with every change, until it is ended"),
+    ),
+    (
+        Flag("api", UINT, 3, "3, or 2 for the nodes of API 2"),
+        Flag("confdir", STRING, "/etc/confd", "the folder with conf.d and templates"),
+        Flag("debounce", DURATION, SECOND // 5, "wait so long for more changes after one"),
+        Flag("interval", DURATION, 0, "look at the keys so often, in place of watching them"),
+        Flag("lost-after", DURATION, 0, "end when no member has answered for so long; 0: never"),
+        Flag("noop", BOOL, False, "only show what would change"),
+        Flag("onetime", BOOL, False, "write the files once and end"),
+        Flag("prefix", STRING, "", "in front of all keys, in place of the resources' prefix"),
+    ),
+)

@@ -1,0 +1,128 @@
+"""`petcd config render`: write files from keys, once or with every change.
+
+The keys of all resources are read, then each resource is rendered. One that fails is reported, and
+keeps none of the others from being written.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Mapping, Sequence
+from typing import Final, NoReturn, Protocol
+
+from petcd.config_render.functions import FUNCTIONS, Keys
+from petcd.config_render.readers import Outage, Reader, Unreachable
+from petcd.config_render.resources import BadResource, Resource, read_text
+from petcd.config_render.staging import Staged, run
+from petcd.go_template.execution import Template
+from petcd.go_template.values import Function, Source, TemplateError
+
+RETRY_S: Final = 2.0
+"""Before keys that could not be read are read again."""
+
+
+class Output(Protocol):
+    """Where the renderer prints diffs and progress (stdout) and errors (stderr)."""
+
+    def write(self, data: bytes, /) -> None: ...
+
+    def line(self, text: str, /) -> None: ...
+
+    def error_line(self, text: str, /) -> None: ...
+
+    def flush(self) -> None: ...
+
+
+def rendered(resource: Resource, values: Mapping[str, str]) -> str:
+    """The text of a resource's file. Raises BadResource."""
+    try:
+        text = read_text(resource.template)
+        if not text:  # what a failed copy leaves would empty the file of a program that runs
+            raise BadResource(f"{resource.template} is empty")
+        source = Source(resource.template, text=text)
+        functions = {**FUNCTIONS, **Keys(resource.names(values)).functions()}
+        if resource.template.endswith(".j2"):
+            return _jinja(source, functions)
+        return Template(source, functions).execute()
+    except OSError as error:
+        reason = (error.strerror or str(error)).lower()
+        raise BadResource(f"{resource.template}: {reason} (src of {resource.path})") from None
+    except TemplateError as error:
+        raise BadResource(str(error)) from None
+
+
+def _jinja(source: Source, functions: Mapping[str, Function]) -> str:
+    try:
+        from petcd.config_render import jinja
+    except ImportError:
+        how = f"pip --python {sys.executable} install Jinja2"
+        raise BadResource(f"{source.name} needs the package Jinja2: {how}") from None
+    try:
+        return jinja.execute(source, functions)
+    except jinja.JinjaError as error:
+        raise BadResource(str(error)) from None
+
+
+class Renderer:
+    """The files of all resources."""
+
+    def __init__(self, output: Output, wanted: Sequence[Resource], *, shows_only: bool) -> None:
+        self._output = output
+        self._shows_only = shows_only
+        self._wanted = wanted
+        self._unloaded: set[str] = set()
+        """Files that were replaced and whose reload failed."""
+
+    def update(self, values: Mapping[str, str]) -> int:
+        """Write what has changed; returns how many resources failed."""
+        failed = 0
+        for resource in self._wanted:
+            try:
+                self._one(resource, values)
+            except BadResource as error:
+                self._output.error_line(f"Error: {error}")
+                failed += 1
+        self._output.flush()
+        return failed
+
+    def _one(self, resource: Resource, values: Mapping[str, str]) -> None:
+        staged = Staged(resource, rendered(resource, values))
+        if self._shows_only:
+            difference = staged.difference()
+            if staged.is_new and not difference:
+                difference = f"{resource.dest}: mode or owner would change\n"
+            self._output.write(difference.encode("utf-8", "surrogateescape"))
+            return
+        if staged.is_new:
+            staged.install()
+            self._output.line(f"{resource.dest}: written")
+        elif resource.dest not in self._unloaded:
+            return
+        if resource.reload_cmd:
+            self._unloaded.add(resource.dest)
+            run(resource.reload_cmd, f"{resource.dest} is written, but the reload failed")
+            self._unloaded.discard(resource.dest)
+
+
+def keep_updated(
+    reader: Reader, renderer: Renderer, outage: Outage, *, interval_s: float, debounce_s: float
+) -> NoReturn:
+    """Render after every change, or every `interval_s` seconds if that is not 0.
+
+    Raises OutageTooLong, ReadFailed, WatchCanceled, ClientError.
+    """
+    while True:
+        try:
+            values = reader.read()
+        except Unreachable as error:
+            outage.begin(str(error))
+            time.sleep(RETRY_S)
+            continue
+        outage.end()
+        renderer.update(values)
+        if interval_s:
+            time.sleep(interval_s)
+        else:
+            reader.wait()
+            time.sleep(debounce_s)

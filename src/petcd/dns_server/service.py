@@ -1,0 +1,68 @@
+"""The name server of `petcd dns`: keys that are followed, and who asks for them."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
+
+from dns.name import Name
+
+from petcd.client.blocking.client import Client
+from petcd.client.srv import join_host_port
+from petcd.dns_server.answers import Answers
+from petcd.dns_server.directory import Directory
+from petcd.dns_server.listeners import Listeners
+from petcd.dns_server.mirror import Contact, Mirror, Source
+from petcd.dns_server.replies import Replies
+
+
+class NameServer:
+    """Answers for `zones` from `sources`; see `Answers` and `Contact`."""
+
+    def __init__(
+        self,
+        client: Client[Any],
+        *,
+        sources: Sequence[Source],
+        zones: Mapping[Name, int],
+        domain: Name,
+        address: tuple[str, int],
+        stale_s: float,
+        report: Callable[[str], None],
+    ) -> None:
+        self._client = client
+        self._sources = sources
+        self._report = report
+        self._directory = Directory()
+        self._contact = Contact(stale_s, report)
+        answers = Answers(self._directory, zones, domain)
+        replies = Replies(answers, self._contact.is_stale, report)
+        self._listeners = Listeners(*address, replies.reply)
+        self._mirrors: list[Mirror] = []
+
+    @property
+    def address(self) -> str:
+        """The listen address as HOST:PORT. After `start`, port 0 is replaced by the bound port."""
+        return join_host_port(*self._listeners.address)
+
+    async def start(self) -> None:
+        """Load the keys, then start listening. Raises OSError, ClientError."""
+        loop, directory = asyncio.get_running_loop(), self._directory
+        for source in self._sources:
+            mirror = Mirror(
+                self._client,
+                source,
+                contact=self._contact,
+                report=self._report,
+                take=lambda *news: loop.call_soon_threadsafe(directory.change, *news),
+            )
+            self._mirrors.append(mirror)
+            await asyncio.to_thread(mirror.start)
+        await self._listeners.start()
+
+    async def stop(self) -> None:
+        self._listeners.stop()
+        self._client.close()
+        for mirror in self._mirrors:
+            await asyncio.to_thread(mirror.stop)

@@ -1,0 +1,1 @@
+"""The certificate authority (CA) behind `petcd init`, built on the `cryptography` package."""
