@@ -104,6 +104,7 @@ BESIDES: dict[str, tuple[str, ...]] = {
         *("storage.datadir", "storage.errors", "lease.errors"),
     ),
     "petcd.cli.utl.take_over": ("server.start.take_over", "server.start.opening", "storage"),
+    "petcd.cli.serving": ("transport.event_loop",),
     "petcd.cli.etcd": ("server", "storage.errors"),
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),
     "petcd.cli.etcd_grpc_proxy": (

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any, Protocol
 
 from petcd.cli.systemd import ALIVE, READY, STOPPING, Notifier
+from petcd.transport.event_loop import new_event_loop
 
 
 class Service(Protocol):
@@ -30,18 +31,9 @@ class Log(Protocol):
     def warn(self, message: str, **fields: object) -> None: ...
 
 
-def event_loop() -> asyncio.AbstractEventLoop:
-    """uvloop where it exists; the standard loop serves too, slower."""
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.new_event_loop()
-    return uvloop.new_event_loop()
-
-
 def serve(service: Service, log: Log, on_ready: Callable[[], None] = lambda: None) -> None:
     """Run until SIGINT or SIGTERM. Raises what the service's start raises."""
-    with asyncio.Runner(loop_factory=event_loop) as runner:
+    with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(_serve(service, log, on_ready))
 
 

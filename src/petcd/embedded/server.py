@@ -14,6 +14,7 @@ from petcd.client.settings import Tls
 from petcd.embedded.async_server import AsyncServer
 from petcd.embedded.errors import ServerError
 from petcd.embedded.options import Setting, options
+from petcd.transport.event_loop import new_event_loop
 
 ResultT = TypeVar("ResultT")
 
@@ -89,7 +90,7 @@ class Server:
             raise ServerError("a server starts once: make a new one")
         _refuse_greenlets()
         self._process_id = os.getpid()
-        self._loop = _new_loop()
+        self._loop = new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="petcd.Server")
         self._thread.daemon = True  # a forgotten server keeps no process
         self._thread.start()
@@ -251,11 +252,3 @@ def _refuse_greenlets() -> None:
             "gevent has replaced threads, so a server cannot run in this process: run the `etcd` "
             "command beside it, with pytest by --petcd-server=etcd"
         )
-
-
-def _new_loop() -> asyncio.AbstractEventLoop:
-    try:
-        import uvloop
-    except ImportError:
-        return asyncio.new_event_loop()
-    return uvloop.new_event_loop()

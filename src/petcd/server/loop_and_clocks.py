@@ -24,7 +24,7 @@ class Loop(Protocol):
     """The part of asyncio's event loop that a member uses."""
 
     def time(self) -> float:
-        """Monotonic seconds, the same within one round of the loop."""
+        """Monotonic seconds. See `petcd.transport.event_loop` for the precision."""
         ...
 
     def call_soon(self, callback: Callable[..., object], /, *args: Any) -> Handle:

@@ -16,6 +16,7 @@ import socket
 import time
 from collections.abc import Callable
 from email.utils import formatdate
+from typing import Any, cast
 
 from petcd.transport.http import HttpHandler, SinkOpener
 from petcd.transport.http2.server import Http2ServerEngine
@@ -29,6 +30,14 @@ from petcd.transport.tls.source_addresses import SourceAddresses
 
 _DEADLINE_TICK_S = 0.02
 """New deadlines are looked at this often; one timer serves a listener."""
+DEADLINE_GRACE_S = 0.05
+"""How long after its deadline a call is ended with DEADLINE_EXCEEDED.
+
+etcd's Go client retries any call, even a write, that gets this status before the client's own timer
+has fired. The grace period covers a millisecond clock, clock drift and a late timer in the client.
+Clients enforce their deadlines themselves, so none waits longer because of it."""
+_TIMER_SLACK_S = 0.002
+"""uvloop's timers can fire 1.5 ms early, and the timer would then have to be set again."""
 _SWEEP_S = 1.0
 _BACKLOG = 1024
 _REASONS_MAX = 10
@@ -48,8 +57,7 @@ class Listener:
     out: the place to finish work that gathers them. Each second `on_refused(count)` learns how many
     connections were dropped because there are too many, and `on_rejected(why, peer, count)`, for
     each reason, how many came to no request for a fault of their own, with the first one's address.
-    `open_sink` may take the body of an HTTP/1.1 request in pieces. `clock` is set where somebody
-    wants to know how long calls take: the loop's time, but not the same within a round.
+    `open_sink` may take the body of an HTTP/1.1 request in pieces.
     Byte counters, for the metrics: `message_bytes_received` and `message_bytes_sent` of gRPC.
     """
 
@@ -63,7 +71,6 @@ class Listener:
         self.http_handler = http_handler
         self.limits = limits or TransportLimits()
         self.loop = asyncio.get_running_loop()
-        self.clock: Callable[[], float] | None = None
         self.on_failure: Callable[[str, Exception], None] = self._log
         self.after_receive: Callable[[], None] | None = None
         self.open_sink: SinkOpener | None = None
@@ -102,7 +109,8 @@ class Listener:
         factory = self._factory(tls)
         server = await self.loop.create_server(factory, host, port, backlog=_BACKLOG)
         self._started(server)
-        name = server.sockets[0].getsockname()
+        # uvloop returns a list where asyncio's annotation promises a tuple, and mypyc checks that.
+        name = cast(Any, server).sockets[0].getsockname()
         return name[0], name[1]
 
     async def start_on(
@@ -271,7 +279,7 @@ class Listener:
     def note_deadline(self, connection: ServerConnection, at: float) -> None:
         """A call with a deadline began on a connection."""
         self._timed.add(connection)
-        self._set_timer(min(at, self.loop.time() + _DEADLINE_TICK_S))
+        self._set_timer(min(at + DEADLINE_GRACE_S, self.loop.time() + _DEADLINE_TICK_S))
 
     def _set_timer(self, at: float) -> None:
         if self._timer is not None:
@@ -283,15 +291,15 @@ class Listener:
 
     def _expire(self) -> None:
         self._timer = None
-        now = self.loop.time()
+        cutoff = self.loop.time() - DEADLINE_GRACE_S
         timed, self._timed = self._timed, set()
         for connection in timed:
             engine = connection.engine
             assert isinstance(engine, Http2ServerEngine)
-            following = engine.expire(now)
+            following = engine.expire(cutoff)
             if following is not None:
                 self._timed.add(connection)
-                self._set_timer(following)
+                self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
 
     def tell_of_refused(self) -> None:
         """Part of each second's sweep."""

@@ -66,7 +66,7 @@ class ServerConnection(asyncio.Protocol):
         """Without an `offer` all of the listener's is served."""
         self.listener = listener
         self.offer: Offer | Listener = listener if offer is None else offer
-        self.time = listener.clock or listener.loop.time
+        self.time = listener.loop.time
         self.transport: asyncio.Transport | None = None
         self.engine: Http2ServerEngine | Http1ServerEngine | None = None
         self.peer = ""

@@ -15,11 +15,11 @@ from commands import run
 from dns_keys import SERVICES, answers_of, registered
 
 from petcd.cli.keys import program
-from petcd.cli.serving import event_loop
 from petcd.client.errors import ClientClosed
 from petcd.dns_server.listeners import Listeners
 from petcd.dns_server.mirror import Contact, Mirror
 from petcd.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
+from petcd.transport.event_loop import new_event_loop
 
 FEW = [registered("few", f"10.0.0.{each}:80") for each in range(3)]
 MANY = [registered("many", f"10.0.1.{each}:80") for each in range(100)]
@@ -178,7 +178,7 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as taken:
         taken.bind(("127.0.0.1", 0))
         listeners = Listeners(*taken.getsockname(), lambda question, *, is_udp: None)
-        with asyncio.Runner(loop_factory=event_loop) as runner:
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
             with pytest.raises(OSError) as caught:
                 runner.run(listeners.start())
             listeners.stop()

@@ -16,7 +16,7 @@ from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.call import Call
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.server import Http2ServerEngine
-from petcd.transport.listener import Listener
+from petcd.transport.listener import DEADLINE_GRACE_S, Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method, Router
 
@@ -417,12 +417,29 @@ def test_one_timer_serves_the_deadlines_of_all_connections(shop: Shop) -> None:
     assert len([t for t in shop.loop.timers if not t.cancelled]) == 1
     shop.loop.advance(0.99)
     assert [c.status for c in calls] == [None] * 3
-    for seconds, statuses in ((0.02, [4, None, None]), (1.0, [4, 4, None]), (1.0, [4, 4, 4])):
+    for seconds, statuses in ((0.07, [4, None, None]), (1.0, [4, 4, None]), (1.0, [4, 4, 4])):
         shop.loop.advance(seconds)
         for protocol, client in pairs:
             shop.exchange(protocol, client)
         assert [c.status for c in calls] == statuses
     assert not [t for t in shop.loop.timers if not t.cancelled]
+
+
+def test_a_call_outlives_its_deadline_even_with_a_millisecond_clock(shop: Shop) -> None:
+    """etcd's Go client retries a write that gets DEADLINE_EXCEEDED before its own timer fires."""
+    protocol, client = shop.client()
+    call = client.unary(b"/t.T/Later", b"x", timeout_s=0.2)
+    shop.exchange(protocol, client)
+    shop.loop.advance(0.21)
+    shop.exchange(protocol, client)
+    assert call.status is None
+
+
+def test_a_request_whose_deadline_has_passed_is_not_handled(shop: Shop) -> None:
+    protocol, client = shop.client()
+    call = client.unary(b"/t.T/Later", b"x", timeout_s=0.0)
+    shop.exchange(protocol, client)
+    assert (call.status, shop.calls) == (4, [])
 
 
 def test_a_deadline_shorter_than_the_one_waited_for_is_met(shop: Shop) -> None:
@@ -432,7 +449,7 @@ def test_a_deadline_shorter_than_the_one_waited_for_is_met(shop: Shop) -> None:
     shop.loop.advance(1.0)
     call = client.unary(b"/t.T/Later", b"x", timeout_s=0.1)
     shop.exchange(protocol, client)
-    shop.loop.advance(0.125)
+    shop.loop.advance(0.125 + DEADLINE_GRACE_S)
     shop.exchange(protocol, client)
     assert call.status == 4
 

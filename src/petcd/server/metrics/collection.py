@@ -3,8 +3,6 @@
 In two steps, since a member opens its data and finds its cluster before it listens to clients.
 """
 
-import time
-
 from petcd.api.http import HttpEndpoints
 from petcd.peer.counters import NetworkCounters
 from petcd.prometheus import Family
@@ -68,7 +66,6 @@ def observe_clients(
     metrics.add(lambda: _traffic(listener))
     metrics.add(lambda: _health(endpoints))
     if detail == EXTENSIVE:
-        listener.clock = time.monotonic
         times = CallTimes(router)
         metrics.add(lambda: times.families(router))
 

@@ -54,6 +54,9 @@ from petcd.transport.router import UNARY, Method, Router
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
 """Payloads of our PINGs, to tell their answers apart."""
+_EXPIRED: Final = Refusal(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
+"""The response to a timeout of zero. Older Go clients send that when they retry a call after its
+deadline, and the first attempt may still be applied."""
 MANY_CALLS: Final = 4
 """Fewer are handled sooner one by one."""
 
@@ -354,6 +357,9 @@ class Http2ServerEngine(Http2Answers):
             return
         deadline = None
         if timeout_s is not None:
+            if timeout_s == 0:
+                self._refuse(sid, _EXPIRED)
+                return
             deadline = self.now + timeout_s
             if not self.deadlines.armed:
                 self.deadlines.armed = True
