@@ -74,3 +74,17 @@ class LoginFailed(AuthRefused):
 
 class InvalidToken(AuthRefused):
     """The token is unknown, has expired, or was signed by somebody else."""
+
+
+class PasswordTooLong(AuthRefused):
+    """A new password is longer than the 72 bytes that bcrypt reads. The message is etcd's."""
+
+    def __init__(self) -> None:
+        super().__init__("bcrypt: password length exceeds 72 bytes")
+
+
+class InvalidPasswordHash(AuthRefused):
+    """The `hashedPassword` field of a request is not base64. The message is etcd's."""
+
+    def __init__(self) -> None:
+        super().__init__("auth: authentication failed, password was given for no password user")

@@ -155,6 +155,11 @@ class AuthStore:
         found = self._backend.get(USERS, text_bytes(name)) if name else None
         return None if found is None else User.decode(found)
 
+    def first_user_from(self, name: bytes) -> User | None:
+        """Return the first user whose name sorts at or after `name`, or None if there is none."""
+        row = next(self._backend.scan(USERS, name, None, 1), None)
+        return None if row is None else User.decode(row[1])
+
     def password_hash(self, name: str) -> bytes | None:
         """What the user's password is compared with; None for unknown users, who are not
         remembered, and those that show a certificate."""
@@ -283,7 +288,9 @@ class AuthStore:
         self._put_users([user])
 
     def _hashed(self, password: str, hashed: str) -> bytes:
-        if not hashed:
+        """Return the hash to store for an entry. As in etcd, an entry with neither field stores an
+        empty hash, which no password matches."""
+        if password and not hashed:
             return self._hash_password(password)
         try:
             return base64.b64decode(hashed, validate=True)

@@ -120,6 +120,8 @@ class Member:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
         await self._server.start(loading_progress(person_watches()))
+        assert self._server.engine is not None
+        self._server.engine.report_empty_passwords()
         self._server.removed.add_done_callback(self._end)
 
     @staticmethod

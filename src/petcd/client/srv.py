@@ -49,9 +49,7 @@ def service_of(service: str, name: str, scheme: str) -> str:
     return f"{service}-{name}" if name else service
 
 
-def resolver(
-    address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_TIMEOUT_S
-) -> Lookup:
+def resolver(address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_TIMEOUT_S) -> Lookup:
     """A look-up through the system's name servers, or through the one at `address`."""
     import dns.exception  # slow to import and seldom needed
     import dns.rdatatype
@@ -64,9 +62,7 @@ def resolver(
             if address is not None:
                 through.nameservers = [address[0]]
                 through.port = address[1]
-            answer = through.resolve(
-                asked, dns.rdatatype.SRV, lifetime=timeout_s, search=True
-            )
+            answer = through.resolve(asked, dns.rdatatype.SRV, lifetime=timeout_s, search=True)
         except (dns.resolver.NXDOMAIN, dns.resolver.NoAnswer):
             raise LookupFailed(f"lookup {asked}: no such host") from None
         except dns.exception.DNSException as error:

@@ -117,9 +117,7 @@ class TxnResult:
 
     __slots__ = ("_answer", "revision", "succeeded", "unread")
 
-    def __init__(
-        self, revision: int, succeeded: bool, answer: Piece, unread: list[Unread]
-    ) -> None:
+    def __init__(self, revision: int, succeeded: bool, answer: Piece, unread: list[Unread]) -> None:
         self.revision = revision
         self.succeeded = succeeded
         self.unread = unread

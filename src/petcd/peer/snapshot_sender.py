@@ -47,7 +47,8 @@ class SnapshotSender:
 
     def __init__(
         self,
-        *, context: Context,
+        *,
+        context: Context,
         peer_id: int,
         picker: UrlPicker,
         status: PeerStatus,

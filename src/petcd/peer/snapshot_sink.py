@@ -38,7 +38,8 @@ class SnapshotSink:
 
     def __init__(
         self,
-        *, context: Context,
+        *,
+        context: Context,
         directory: Path,
         executor: Executor,
         respond: HttpResponder,

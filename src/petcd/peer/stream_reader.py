@@ -30,7 +30,8 @@ class StreamReader:
 
     def __init__(
         self,
-        *, context: Context,
+        *,
+        context: Context,
         peer_id: int,
         kind: StreamKind,
         picker: UrlPicker,

@@ -69,7 +69,8 @@ class HttpForwarding:
 
     def __init__(
         self,
-        *, upstreams: Upstreams,
+        *,
+        upstreams: Upstreams,
         client: HttpClient,
         timeouts: Timeouts,
         metrics: ProxyMetrics,

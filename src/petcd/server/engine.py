@@ -28,6 +28,7 @@ from petcd.server.committer import Committer
 from petcd.server.config.settings import ServerConfig
 from petcd.server.lease_renewal import Leases
 from petcd.server.log import LogLines
+from petcd.server.login.empty_passwords import EmptyPasswordCheck
 from petcd.server.login.logins import Logins
 from petcd.server.login.tokens import Tokens
 from petcd.server.long_jobs import LongJobs
@@ -319,6 +320,15 @@ class Engine:
             self.member.node.campaign()
         runtime.schedule_turn()
         self._publication.start()
+
+    def report_empty_passwords(self) -> None:
+        """Start a background check that logs which users accept an empty password."""
+        EmptyPasswordCheck(
+            users=self.member.applier.users,
+            loop=self._environment.loop,
+            jobs=self._password_jobs,
+            log=self._log,
+        ).start()
 
     def _look_for_peers(self, until_s: float) -> None:
         """Once the peers are reached, an election need not wait for its whole time-out.

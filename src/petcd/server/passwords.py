@@ -1,38 +1,51 @@
-"""Passwords as they are stored: bcrypt, as in etcd."""
+"""Password hashing and verification with bcrypt, as in etcd."""
 
 from typing import Any
 
 import bcrypt
 
 from petcd.api.service_host import Finish
+from petcd.auth.errors import PasswordTooLong
 from petcd.server.long_jobs import LongJobs
 from petcd.wire.walking import text_bytes
 
-# etcd's default, some 60 ms.
+# etcd's default bcrypt cost. One hash takes about 60 ms.
 COST = 10
-# bcrypt reads no more; longer ones were cut there by the libraries that members of etcd use.
+# bcrypt reads at most this many bytes. A longer new password is rejected. At login the password is
+# truncated instead, because older etcd and petcd versions truncated it when they stored the hash.
 BYTES_MAX = 72
 
 
 def hash_password(password: str) -> bytes:
-    """The hash, with a salt of its own."""
+    """Hash a password with a random salt at the default cost."""
     return hash_at(password, COST)
 
 
 def hash_at(password: str, cost: int) -> bytes:
-    """The same at a cost (--bcrypt-cost): each more takes twice the time."""
+    """Hash a password with a random salt. Each step of `cost` (--bcrypt-cost) doubles the time."""
     return bcrypt.hashpw(text_bytes(password)[:BYTES_MAX], bcrypt.gensalt(cost))
 
 
+def matches(password: str, stored: bytes) -> bool:
+    """Return whether `password` matches the stored hash. A malformed hash matches nothing."""
+    try:
+        return bcrypt.checkpw(text_bytes(password)[:BYTES_MAX], stored)
+    except ValueError:
+        return False
+
+
 class PasswordHashing:
-    """Hashes in a worker, one at a time, so that no crowd of them takes all processors."""
+    """Hashes new passwords in a worker thread, one at a time, so a burst cannot use every CPU."""
 
     def __init__(self, jobs: LongJobs, cost: int) -> None:
         self._jobs = jobs
         self._cost = cost
 
     def hash(self, password: str, finish: Finish, context: Any) -> None:
-        """The outcome is the hash, or the exception that kept it from being made."""
+        """Call `finish(context, outcome)` with the hash or an error such as PasswordTooLong."""
+        if len(text_bytes(password)) > BYTES_MAX:
+            finish(context, PasswordTooLong())
+            return
 
         def done(future: Any) -> None:
             error = future.exception()

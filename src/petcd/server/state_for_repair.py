@@ -48,7 +48,6 @@ class StateForRepair:
             self._sending = _Sending(self._host, respond, self._headers)
             self._host.read(self._sending.confirmed, None)
 
-
     def _is_for_member(self, request: HttpRequest) -> bool:
         membership = self._host.member.membership
         sender = parse_member_id((request.header(b"x-server-from") or b"").decode("latin-1"))

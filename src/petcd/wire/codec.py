@@ -81,6 +81,7 @@ else:
     def dataclass_transform(**_):
         return lambda cls: cls
 
+
 __all__ = [
     "ALWAYS",
     "BOOL",

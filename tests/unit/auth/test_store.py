@@ -122,3 +122,12 @@ def test_the_first_permission_on_a_key_is_the_one_that_a_grant_changes(store: Au
 def test_a_permission_on_nothing_is_refused(store: AuthStore, end: bytes) -> None:
     with pytest.raises(e.InvalidManagement):
         grant(store, PermissionType.READ, b"a", end)
+
+
+def test_an_entry_with_neither_password_nor_hash_stores_no_hash(store: AuthStore) -> None:
+    """An etcd member proposes this entry for a change to the empty password."""
+    revision = store.revision
+    store.change_password(AuthUserChangePasswordRequest(name="ann"))
+    store.add_user(AuthUserAddRequest(name="bob"))
+    assert store.password_hash("ann") == store.password_hash("bob") == b""
+    assert store.revision == revision + 2

@@ -7,6 +7,7 @@ from typing import NamedTuple
 from petcd.api.v2 import auth_roles
 from petcd.api.v2.auth_exchange import Exchange, Failure, text_of, texts_json, texts_of
 from petcd.api.v2.patterns import Change
+from petcd.auth.errors import PasswordTooLong
 from petcd.auth.store import ROOT, AuthStore, has_password
 from petcd.go_text.json_strings import quote_json
 from petcd.member import user_requests as log_fields
@@ -179,6 +180,8 @@ def _with_hash(exchange: Exchange, password: str, go_on: Callable[[str], None]) 
     def hashed(context: None, outcome: object) -> None:
         if isinstance(outcome, bytes):
             go_on(base64.b64encode(outcome).decode())
+        elif isinstance(outcome, PasswordTooLong):
+            exchange.fail(Failure(400, str(outcome)))
         else:
             assert isinstance(outcome, Exception), outcome
             exchange.fail(outcome)

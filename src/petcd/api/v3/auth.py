@@ -14,6 +14,7 @@ from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
 from petcd.auth import AuthRefused, Identity
 from petcd.auth.errors import InvalidManagement
+from petcd.auth.password_hashes import hash_from_client
 from petcd.auth.store import NAME_BYTES_MAX
 from petcd.member import user_requests as log_fields
 from petcd.transport.http2.call import Call
@@ -186,6 +187,7 @@ class AuthService:
         try:
             request = kind.decode(body)
             _check_names(request)
+            ready_hash = _ready_hash(request)
         except (DecodeError, AuthRefused) as error:
             call.fail(*status_of(error))
             return
@@ -199,9 +201,8 @@ class AuthService:
                 call.fail(*status_of(outcome))
 
         password, request.password, request.hashedPassword = request.password, "", ""
-        options = getattr(request, "options", None)
-        if options is not None and options.no_password:
-            self._propose(call, field, request, response)
+        if ready_hash is not None:
+            hashed(None, ready_hash)
         else:
             self._host.hash_password(password, hashed, None)
 
@@ -213,6 +214,21 @@ class AuthService:
                 _answer(self._host, call, response())
 
         propose_body(self._host, call, field, request.encode(), finish, call)
+
+
+def _ready_hash(request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest) -> bytes | None:
+    """Return the hash to propose, or None if the request's password must be hashed first.
+
+    As in etcd, UserAdd hashes an empty password and UserChangePassword does not. Unlike etcd, which
+    would create an account with an empty password, UserAdd also honors `hashedPassword`.
+    Raises InvalidPasswordHash.
+    """
+    if isinstance(request, a.AuthUserAddRequest):
+        if request.options is not None and request.options.no_password:
+            return b""
+        if not request.hashedPassword:
+            return None
+    return None if request.password else hash_from_client(request.hashedPassword)
 
 
 def _answer(host: Host, call: Call, response: Any) -> None:

@@ -50,7 +50,8 @@ class Settings:
 
     def __init__(
         self,
-        *, dial_timeout_s: float = 30.0,
+        *,
+        dial_timeout_s: float = 30.0,
         header_timeout_s: float = 0.0,
         credentials: tuple[str, str] | None = None,
         tls: Callable[[], ClientTls] | None = None,

@@ -16,20 +16,18 @@ import secrets
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from concurrent.futures import Future
-from contextlib import suppress
 from typing import Final
-
-import bcrypt
 
 from petcd.api.service_host import PasswordLogin
 from petcd.auth import AuthStore
 from petcd.auth.errors import LoginFailed, NotEnabled
+from petcd.auth.password_hashes import bcrypt_cost, unmatchable_hash
 from petcd.auth.store import ROOT
 from petcd.member.errors import TooManyRequests
 from petcd.server.login.failures import Failures
 from petcd.server.login.turns import Turns
 from petcd.server.loop_and_clocks import Loop, Worker
-from petcd.server.passwords import BYTES_MAX
+from petcd.server.passwords import BYTES_MAX, matches
 from petcd.wire.walking import text_bytes
 
 # Users whose password is known to be right; some 200 bytes each.
@@ -105,6 +103,8 @@ class PasswordChecks:
 
     def _compare(self, address: str, user: str, login: PasswordLogin) -> None:
         stored, revision = self._users.password_hash(user), self._users.revision
+        if stored is not None and bcrypt_cost(stored) is None:
+            stored = None
         against = stored or self._nobodys_hash()
         worker = self._idle.pop()
 
@@ -120,13 +120,12 @@ class PasswordChecks:
                 login.checked(LoginFailed(), 0)
             self._go_on()
 
-        future = worker.submit(_is_right, login.password, against)
+        future = worker.submit(matches, login.password, against)
         future.add_done_callback(lambda future: self._loop.call_soon_threadsafe(done, future))
 
     def _nobodys_hash(self) -> bytes:
         """A hash that fits no password and takes as long as others: the cost is that of root's."""
-        stored = self._users.password_hash(ROOT) or b"$2b$%02d$" % self._cost
-        return stored[:7] + b"." * 53
+        return unmatchable_hash(bcrypt_cost(self._users.password_hash(ROOT) or b"") or self._cost)
 
     def _remember(self, user: str, digest: bytes) -> None:
         self._known[user] = digest
@@ -147,12 +146,6 @@ class PasswordChecks:
             self._go_on()
 
         self._loop.call_later(delay_s, due)
-
-
-def _is_right(password: str, stored: bytes) -> bool:
-    with suppress(ValueError):  # what is stored is no hash
-        return bcrypt.checkpw(text_bytes(password)[:BYTES_MAX], stored)
-    return False
 
 
 def place_of(address: str) -> str:

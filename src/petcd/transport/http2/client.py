@@ -98,15 +98,14 @@ class Http2ClientEngine(Http2Connection):
 
     def __init__(
         self,
-        *, authority: bytes,
+        *,
+        authority: bytes,
         scheme: bytes = b"http",
         user_agent: bytes = b"petcd",
         max_message_bytes: int = RECEIVE_BYTES_MAX,
     ) -> None:
         super().__init__()
-        self.request_heads = ClientHeads(
-            authority=authority, scheme=scheme, user_agent=user_agent
-        )
+        self.request_heads = ClientHeads(authority=authority, scheme=scheme, user_agent=user_agent)
         self.max_message_bytes = max_message_bytes
         self.stream_window = CLIENT_STREAM_WINDOW
         self.goaway: tuple[int, str] | None = None
