@@ -6,6 +6,7 @@ The client is Python's own; `tests/conformance/test_tls.py` has curl and the rea
 import asyncio
 import contextlib
 import os
+import socket
 import ssl
 from collections.abc import Callable
 from pathlib import Path
@@ -136,6 +137,53 @@ def test_a_client_of_a_revoked_authority_does_not_get_in(place: Place) -> None:
     assert ask(place.mutual(), client_context(client)).answer.endswith("served")
     revoked = place.mutual(crl_file=place.authority.revoke(between.pair))
     assert "is revoked" in ask(revoked, client_context(client)).answer
+
+
+def statuses_with_resumption(settings: TlsSettings, pair: Pair, version: str) -> list[int]:
+    """The HTTP statuses of three connections, each of which offers the previous TLS session."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.maximum_version = ssl.TLSVersion[version]
+    context.load_verify_locations(settings.trusted_ca_file)
+    context.load_cert_chain(pair.cert, pair.key)
+
+    def request_three_times(address: tuple[str, int]) -> list[int]:
+        session, statuses = None, []
+        for _ in range(3):
+            plain = socket.create_connection(address, 20)
+            with context.wrap_socket(plain, server_hostname="localhost", session=session) as tls:
+                tls.sendall(GET)
+                statuses.append(int(tls.recv(1000).split()[1]))
+                session = tls.session
+        return statuses
+
+    async def run() -> list[int]:
+        listener = Listener(Router(), lambda _, respond: respond.send(200, [], b"served"))
+        address = await listener.start("127.0.0.1", 0, ServerTls(settings, print))
+        try:
+            return await asyncio.to_thread(request_three_times, address)
+        finally:
+            await listener.close()
+
+    return asyncio.run(run())
+
+
+@pytest.mark.parametrize("version", ["TLSv1_2", "TLSv1_3"])
+def test_every_check_also_holds_for_a_client_that_offers_its_previous_session(
+    place: Place, version: str
+) -> None:
+    intermediate = Authority(place.authority.folder, "intermediate", place.authority)
+    pair = intermediate.sign("client", host="db.example")
+    with open(pair.cert, "ab") as file:
+        file.write(Path(intermediate.ca).read_bytes())
+
+    def statuses(**more: object) -> list[int]:
+        return statuses_with_resumption(place.mutual(**more), pair, version)
+
+    assert statuses(crl_file=place.authority.revoke(place.client)) == [200] * 3
+    assert statuses(crl_file=intermediate.revoke(pair)) == [403] * 3
+    assert statuses(crl_file=place.authority.revoke(intermediate.pair)) == [403] * 3
+    assert statuses(allowed_cns=("root",)) == [403] * 3
+    assert statuses(allowed_hostnames=("web.example",)) == [403] * 3
 
 
 def test_a_revocation_list_demands_no_certificates(place: Place) -> None:

@@ -103,8 +103,12 @@ class _RenewedTls:
     def refusal(self, connection: ssl.SSLObject) -> str | None:
         """Why the other's certificate, which is valid, does not let it in; None if it does."""
         settings, other = self.settings, self.other
-        if self._revoked and not self._revoked.isdisjoint(_serial_numbers(connection)):
-            return f"{other}'s certificate is revoked"
+        if self._revoked:
+            serial_numbers = _serial_numbers(connection)
+            if not serial_numbers and connection.context.verify_mode == ssl.CERT_REQUIRED:
+                return f"{other} has no certificate"
+            if not self._revoked.isdisjoint(serial_numbers):
+                return f"{other}'s certificate is revoked"
         if not (settings.allowed_cns or settings.allowed_hostnames):
             return None
         certificate: dict[str, Any] | None = connection.getpeercert()
@@ -152,9 +156,10 @@ class ServerTls(_RenewedTls):
     def _make_context(self) -> ssl.SSLContext:
         settings = self.settings
         context = _context(ssl.PROTOCOL_TLS_SERVER, settings)
-        # Tickets would shorten the next handshake; Go's clients and ours use none. To make two of
-        # them is nearly half of a handshake with a client's certificate.
+        # No session tickets, in TLS 1.3 or 1.2: a ticket omits the certificate chain that the CRL
+        # is checked against. Go's clients and petcd's do not use tickets anyway.
         context.num_tickets = 0
+        context.options |= ssl.OP_NO_TICKET
         if settings.client_cert_auth or settings.trusted_ca_file:
             context.verify_mode = ssl.CERT_REQUIRED
             _trust(context, settings.trusted_ca_file, ssl.Purpose.CLIENT_AUTH)
