@@ -11,15 +11,16 @@ from pathlib import Path
 
 import client_script
 import pytest
-from made_blocking import made_from
 from peers import start
+
+from tools.generate_blocking import to_blocking
 
 pytestmark = pytest.mark.real_etcd
 
 
 def blocking_script() -> Callable[[str, Path], list[str]]:
     names: dict[str, object] = {"__name__": "blocking_script"}
-    exec(made_from("client_script.py", Path(client_script.__file__).read_text()), names)
+    exec(to_blocking("client_script.py", Path(client_script.__file__).read_text()), names)
     return names["script"]
 
 

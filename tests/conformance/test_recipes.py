@@ -12,14 +12,14 @@ import pytest
 import recipes_script
 from etcdctl_runs import program
 from lost_answers import LossyClient
-from made_blocking import made_from
 from peers import start
 
 import petcd
+from tools.generate_blocking import to_blocking
 
 pytestmark = pytest.mark.real_etcd
 BLOCKING: dict[str, object] = {"__name__": "blocking_recipes"}
-exec(made_from("recipes_script.py", Path(recipes_script.__file__).read_text()), BLOCKING)
+exec(to_blocking("recipes_script.py", Path(recipes_script.__file__).read_text()), BLOCKING)
 SCRIPTS = [name for name, _ in inspect.getmembers(recipes_script, inspect.iscoroutinefunction)]
 
 

@@ -10,7 +10,7 @@
   io                            time, chance, connecting, locks, background work   (by hand)
 ```
 
-`tests/support/made_blocking.py` makes `../blocking/` from these files, all but those marked: they
+`tools/generate_blocking.py` makes `../blocking/` from these files, all but those marked: they
 have twins there with the same names, for the two worlds differ in them.  So nothing else here knows
 asyncio, and a simulator can pass its own `Io`.
 """

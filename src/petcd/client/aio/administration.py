@@ -4,7 +4,7 @@
 Their calls take a `timeout` and raise as all calls of the client do; users need the role `root` for
 them, except where a docstring says otherwise.
 
-`petcd.client.blocking.administration` is made from this file.
+`petcd.client.blocking.administration` is generated from this file.
 """
 
 from __future__ import annotations

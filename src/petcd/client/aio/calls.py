@@ -1,6 +1,6 @@
 """Sends calls of `petcd.client.requests` and raises what goes wrong in a program's words.
 
-`petcd.client.blocking.calls` is made from this file.
+`petcd.client.blocking.calls` is generated from this file.
 """
 
 from __future__ import annotations

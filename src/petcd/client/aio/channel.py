@@ -24,7 +24,7 @@ attempt is logged. A stream cannot be tried again by itself, so each begins with
 How many calls share a connection is the pool's business. Does not: balance load. Source: etcd's
 client/v3.
 
-`petcd.client.blocking.channel` is made from this file.
+`petcd.client.blocking.channel` is generated from this file.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The client of a Python program: keys and values here, groups for the rest.
 
-`petcd.client.blocking.client` is made from this file.
+`petcd.client.blocking.client` is generated from this file.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A user and the token that the server gave for it.
 
-`petcd.client.blocking.credentials` is made from this file.
+`petcd.client.blocking.credentials` is generated from this file.
 """
 
 from __future__ import annotations

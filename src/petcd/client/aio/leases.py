@@ -14,7 +14,7 @@ there only while there are leases.  A lease is lost when the server says so, or 
 passed without an answer.  `lost` and `remaining()` look at the clock, so they are right as soon as
 a process goes on that was paused.
 
-`petcd.client.blocking.leases` is made from this file.
+`petcd.client.blocking.leases` is generated from this file.
 """
 
 from __future__ import annotations

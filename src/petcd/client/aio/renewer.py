@@ -7,7 +7,7 @@ while renewer.sessions:
     for answer in await renewer.turn(): ...
 ```
 
-`petcd.client.blocking.renewer` is made from this file.
+`petcd.client.blocking.renewer` is generated from this file.
 """
 
 from __future__ import annotations

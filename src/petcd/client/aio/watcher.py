@@ -14,7 +14,7 @@ for update in await watcher.wait(): ...
 | silence | is waited out | is asked about; without an answer the next endpoint |
 | any other end | every watch ends | too |
 
-`petcd.client.blocking.watcher` is made from this file.
+`petcd.client.blocking.watcher` is generated from this file.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ Where calls share a connection all watches share a stream, and whoever waits for
 the others; else each has a stream and a connection of its own.  A watch whose events are not taken
 is paused at the server, and goes on from there later.
 
-`petcd.client.blocking.watches` is made from this file.
+`petcd.client.blocking.watches` is generated from this file.
 """
 
 from __future__ import annotations

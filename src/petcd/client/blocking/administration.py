@@ -1,4 +1,5 @@
-# Made from ../aio/administration.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/administration.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """The groups of a client that look after a cluster: `client.members`, `.maintenance`, `.leases`,
 `.users` and `.roles`.
 

@@ -1,4 +1,5 @@
-# Made from ../aio/calls.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/calls.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Sends calls of `petcd.client.requests` and raises what goes wrong in a program's words."""
 
 from __future__ import annotations

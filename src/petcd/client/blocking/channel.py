@@ -1,4 +1,5 @@
-# Made from ../aio/channel.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/channel.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Several endpoints used as one: choice, fail-over, retries, credentials.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/client.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/client.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """The client of a Python program: keys and values here, groups for the rest."""
 
 from __future__ import annotations

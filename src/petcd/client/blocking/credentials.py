@@ -1,4 +1,5 @@
-# Made from ../aio/credentials.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/credentials.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A user and the token that the server gave for it."""
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-# Made from ../aio/leases.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/leases.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Leases of a program, renewed in the background until it stops them.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/renewer.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/renewer.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Renews leases over one stream, which is opened again whenever it breaks.
 
 ```

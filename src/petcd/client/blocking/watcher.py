@@ -1,4 +1,5 @@
-# Made from ../aio/watcher.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/watcher.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """One stream of watches under a `WatchSession`, opened again whenever it breaks.
 
 ```

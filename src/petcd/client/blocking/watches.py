@@ -1,4 +1,5 @@
-# Made from ../aio/watches.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/watches.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Watches for programs: iterators over what happens to keys, without gaps and repetitions.
 
 ```

@@ -9,7 +9,7 @@ async with registry.balancer("web") as balancer:
 Services whose lease has ended are chosen no more as soon as the event arrives: that is their time
 to live after they died.
 
-`petcd.client.blocking.recipes.balancer` is made from this file.
+`petcd.client.blocking.recipes.balancer` is generated from this file.
 """
 
 from __future__ import annotations

@@ -11,7 +11,7 @@ The key is that of the `Barrier` of etcd's recipes in Go. Programs in Go can
 hold and release it, but not reliably wait for it: they miss its end when anything was written after
 it was closed. It stays closed when the program dies that closed it.
 
-`petcd.client.blocking.recipes.barrier` is made from this file.
+`petcd.client.blocking.recipes.barrier` is generated from this file.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ Reading costs no call. Changes arrive in order, some milliseconds after they wer
 cluster cannot be reached the copy stays as it was, and behind the `with`. When the watch ends for
 good, because the user may not read the keys any more or the client was closed, reading raises why.
 
-`petcd.client.blocking.recipes.cache` is made from this file.
+`petcd.client.blocking.recipes.cache` is generated from this file.
 """
 
 from __future__ import annotations

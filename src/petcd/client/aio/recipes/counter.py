@@ -7,7 +7,7 @@ await counter.add(), await counter.add(-3), await counter.value()
 
 The key has the number as text. Each `add` happens once, also when its answer is lost (`writer`).
 
-`petcd.client.blocking.recipes.counter` is made from this file.
+`petcd.client.blocking.recipes.counter` is generated from this file.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ still busy. Then it deletes `ready`, and the barrier can be used again.
 Those are the keys of the `DoubleBarrier` of etcd's recipes in Go, and programs in Go take part.
 Each place goes with a lease, so whoever dies is waited for no more.
 
-`petcd.client.blocking.recipes.double_barrier` is made from this file.
+`petcd.client.blocking.recipes.double_barrier` is generated from this file.
 """
 
 from __future__ import annotations

@@ -12,7 +12,7 @@ async for kv in election.observe(): ...                # each leader, and what i
 Keys are those of Go's `concurrency.Election`, of etcd's election service and of `etcdctl elect`
 (`turns`), so all of them stand for the same office.
 
-`petcd.client.blocking.recipes.election` is made from this file.
+`petcd.client.blocking.recipes.election` is generated from this file.
 """
 
 from __future__ import annotations

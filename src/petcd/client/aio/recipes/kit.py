@@ -1,6 +1,6 @@
 """What a recipe needs of its client, and how it waits and insists.
 
-`petcd.client.blocking.recipes.kit` is made from this file.
+`petcd.client.blocking.recipes.kit` is generated from this file.
 """
 
 from __future__ import annotations

@@ -14,7 +14,7 @@ The line is that of Go's `concurrency.Mutex`, of etcd's lock service and of `etc
 A program that is paused or cut off for longer than `ttl` loses the lock. What it still does then is
 refused where it is guarded: by `guard` inside of etcd, by `token` elsewhere.
 
-`petcd.client.blocking.recipes.lock` is made from this file.
+`petcd.client.blocking.recipes.lock` is generated from this file.
 """
 
 from __future__ import annotations

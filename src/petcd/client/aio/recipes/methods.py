@@ -1,6 +1,6 @@
 """The recipes as methods of a client, loaded when they are used.
 
-`petcd.client.blocking.recipes.methods` is made from this file.
+`petcd.client.blocking.recipes.methods` is generated from this file.
 """
 
 from __future__ import annotations

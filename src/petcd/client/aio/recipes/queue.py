@@ -22,7 +22,7 @@ Jobs are ordered by the revision that the store had when they were pushed: who p
 push has returned comes behind it, whatever clocks say. They go after `max_age` seconds, and no more
 than `max_jobs` are taken, so a queue without workers does not fill the store.
 
-`petcd.client.blocking.recipes.queue` is made from this file.
+`petcd.client.blocking.recipes.queue` is generated from this file.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ under the target `services/web`, and theirs are found here.
 A registration goes with a lease: `ttl` seconds after its program died it is gone. It is made anew
 when it was lost and the program lives, for example because it was cut off.
 
-`petcd.client.blocking.recipes.registry` is made from this file.
+`petcd.client.blocking.recipes.registry` is generated from this file.
 """
 
 from __future__ import annotations

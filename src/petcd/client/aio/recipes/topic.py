@@ -18,7 +18,7 @@ The position of a message is the revision that its key was put at: it grows, and
 the same order. A group's position and jobs move in one transaction, when a member finds nothing to
 do; so a group that is forgotten holds next to nothing.
 
-`petcd.client.blocking.recipes.topic` is made from this file.
+`petcd.client.blocking.recipes.topic` is generated from this file.
 """
 
 from __future__ import annotations

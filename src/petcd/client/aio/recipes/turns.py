@@ -11,7 +11,7 @@ arrives late finds no lease, and cannot take the place again. A place that was l
 waited is taken anew, at the end. `token` is the revision of the place: it grows from holder to
 holder, and `guard` is true in a transaction exactly as long as the place is there.
 
-`petcd.client.blocking.recipes.turns` is made from this file.
+`petcd.client.blocking.recipes.turns` is generated from this file.
 """
 
 from __future__ import annotations

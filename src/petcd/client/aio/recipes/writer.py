@@ -7,7 +7,7 @@ one whose answer was lost can be sent again: if it had happened the key tells, a
 arrives late changes nothing any more. The key goes with a lease, the writer's session, when its
 program ends.
 
-`petcd.client.blocking.recipes.writer` is made from this file.
+`petcd.client.blocking.recipes.writer` is generated from this file.
 """
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/__init__.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/__init__.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Recipes: what programs build of keys, leases and watches, ready to be used.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/balancer.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/balancer.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Chooses one of the addresses of a service for each request.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/barrier.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/barrier.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A gate for programs on any machines: closed while its key is there.
 
 ```

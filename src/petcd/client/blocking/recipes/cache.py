@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/cache.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/cache.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A copy of the keys with a prefix in the program's memory, kept fresh by a watch.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/counter.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/counter.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A number that programs on any machines count up and down.
 
 ```

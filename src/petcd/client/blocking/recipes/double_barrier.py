@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/double_barrier.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/double_barrier.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Programs that begin together and end together.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/election.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/election.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """One leader among programs on any machines.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/kit.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/kit.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """What a recipe needs of its client, and how it waits and insists."""
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/lock.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/lock.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A lock for programs on any machines.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/methods.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/methods.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """The recipes as methods of a client, loaded when they are used."""
 
 from __future__ import annotations

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/queue.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/queue.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A queue of jobs for workers on any machines.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/registry.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/registry.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Which services there are, and where.
 
 ```

@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/topic.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/topic.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Messages that every subscriber gets, also those of the past.
 
 ```

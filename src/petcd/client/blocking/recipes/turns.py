@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/turns.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/turns.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A place in a line: what locks and elections are made of.
 
     NAME/<lease in hex>     the oldest key below NAME/ has the turn; the others watch the one before

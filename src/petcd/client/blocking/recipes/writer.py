@@ -1,4 +1,5 @@
-# Made from ../aio/recipes/writer.py by tests/support/made_blocking.py: change that file.
+# Generated from petcd/client/aio/recipes/writer.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """Writes transactions that happen once each, however often they have to be sent.
 
     NAME/writers/<lease in hex>  ->  the number of the last write

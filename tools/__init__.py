@@ -1,0 +1,1 @@
+"""Development tools that generate files in this repository. They are not shipped."""
