@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from sim.client_io import SimClient
-from sim.recipes.turns import Line, Turns
+from sim.recipes.locks import LockChecker, LockQueue
 from sim.recipes.world import TTL_S, RecipeWorld
 from sim.world import LIVENESS_S, Failed
 
@@ -18,23 +18,23 @@ class Elections:
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
-        self._turns = Turns(world, "elections")
+        self._checker = LockChecker(world, "elections")
         self._leaders: dict[str, list[str]] = {}
         """What each observer has seen."""
         for number, player in enumerate(world.players):
-            player.io.spawn(partial(self._stand, player, number))
+            player.io.spawn(partial(self._campaign, player, number))
             player.io.spawn(partial(self._observe, player, f"player {number}"))
         world.observer.io.spawn(partial(self._observe, world.observer, "observer"))
 
-    async def _stand(self, client: SimClient, number: int) -> None:
+    async def _campaign(self, client: SimClient, number: int) -> None:
         term = 0
         while not self._world.is_over:
             term += 1
             async with client.election(NAME, ttl=TTL_S) as election:
                 await election.campaign(f"{number} in term {term}")
-                await self._turns.write(client, election, Line(NAME, NAME))
+                await self._checker.write(client, election, LockQueue(NAME, NAME))
                 if await election.proclaim(f"{number} in the end of term {term}"):
-                    await self._turns.write(client, election, Line(NAME, NAME))
+                    await self._checker.write(client, election, LockQueue(NAME, NAME))
 
     async def _observe(self, client: SimClient, name: str) -> None:
         seen = self._leaders[name] = []
@@ -51,8 +51,10 @@ class Elections:
         observer = self._world.observer
         observer.io.spawn(partial(self._lead_at_last, observer))
         everybody = self._leaders.values()
-        complaint = "not everybody sees the last leader"
-        self._world.until(LIVENESS_S, complaint, lambda: all(x[-1:] == [LAST] for x in everybody))
+        failure_message = "not everybody sees the last leader"
+        self._world.until(
+            LIVENESS_S, failure_message, lambda: all(x[-1:] == [LAST] for x in everybody)
+        )
 
     async def _lead_at_last(self, client: SimClient) -> None:
         await client.election(NAME).campaign(LAST)
@@ -60,4 +62,4 @@ class Elections:
     def seen(self) -> dict[str, int]:
         """See `Scene`."""
         leaders = len(self._leaders["observer"])
-        return {"writes of leaders": self._turns.writes, "leaders observed": leaders}
+        return {"writes of leaders": self._checker.writes, "leaders observed": leaders}

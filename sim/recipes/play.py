@@ -10,14 +10,14 @@ from sim.options import Options
 from sim.recipes.counting import Counting
 from sim.recipes.elections import Elections
 from sim.recipes.jobs import Jobs
+from sim.recipes.locks import Locks
 from sim.recipes.services import Services
 from sim.recipes.topics import Topics
-from sim.recipes.turns import Locks
-from sim.recipes.world import RecipeWorld, Scene
+from sim.recipes.world import RecipeWorld, Scenario
 from sim.world import CALM_S, LIVENESS_S, Failed
 
 KINDS = "kill,pause,split,leader-isolated,links-cut"
-Play = tuple[Callable[[RecipeWorld], Scene], ...]
+Play = tuple[Callable[[RecipeWorld], Scenario], ...]
 PLAYS: tuple[Play, Play] = ((Elections, Topics, Services), (Locks, Jobs, Counting))
 """For even seeds and for odd ones: all at once would be slow."""
 
@@ -36,7 +36,7 @@ def played(seed: int, duration_s: float) -> dict[str, int]:
 def _play(world: RecipeWorld, play: Play) -> dict[str, int]:
     world._start()
     nemesis = Nemesis(world, Random(f"faults {world.options.seed}"))
-    scenes = [begin(world) for begin in play]
+    scenarios = [begin(world) for begin in play]
     world.pause_players()
     world.schedule.run(world.options.duration_s)
     nemesis.heal()
@@ -46,11 +46,11 @@ def _play(world: RecipeWorld, play: Play) -> dict[str, int]:
             slot.start()
     world.until(LIVENESS_S, "no leader after healing", world._has_leader)
     world.schedule.run(world.schedule.now_s + CALM_S)
-    for scene in scenes:
-        scene.end()
+    for scenario in scenarios:
+        scenario.end()
     world.is_closing = True
     everybody = [*world.players, world.observer]
     for client in everybody:
         client.io.spawn(client.close)
     world.until(LIVENESS_S, "clients do not end", lambda: not any(x.io.tasks for x in everybody))
-    return {what: count for scene in scenes for what, count in scene.seen().items()}
+    return {what: count for scenario in scenarios for what, count in scenario.seen().items()}

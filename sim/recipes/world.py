@@ -15,7 +15,7 @@ PLAYERS = 3
 PAUSES_S = (1.0, 5.0)
 
 
-class Scene(Protocol):
+class Scenario(Protocol):
     """What some programs do with a recipe, from its making on."""
 
     def end(self) -> None:
@@ -38,9 +38,9 @@ class RecipeWorld(World):
         self.players = [SimClient(self, f"player {number}") for number in range(PLAYERS)]
         self.observer = SimClient(self, "observer")
 
-    def until(self, duration_s: float, complaint: str, done: Callable[[], bool]) -> None:
+    def until(self, duration_s: float, failure_message: str, done: Callable[[], bool]) -> None:
         """Let time pass until something is so. Raises Failed."""
-        self._until(self.schedule.now_s + duration_s, complaint, done)
+        self._until(self.schedule.now_s + duration_s, failure_message, done)
 
     def pause_players(self) -> None:
         """One after the other, until the end."""

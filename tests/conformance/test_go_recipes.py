@@ -131,7 +131,7 @@ def test_go_and_python_begin_and_end_together(
     with contextlib.ExitStack() as stack, client.watch(prefix="step/") as events:
         entering = None
         if first == "python":
-            entering = client._kit().io.spawn(barrier.enter)
+            entering = client._recipe_context().io.spawn(barrier.enter)
             next(events)  # it waits
         command = [program, endpoint, "together", "step"]
         other = stack.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))

@@ -55,7 +55,7 @@ def test_recipes_for_programs_that_wait(name: str, endpoint: str) -> None:
 @pytest.mark.parametrize("endpoint", ["petcd"], indirect=True)
 @pytest.mark.parametrize("name", SCRIPTS)
 def test_recipes_whose_answers_are_lost(name: str, endpoint: str, monkeypatch) -> None:
-    for module in ("kit", "writer"):
+    for module in ("context", "writer"):
         monkeypatch.setattr(f"petcd.client.aio.recipes.{module}.PAUSE_S", 0.0)
 
     async def main() -> None:

@@ -6,7 +6,7 @@ from random import Random
 import petcd
 from petcd import errors
 from petcd.client.aio.calls import Calls
-from petcd.client.aio.recipes.kit import Kit
+from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.requests.call import Call
 
 LOST = 0.4
@@ -47,5 +47,5 @@ class LossyClient(petcd.AsyncClient):
         super().__init__(endpoint)
         self.lossy = LossyCalls(self._calls, seed)
 
-    def _kit(self) -> Kit:
-        return Kit(self, self.lossy, self._view)
+    def _recipe_context(self) -> RecipeContext:
+        return RecipeContext(self, self.lossy, self._view)

@@ -11,7 +11,7 @@ async def one_has_a_lock_at_a_time(ann: petcd.AsyncClient, bob: petcd.AsyncClien
     assert mine.lost and await mine.acquire()
     assert not await theirs.acquire(timeout=0) and not await theirs.acquire(timeout=0.1)
     first = mine.token
-    assert (await ann.get(f"door/{mine._turn.lease.id:x}")).create_revision == first
+    assert (await ann.get(f"door/{mine._ownership.lease.id:x}")).create_revision == first
     await mine.release()
     async with theirs:
         assert theirs.token > first and mine.lost and not theirs.lost
@@ -28,7 +28,7 @@ async def a_lock_is_handed_over_when_it_is_free(
             order.append("bob")
 
     async with ann.lock("door") as lock:
-        waiting = ann._kit().io.spawn(wait_for_it)
+        waiting = ann._recipe_context().io.spawn(wait_for_it)
         async with ann.watch(prefix="door/", revision=lock.token) as events:
             await anext(events)
             await anext(events)  # bob queues
@@ -45,7 +45,7 @@ async def what_an_old_holder_writes_is_refused(
     await old.acquire()
     guard = old.guard
     assert (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
-    await bob.leases.revoke(old._turn.lease.id)  # as if ann had been paused
+    await bob.leases.revoke(old._ownership.lease.id)  # as if ann had been paused
     async with new:
         assert (await bob.transaction([new.guard], [petcd.Put("who", "bob")])).succeeded
         assert not (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
@@ -93,9 +93,9 @@ async def a_candidate_leads_until_it_resigns(
         else:
             break
     assert seen == ["ann the first", "bob", "bob the second"]
-    await bob.leases.revoke(second._turn.lease.id)
+    await bob.leases.revoke(second._ownership.lease.id)
     assert not await second.proclaim("nobody")
-    await second._turn.lease.revoke()  # now it knows
+    await second._ownership.lease.revoke()  # now it knows
     assert await second.campaign("bob again")
     async with second:
         pass
@@ -252,7 +252,7 @@ async def a_job_comes_to_those_who_wait(ann: petcd.AsyncClient, bob: petcd.Async
         seen.append(job.value)
         await job.done()
 
-    working = bob._kit().io.spawn(work)
+    working = bob._recipe_context().io.spawn(work)
     await ann.queue("q").push("1")
     await working.join()
     assert seen == ["1"]
@@ -346,7 +346,7 @@ async def the_newest_message_is_kept_also_of_one_who_was_silent(
 
 
 async def many_at_a_time_share_one_queue(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
-    io = ann._kit().io
+    io = ann._recipe_context().io
     async with ann.queue("q") as queue:
         for pushing in [io.spawn(lambda: queue.push("1")) for _ in range(8)]:
             await pushing.join()
@@ -390,7 +390,7 @@ async def readers_share_what_a_writer_has_alone(
 async def a_semaphore_has_its_seats(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> None:
     first, second, third = [client.semaphore("s", 2) for client in (ann, bob, bob)]
     assert await first.acquire() and await second.acquire() and not await third.acquire(timeout=0)
-    taking = bob._kit().io.spawn(third.acquire)
+    taking = bob._recipe_context().io.spawn(third.acquire)
     async with ann.watch(prefix="s/", revision=first.token, only="put") as events:
         for _ in range(3):
             await anext(events)
@@ -403,7 +403,7 @@ async def a_barrier_is_waited_for(ann: petcd.AsyncClient, bob: petcd.AsyncClient
     barrier = ann.barrier("gate")
     assert await barrier.wait() and await barrier.hold() and not await barrier.hold()
     assert not await bob.barrier("gate").wait(timeout=0.01)
-    waiting = bob._kit().io.spawn(bob.barrier("gate").wait)
+    waiting = bob._recipe_context().io.spawn(bob.barrier("gate").wait)
     await barrier.release()
     await waiting.join()
 
@@ -418,7 +418,7 @@ async def some_begin_and_end_together(ann: petcd.AsyncClient, bob: petcd.AsyncCl
             order.append("out")
 
     assert not await ann.double_barrier("step", 2).enter(timeout=0.01)
-    working = bob._kit().io.spawn(work)
+    working = bob._recipe_context().io.spawn(work)
     for _ in range(3):
         async with ann.double_barrier("step", 2):
             order.append("in")
@@ -432,7 +432,7 @@ async def who_dies_inside_is_waited_for_no_more(
     ann: petcd.AsyncClient, bob: petcd.AsyncClient
 ) -> None:
     mine, theirs, more = [client.double_barrier("step", 2) for client in (ann, bob, bob)]
-    entering = bob._kit().io.spawn(theirs.enter)
+    entering = bob._recipe_context().io.spawn(theirs.enter)
     assert await mine.enter()
     await entering.join()
     try:

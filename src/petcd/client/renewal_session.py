@@ -14,7 +14,7 @@ from __future__ import annotations
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 NEVER = float("inf")
-ANSWER_SHARE = 1 / 6
+RESPONSE_TIMEOUT_FRACTION = 1 / 6
 """The part of a TTL that a member has to answer in, before another is asked."""
 
 
@@ -34,9 +34,11 @@ class RenewalSession:
         self.alive = True
 
     @property
-    def answer_due(self) -> float:
+    def response_due(self) -> float:
         """When an answer is missed."""
-        return NEVER if self.sent_at is None else self.sent_at + self.ttl_s * ANSWER_SHARE
+        return (
+            NEVER if self.sent_at is None else self.sent_at + self.ttl_s * RESPONSE_TIMEOUT_FRACTION
+        )
 
     def request(self, now: float) -> bytes:
         """The message to send at `due`."""
@@ -48,13 +50,13 @@ class RenewalSession:
         if self.sent_at is not None:
             self.due, self.sent_at = now, None
 
-    def received(self, answer: LeaseKeepAliveResponse) -> None:
+    def received(self, response: LeaseKeepAliveResponse) -> None:
         """Take an answer for this lease."""
         sent_at, self.sent_at = self.sent_at, None
-        if answer.TTL <= 0:
+        if response.TTL <= 0:
             self.alive = False
         elif sent_at is not None:
-            self.renewed(float(answer.TTL), sent_at)
+            self.renewed(float(response.TTL), sent_at)
 
     def renewed(self, ttl_s: float, sent_at: float) -> None:
         """A request that was sent at that time has got it another TTL."""

@@ -51,10 +51,10 @@ class KeyValue(Generic[V]):
             try:
                 self._value = self._codec.decode(self.raw_value)
             except ValueError as error:
-                raise BadValue(self._complaint(error)) from None
+                raise BadValue(self._decode_error(error)) from None
         return self._value
 
-    def _complaint(self, error: ValueError) -> str:
+    def _decode_error(self, error: ValueError) -> str:
         if not self.version:
             return f"{self.key!r} was deleted, so it has no value"
         text = f"the value of {self.key!r} does not suit {self._codec!r}: {error}"

@@ -29,7 +29,7 @@ from petcd.transport.tls.contexts import TlsError
 
 # How long members may take to agree on something: many elections.
 AGREEMENT_S = 10.0
-LOOK_S = 0.001
+POLL_INTERVAL_S = 0.001
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
 
 
@@ -93,7 +93,7 @@ class AsyncServer:
         starts = [
             asyncio.ensure_future(member.started())
             for member in self._members.values()
-            if self._finds_majority(member)
+            if self._has_quorum(member)
         ]
         if starts:
             done, others = await asyncio.wait(starts, return_when=asyncio.FIRST_EXCEPTION)
@@ -192,7 +192,7 @@ class AsyncServer:
             raise ServerError(f"there is no member {wrong!r}, but {', '.join(self._members)}")
         return [member for member in found if member is not None]
 
-    def _finds_majority(self, member: Member) -> bool:
+    def _has_quorum(self, member: Member) -> bool:
         """Whether it runs, or starts, and reaches most members that do."""
         reached = [
             other
@@ -206,7 +206,7 @@ class AsyncServer:
         loop = asyncio.get_running_loop()
         until_s = loop.time() + AGREEMENT_S
         while True:
-            able = [member for member in self._named(()) if self._finds_majority(member)]
+            able = [member for member in self._named(()) if self._has_quorum(member)]
             engines = [(m.name, m.engine) for m in able if m.engine is not None]
             leaders = [(name, engine) for name, engine in engines if engine.member.is_leader]
             if leaders:
@@ -214,7 +214,7 @@ class AsyncServer:
             if not able or loop.time() > until_s:
                 ended = "".join(f"; {m.name} {m.failure}" for m in self._named(()) if m.failure)
                 raise ServerError(f"most members must run and reach each other for this{ended}")
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
 
     # -- faults -------------------------------------------------------------------------------
 
@@ -240,7 +240,7 @@ class AsyncServer:
 
     async def partition(self, *members: str) -> None:
         """See `Server.partition`."""
-        self._links.cut_off({member.id for member in self._named(members)})
+        self._links.isolate({member.id for member in self._named(members)})
 
     async def heal(self) -> None:
         """See `Server.heal`."""
@@ -289,5 +289,5 @@ class AsyncServer:
         while timers.is_behind:
             if loop.time() > until_s:
                 raise ServerError("what is over stays: most members must reach each other")
-            await asyncio.sleep(LOOK_S)
+            await asyncio.sleep(POLL_INTERVAL_S)
             timers.skip(0.0)  # only so many leases end at a time

@@ -81,7 +81,7 @@ class SameThread:
         return future
 
 
-class Pace:
+class SyncDelay:
     """`sync_s`: what a sync takes on top of what it takes anyway."""
 
     def __init__(self, sync_s: float = 0.0) -> None:
@@ -98,12 +98,12 @@ class Pace:
         self._ended.set()
 
 
-class PacedData:
+class DelayedData:
     """Data whose log syncs at a `Pace`."""
 
-    def __init__(self, data: Data, pace: Pace) -> None:
+    def __init__(self, data: Data, delay: SyncDelay) -> None:
         self._data = data
-        self._pace = pace
+        self._delay = delay
 
     @property
     def snap_path(self) -> str:
@@ -115,19 +115,19 @@ class PacedData:
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
         """See `Data`."""
         config, opened, hosts = await self._data.open(tls, progress)
-        return config, replace(opened, wal=PacedWal(opened.wal, self._pace)), hosts
+        return config, replace(opened, wal=DelayedWal(opened.wal, self._delay)), hosts
 
     def close(self) -> None:
         """See `Data`."""
         self._data.close()
 
 
-class PacedWal:
+class DelayedWal:
     """See `petcd.server.start.opening.WriteAheadLog`."""
 
-    def __init__(self, wal: WriteAheadLog, pace: Pace) -> None:
+    def __init__(self, wal: WriteAheadLog, delay: SyncDelay) -> None:
         self._wal = wal
-        self._pace = pace
+        self._delay = delay
         self.save = wal.save
         self.save_snapshot = wal.save_snapshot
         self.release_to = wal.release_to
@@ -141,5 +141,5 @@ class PacedWal:
 
     def sync(self) -> None:
         """At its pace."""
-        self._pace.wait()
+        self._delay.wait()
         self._wal.sync()

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.embedded.clock import WallClock
-from petcd.embedded.disk import PacedData, SameThread
+from petcd.embedded.disk import DelayedData, SameThread
 from petcd.embedded.links import Link, Links
 from petcd.server.log import Logger
 from petcd.server.loop_and_clocks import EndingLoop, Loop, Worker
@@ -79,7 +79,7 @@ class Guest:
     def __init__(
         self,
         *,
-        data: PacedData,
+        data: DelayedData,
         links: Links,
         clock: WallClock,
         in_memory: bool,

@@ -23,17 +23,17 @@ class Links:
 
     def __init__(self) -> None:
         self.ports: dict[int, PeerPort] = {}  # of the members that run
-        self._islands: dict[int, int] = {}  # all others are on the mainland, 0
+        self._partitions: dict[int, int] = {}  # all others are on the mainland, 0
         self._silent: set[int] = set()
 
-    def cut_off(self, ids: set[int]) -> None:
+    def isolate(self, ids: set[int]) -> None:
         """Put these members onto an island of their own."""
-        island = max(self._islands.values(), default=0) + 1
-        self._islands |= dict.fromkeys(ids, island)
+        partition = max(self._partitions.values(), default=0) + 1
+        self._partitions |= dict.fromkeys(ids, partition)
 
     def heal(self) -> None:
         """There are no islands."""
-        self._islands.clear()
+        self._partitions.clear()
 
     def silence(self, member_id: int, silent: bool) -> None:
         """A paused member neither hears nor says anything."""
@@ -41,8 +41,10 @@ class Links:
 
     def connect(self, one: int, other: int) -> bool:
         """Whether these two reach each other."""
-        islands = self._islands
-        return not {one, other} & self._silent and islands.get(one, 0) == islands.get(other, 0)
+        partitions = self._partitions
+        return not {one, other} & self._silent and partitions.get(one, 0) == partitions.get(
+            other, 0
+        )
 
 
 class Link:
@@ -70,16 +72,16 @@ class Link:
         """See `Network`."""
         receiver = self._links.ports.get(message.to)
         if not self._links.connect(self._id, message.to):
-            self._tell(message.to, False)
+            self._report_snapshot(message.to, False)
         elif not self._in_memory:
             self._network.send_snapshot(message, snapshot, size_bytes)
         elif receiver is None:
-            self._tell(message.to, False)
+            self._report_snapshot(message.to, False)
         else:
             self._loop.call_soon(_events(receiver).snapshot_received, message, snapshot)
-            self._tell(message.to, True)
+            self._report_snapshot(message.to, True)
 
-    def _tell(self, receiver_id: int, arrived: bool) -> None:
+    def _report_snapshot(self, receiver_id: int, arrived: bool) -> None:
         self._loop.call_soon(_events(self._port).snapshot_sent, receiver_id, arrived)
 
     def active_since_s(self, member_id: int) -> float | None:

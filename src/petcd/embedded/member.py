@@ -8,7 +8,7 @@ start --> running --stop--> stopped: everything is durable
 import asyncio
 
 from petcd.embedded.clock import WallClock
-from petcd.embedded.disk import DataInMemory, MemoryDisk, Pace, PacedData
+from petcd.embedded.disk import DataInMemory, DelayedData, MemoryDisk, SyncDelay
 from petcd.embedded.guest import Guest, HostLog
 from petcd.embedded.links import Links
 from petcd.server.config.settings import ServerConfig
@@ -35,13 +35,13 @@ class Member:
         self._links = links
         self._clock = clock
         self._disk = MemoryDisk() if in_memory else None
-        self._pace = Pace()
+        self._delay = SyncDelay()
         self._start: asyncio.Task[None] | None = None
         self._has_started = False
         self._server: Server | None = None
         self._guest: Guest | None = None
         self._log: Logger | None = None
-        self._burial: asyncio.Task[None] | None = None  # of a run that ended by itself
+        self._shutdown: asyncio.Task[None] | None = None  # of a run that ended by itself
 
     @property
     def name(self) -> str:
@@ -74,11 +74,11 @@ class Member:
     async def _run(self) -> None:
         config = self.config
         log = self._log = _log_of(config)
-        self._pace = Pace(self._pace.sync_s)
+        self._delay = SyncDelay(self._delay.sync_s)
         disk = self._disk
         data = DataOnDisk(config, log) if disk is None else DataInMemory(config, disk)
         guest = self._guest = Guest(
-            data=PacedData(data, self._pace),
+            data=DelayedData(data, self._delay),
             links=self._links,
             clock=self._clock,
             in_memory=disk is not None,
@@ -88,7 +88,7 @@ class Member:
         await server.start()
         self._has_started = True
         server.removed.add_done_callback(self._removed)
-        self.slow_disk(self._pace.sync_s)
+        self.slow_disk(self._delay.sync_s)
 
     async def stop(self) -> None:
         """End in order, with all others: calls are answered, everything is durable."""
@@ -113,16 +113,16 @@ class Member:
         if server is None:  # it was cancelled before it began
             return
         self._links.ports.pop(self.id, None)
-        self._pace.end()
-        if self._burial is not None:
-            await self._burial
+        self._delay.end()
+        if self._shutdown is not None:
+            await self._shutdown
         elif abruptly or not self._has_started:
             await server.kill()
         else:
             await server.stop(hand_over=False)
         if self._log is not None:
             self._log.close()
-        self.failure, self._burial = "", None
+        self.failure, self._shutdown = "", None
 
     def pause(self) -> None:
         """Do nothing and answer nobody, as a process that is stopped."""
@@ -144,7 +144,7 @@ class Member:
 
     def slow_disk(self, sync_s: float) -> None:
         """From now on each sync of the log takes so much longer."""
-        self._pace.sync_s = sync_s
+        self._delay.sync_s = sync_s
         if self.engine is not None:
             self.engine.runtime.effects.expect_syncs(sync_s)
 
@@ -168,13 +168,13 @@ class Member:
     def _end_itself(self, why: str, grace_s: float) -> None:
         """As a process would; it is `failure` that tells why."""
         server, log = self._server, self._log
-        if self._burial is None and server is not None and log is not None:
+        if self._shutdown is None and server is not None and log is not None:
             self.failure = why
             log.error("a member has ended", error=why)
-            self._burial = asyncio.get_running_loop().create_task(_bury(server, grace_s))
+            self._shutdown = asyncio.get_running_loop().create_task(_kill_after(server, grace_s))
 
 
-async def _bury(server: Server, grace_s: float) -> None:
+async def _kill_after(server: Server, grace_s: float) -> None:
     await asyncio.sleep(grace_s)
     await server.kill()
 

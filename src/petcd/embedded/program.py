@@ -28,7 +28,7 @@ from petcd.embedded.site import Site
 from petcd.server.config.settings import ServerConfig
 
 START_S = 30.0
-LOOK_S = 0.005
+POLL_INTERVAL_S = 0.005
 # As long a test may wait for time to pass; more than that is refused.
 WAIT_S_MAX = 10.0
 
@@ -184,7 +184,7 @@ class EtcdProgram:
                         status = client.maintenance.status(endpoint, timeout=1.0)
                         if status.leader == status.member_id:
                             return name
-                time.sleep(LOOK_S)
+                time.sleep(POLL_INTERVAL_S)
         raise ServerError("no member leads: most members must run")
 
     # -- faults -------------------------------------------------------------------------------
@@ -215,7 +215,7 @@ class EtcdProgram:
                     url = process.config.listen_client_urls[0]
                     if client.maintenance.status(url, timeout=1.0).leader:
                         return
-                time.sleep(LOOK_S)
+                time.sleep(POLL_INTERVAL_S)
         raise ServerError(f"{process.config.name} does not serve within {START_S:.0f} s")
 
     def pause(self, *members: str) -> None:
@@ -283,10 +283,10 @@ class EtcdProgram:
         for lease in client.leases.list():
             client.leases.revoke(lease)
         client.delete(prefix="")
-        self._empty_api_2()
+        self._empty_v2()
         _compact(client)
 
-    def _empty_api_2(self) -> None:
+    def _empty_v2(self) -> None:
         """It has keys of its own in etcd."""
         if "--enable-v2=true" not in self._options.arguments:
             return

@@ -53,8 +53,8 @@ async def empty(engine: Engine) -> None:
         if not requests:
             await compact(engine, engine.member.store.revision)
             return
-        refusals = await _propose(engine, requests)
-    raise ServerError(f"cannot clear the server: clients go on writing, or {refusals}")
+        errors = await _propose(engine, requests)
+    raise ServerError(f"cannot clear the server: clients go on writing, or {errors}")
 
 
 def leftovers(engine: Engine) -> list[Request]:
@@ -96,9 +96,9 @@ async def compact(engine: Engine, revision: int) -> None:
         _raise_first(await _propose(engine, [(COMPACTION, CompactionRequest(revision=revision))]))
 
 
-def _raise_first(refusals: list[str]) -> None:
-    if refusals:
-        raise ServerError(f"the server refused a change: {refusals[0]}")
+def _raise_first(errors: list[str]) -> None:
+    if errors:
+        raise ServerError(f"the server refused a change: {errors[0]}")
 
 
 async def _propose(engine: Engine, requests: Sequence[Request]) -> list[str]:

@@ -88,7 +88,7 @@ class Server:
         """
         if self._thread is not None:
             raise ServerError("a server starts once: make a new one")
-        _refuse_greenlets()
+        _reject_gevent()
         self._process_id = os.getpid()
         self._loop = new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="petcd.Server")
@@ -244,7 +244,7 @@ class Server:
         self._wait_for(self._members_on_loop.clear())
 
 
-def _refuse_greenlets() -> None:
+def _reject_gevent() -> None:
     """Where gevent has replaced threads, none would run beside the program."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("threading"):

@@ -146,7 +146,7 @@ def test_a_write_that_wants_a_leader_goes_where_there_is_one(serve, open_channel
 def test_a_member_that_does_not_answer_is_left_for_the_next(
     serve, open_channel, monkeypatch
 ) -> None:
-    monkeypatch.setattr("petcd.client.blocking.channel.PATIENCE_S", 0.0)
+    monkeypatch.setattr("petcd.client.blocking.channel.UNRESPONSIVE_S", 0.0)
     silent = serve().unary(PUT, lambda call, body: None).start()
     channel = open_channel(silent, serve().unary(PUT, Scripted()).start())
     with pytest.raises(e.DeadlineExceeded) as caught:

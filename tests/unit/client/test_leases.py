@@ -264,10 +264,10 @@ def test_many_leases_come_and_go_while_one_turn_waits() -> None:
     async def main() -> None:
         renewer = Renewer(channel)
         renewer.add(1, 9)
-        assert [answer.ID for answer in await renewer.turn()] == [1]
+        assert [answer.ID for answer in await renewer.step()] == [1]
         channel.io.spawn(lambda: later(renewer))
-        assert await renewer.turn() == []  # woken
-        assert [answer.ID for answer in await renewer.turn()] == [2]
+        assert await renewer.step() == []  # woken
+        assert [answer.ID for answer in await renewer.step()] == [2]
 
     async def later(renewer: Renewer) -> None:
         renewer.add(2, 9)

@@ -8,7 +8,7 @@ import pytest
 import petcd
 from petcd import errors
 from petcd.client.aio.calls import Calls
-from petcd.client.aio.recipes.kit import Kit
+from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.requests.call import Call
 
 Send = Callable[[], Awaitable[object]]
@@ -31,8 +31,8 @@ class WatchedClient(petcd.AsyncClient):
         self.calls = WatchedCalls(self._calls.channel, self._calls.timeout_s)
         self.calls.hook = as_it_is
 
-    def _kit(self) -> Kit:
-        return Kit(self, self.calls, self._view)
+    def _recipe_context(self) -> RecipeContext:
+        return RecipeContext(self, self.calls, self._view)
 
 
 async def as_it_is(call: Call, send: Send) -> object:

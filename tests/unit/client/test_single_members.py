@@ -96,7 +96,7 @@ def test_closing_a_client_ends_its_snapshot(serve, tmp_path) -> None:
 def test_another_member_leads_though_one_is_down(
     serve, dead_endpoint, monkeypatch, timeout: float
 ) -> None:
-    monkeypatch.setattr("petcd.client.blocking.administration.TURN_S", 0.2)
+    monkeypatch.setattr("petcd.client.blocking.administration.PER_MEMBER_TIMEOUT_S", 0.2)
     asked = []
 
     def move(call, body: bytes) -> None:

@@ -342,7 +342,7 @@ def test_a_watch_whose_events_nobody_takes_is_paused(history, monkeypatch) -> No
 def test_a_silent_server_is_asked_and_then_left(serve, history, monkeypatch) -> None:
     """It has answered such a question before, so it would answer this one."""
     monkeypatch.setattr(aio_watcher, "SILENCE_S", 0.01)
-    monkeypatch.setattr(aio_watcher, "ANSWER_S", 0.05)
+    monkeypatch.setattr(aio_watcher, "PROGRESS_TIMEOUT_S", 0.05)
     other = History(serve())
     other.server.start()
     other.revision = 5

@@ -44,7 +44,7 @@ Text = str | bytes
 ListOf = list
 """In classes that have a method `list`."""
 
-TURN_S = 5.0
+PER_MEMBER_TIMEOUT_S = 5.0
 """So long each member is asked by calls that look for one, when they may take for ever."""
 
 
@@ -163,7 +163,9 @@ class Maintenance(_Group):
         The leader must be among the client's endpoints, else FailedPrecondition is raised. They are
         asked in turn, and `timeout` is for each; `math.inf` counts as 5 seconds."""
         given = self._calls.timeout_s if timeout is None else timeout
-        timeout_s = TURN_S if given == inf else given  # one that is gone must not keep the others
+        timeout_s = (
+            PER_MEMBER_TIMEOUT_S if given == inf else given
+        )  # one that is gone must not keep the others
         last: ClientError | None = None
         for endpoint in self._calls.channel.endpoints:
             try:
@@ -185,7 +187,7 @@ class Maintenance(_Group):
         """Save a member's whole database to a file, and return its size in bytes. `etcdutl snapshot
         restore` makes a cluster of it. There is no file before all of it has come and is right.
         `timeout` is for reaching the member; what it sends may take as long as it needs."""
-        calls = self._calls.alone(endpoint)
+        calls = self._calls.dedicated(endpoint)
         timeout_s = calls.timeout_s if timeout is None else timeout
         until = None if timeout_s == inf else calls.channel.io.now() + timeout_s
         where = endpoint or ", ".join(each.text for each in calls.channel.endpoints)
@@ -253,12 +255,12 @@ class Users(_Group):
         try:
             return await self._calls.send(users.enabled(), timeout)
         except Unimplemented:
-            return await self._wants_a_password(timeout)
+            return await self._probe_authentication(timeout)
 
-    async def _wants_a_password(self, timeout: float | None) -> bool:
+    async def _probe_authentication(self, timeout: float | None) -> bool:
         """etcd 3.4 tells whether users are on only by the way in which a login fails."""
         try:
-            await self._calls.send(users.log_nobody_in(), timeout)
+            await self._calls.send(users.anonymous_login(), timeout)
         except ClientError as error:
             if error.message == AUTH_NOT_ENABLED:
                 return False

@@ -33,23 +33,23 @@ class Calls:
         """The call's result. `timeout` is in seconds, `math.inf` for ever. Raises ClientError."""
         timeout_s = self.timeout_s if timeout is None else timeout
         try:
-            answer = await self.channel.unary(
+            response = await self.channel.unary(
                 call.path,
                 call.request,
                 None if timeout_s == inf else timeout_s,
-                () if call.alone else methods.REQUIRE_LEADER,
+                () if call.leaderless else methods.REQUIRE_LEADER,
                 call.reads,
             )
-            return call.decode(answer)
+            return call.decode(response)
         except e.ClientError as error:
-            told = self.told(error, call)
-            if told is error:
+            annotated = self.annotated(error, call)
+            if annotated is error:
                 raise
-            raise told from error
+            raise annotated from error
         except DecodeError as error:
-            raise self.told(e.Internal(f"malformed answer: {error}"), call) from None
+            raise self.annotated(e.Internal(f"malformed answer: {error}"), call) from None
 
-    def told(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
+    def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
         """The error as the program gets it: what was tried, where, and whether it may have
         happened all the same."""
         if isinstance(error, _LOST) and not call.reads and not error.unprocessed:
@@ -62,20 +62,20 @@ class Calls:
         """The result of one member, None: of whichever answers."""
         if endpoint is None:
             return await self.send(call, timeout)
-        alone = self.alone(endpoint)
+        dedicated = self.dedicated(endpoint)
         try:
-            return await alone.send(call, timeout)
+            return await dedicated.send(call, timeout)
         finally:
-            await alone.channel.close()
+            await dedicated.channel.close()
 
-    def alone(self, endpoint: str | None) -> Calls:
+    def dedicated(self, endpoint: str | None) -> Calls:
         """The way to one member, None: to whichever answers, on connections of its own. To be
         closed afterwards. Raises InvalidArgument, ClientClosed."""
         channel = self.channel
         if endpoint is None:
-            return Calls(channel.beside(channel.endpoints), self.timeout_s)
+            return Calls(channel.child(channel.endpoints), self.timeout_s)
         known = [each for each in channel.endpoints if each.text == endpoint]
         only = known[0] if known else endpoint_of(endpoint, channel.endpoints[0].tls)
         if (only.tls or only.network == "srv") and not channel.io.has_tls:
             raise e.invalid(f"endpoint {endpoint!r}: this client has no TLS; make one for it")
-        return Calls(channel.beside([only]), self.timeout_s)
+        return Calls(channel.child([only]), self.timeout_s)

@@ -55,7 +55,7 @@ if TYPE_CHECKING:
         Roles,
         Users,
     )
-    from petcd.client.aio.recipes.kit import Kit
+    from petcd.client.aio.recipes.context import RecipeContext
 
 V = TypeVar("V")
 Text = str | bytes
@@ -456,10 +456,10 @@ class AsyncClient(Items[V], Recipes[V]):
         what = f"watch {kv.shown(Get(key, prefix=prefix, start=start, end=end))}"
         return self._watches.open(request, partial(events, self._view), again, what)
 
-    def _kit(self) -> Kit[V]:
-        from petcd.client.aio.recipes.kit import Kit
+    def _recipe_context(self) -> RecipeContext[V]:
+        from petcd.client.aio.recipes.context import RecipeContext
 
-        return Kit(self, self._calls, self._view)
+        return RecipeContext(self, self._calls, self._view)
 
     # -- the cluster -------------------------------------------------------------------------------
 

@@ -22,13 +22,13 @@ from petcd.client.renewal_session import NEVER, RenewalSession
 from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
-FIRST_ANSWER_EXTRA_S = 1.0
+FIRST_RESPONSE_EXTRA_S = 1.0
 """The first answer for a lease of unknown length may take the dial timeout and this."""
 RETRY_FIRST_S = 0.02
 RETRY_GROWTH = 2.0
 RETRY_MAX_S = 0.5
 """Pauses before a broken stream is opened again; etcd's client always waits the longest."""
-LOOK_S = 0.1
+POLL_INTERVAL_S = 0.1
 """While an answer is late, so often a turn ends for leases that have come meanwhile."""
 
 
@@ -73,7 +73,7 @@ class Renewer:
         if stream is not None and self._home == self.channel.io.home():
             stream.cancel()
 
-    async def turn(self) -> list[LeaseKeepAliveResponse]:
+    async def step(self) -> list[LeaseKeepAliveResponse]:
         """Send what is due, then wait for answers or for what is due next.  What has come is
         counted already.  Raises ClientError when the cluster has no leader or the client is closed;
         after any other the next turn asks another member."""
@@ -90,7 +90,7 @@ class Renewer:
             if self._stream is None or all(each.sent_at is None for each in sessions):
                 await self._woken.wait(min([each.due for each in sessions], default=now))
                 return []
-            return await self._answers(self._stream, sessions, lost)
+            return await self._responses(self._stream, sessions, lost)
         except e.ClientClosed:
             raise
         except e.ClientError as error:
@@ -108,35 +108,35 @@ class Renewer:
             )
         return self._stream
 
-    async def _answers(
+    async def _responses(
         self, stream: Stream, sessions: list[RenewalSession], lost: float
     ) -> list[LeaseKeepAliveResponse]:
         """Answers that have come when the first has; none when others are due before."""
         io = self.channel.io
-        missed = min(each.answer_due for each in sessions)
+        missed = min(each.response_due for each in sessions)
         due = min(each.due for each in sessions)
         wait_s = min(missed, due, lost) - io.now()
-        if not await stream.ready(min(max(wait_s, 0.0), LOOK_S)):
+        if not await stream.ready(min(max(wait_s, 0.0), POLL_INTERVAL_S)):
             if io.now() >= missed:
                 raise e.Unavailable("the server does not answer")
             return []
-        answers = []
+        responses = []
         while (message := stream.take()) is not None:
-            answers.append(self._received(message))
-        if not answers and stream.ended():
+            responses.append(self._received(message))
+        if not responses and stream.ended():
             raise e.Unavailable("the server ended the keepalive stream")
-        return answers
+        return responses
 
     def _received(self, message: bytes) -> LeaseKeepAliveResponse:
         self._pause_s = RETRY_FIRST_S
         try:
-            answer = LeaseKeepAliveResponse.decode(message)
+            response = LeaseKeepAliveResponse.decode(message)
         except DecodeError as error:
             raise e.Internal(f"malformed answer: {error}") from None
-        session = self.sessions.get(answer.ID)
+        session = self.sessions.get(response.ID)
         if session is not None:
-            session.received(answer)
-        return answer
+            session.received(response)
+        return response
 
     async def _broken(self, lost: float) -> None:
         """Ask another member soon."""
@@ -157,12 +157,12 @@ async def renew(
     """Keep a lease alive: one answer for each renewal, until the lease or the leader is gone.
     `persistent`: until the lease is."""
     renewer = Renewer(channel, persistent=persistent)
-    session = renewer.add(lease_id, channel.dial_timeout_s + FIRST_ANSWER_EXTRA_S)
+    session = renewer.add(lease_id, channel.dial_timeout_s + FIRST_RESPONSE_EXTRA_S)
     try:
         while session.alive and channel.io.now() < session.deadline:
-            for answer in await renewer.turn():
-                if answer.TTL > 0:
-                    yield answer
+            for response in await renewer.step():
+                if response.TTL > 0:
+                    yield response
     except e.Unavailable:
         return
     finally:
@@ -188,7 +188,7 @@ async def renew_once(
             continue
         finally:
             stream.cancel()
-        answer = LeaseKeepAliveResponse.decode(message or b"")
-        if answer.TTL <= 0:
+        response = LeaseKeepAliveResponse.decode(message or b"")
+        if response.TTL <= 0:
             raise e.NotFound(e.LEASE_NOT_FOUND)
-        return answer
+        return response

@@ -55,7 +55,7 @@ DIAL_FIRST_S = 4.0
 """So long endpoints may stay silent before they are dialled anew: packets to a network that was
 away are sent again ever more seldom. It doubles up to `DIAL_MAX_S`, grpc-go's patience."""
 DIAL_MAX_S = 20.0
-PATIENCE_S = 0.9
+UNRESPONSIVE_S = 0.9
 """A member that leaves a call unanswered for as long, up to its deadline, is left for the next."""
 EARLY_S = 0.1
 """A member may find a deadline passed so much before we do."""
@@ -107,11 +107,11 @@ class Channel:
         self._given = self._order if self._order[0].network == "srv" else []
         """The domain that names them, if a program has given one."""
         self._pool = Pool(self.io)
-        self._why_lost = ""
+        self._last_connection_error = ""
         self._closed = False
-        self._beside: set[Channel] = set()
+        self._children: set[Channel] = set()
         """Those that end with this one."""
-        self._owner: Channel | None = None
+        self._parent: Channel | None = None
 
     # -- calls -------------------------------------------------------------------------------------
 
@@ -131,9 +131,9 @@ class Channel:
         if connection is None or not connection.usable:
             if connection is not None:
                 self.leave(connection)
-            return self._persist(path, request, until, metadata, repeatable, None)
+            return self._call_with_retries(path, request, until, metadata, repeatable, None)
         try:  # most calls end here, without further coroutines
-            answer = connection.unary(path, request, timeout_s, self._with_token(metadata))
+            response = connection.unary(path, request, timeout_s, self._with_token(metadata))
         except e.ClientError as failure:
             first = _Failure(connection, failure, timeout_s, logins)
         except BaseException:
@@ -141,10 +141,10 @@ class Channel:
             raise
         else:
             self._pool.give(connection)
-            return answer
-        return self._persist(path, request, until, metadata, repeatable, first)
+            return response
+        return self._call_with_retries(path, request, until, metadata, repeatable, first)
 
-    def _persist(
+    def _call_with_retries(
         self,
         path: bytes,
         request: bytes,
@@ -170,7 +170,7 @@ class Channel:
             except e.ClientError as failure:
                 error = failure
                 self._log_failure(attempt, failure)
-            if not self._may_repeat(error, logins, until, repeatable):
+            if not self._may_retry(error, logins, until, repeatable):
                 break
         assert error is not None
         timed_out = isinstance(error, e.DeadlineExceeded | e.Cancelled)
@@ -189,7 +189,7 @@ class Channel:
                 self._pool.give(connection)
                 raise e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
             try:
-                answer = connection.unary(path, request, left, metadata)
+                response = connection.unary(path, request, left, metadata)
             except e.ClientError as error:
                 failure = _Failure(connection, error, left)
             except BaseException:
@@ -197,7 +197,7 @@ class Channel:
                 raise
             else:
                 self._pool.give(connection)
-                return answer
+                return response
             self._failed(failure, metadata, until)
 
     def _failed(self, failure: _Failure, metadata: Metadata, until: float | None) -> None:
@@ -205,7 +205,9 @@ class Channel:
         connection, error, left = failure.connection, failure.error, failure.left
         if error.message == e.NO_LEADER and methods.REQUIRE_LEADER[0] in metadata:
             error.unprocessed = True  # refused at the door
-        hangs = isinstance(error, e.DeadlineExceeded) and left is not None and left >= PATIENCE_S
+        hangs = (
+            isinstance(error, e.DeadlineExceeded) and left is not None and left >= UNRESPONSIVE_S
+        )
         serves = not isinstance(error, e.Unavailable) and not hangs
         error.endpoint = connection.endpoint.text if connection.endpoint else ""
         if serves and error.message != e.NOT_SUPPORTED_FOR_LEARNER:
@@ -214,7 +216,7 @@ class Channel:
             self.leave(connection)
         if not (isinstance(error, e.Unavailable) and error.unprocessed):
             raise error
-        self._why_lost = f"transport: {error.message}"
+        self._last_connection_error = f"transport: {error.message}"
         self._pause(REDIAL_FIRST_S, until)  # a server that is stopping says so at once
 
     def stream(
@@ -247,7 +249,7 @@ class Channel:
         token = self.credentials.token
         return (_API_VERSION, (b"token", token), *metadata) if token else (_API_VERSION, *metadata)
 
-    def _may_repeat(
+    def _may_retry(
         self, error: e.ClientError, logins: int, until: float | None, repeatable: bool
     ) -> bool:
         if isinstance(error, e.DeadlineExceeded | e.Cancelled):
@@ -294,17 +296,17 @@ class Channel:
                 self._pool.drop(made)
             raise e.ClientClosed()
         if made is None:
-            raise self._too_late()
+            raise self._deadline_error()
         return made
 
     def _is_open(self) -> bool:
         return not self._closed
 
     def _dial(self, until: float | None) -> Connection:
-        pause, patience = REDIAL_FIRST_S, DIAL_FIRST_S
+        pause, dial_s = REDIAL_FIRST_S, DIAL_FIRST_S
         while not self._closed:
             era = self._pool.era
-            given_up = self.io.now() + patience
+            given_up = self.io.now() + dial_s
             given_up = given_up if until is None else min(until, given_up)
             try:
                 if self._order[0].network == "srv":
@@ -312,10 +314,10 @@ class Channel:
                     self.endpoints = list(self._order)
                 connection = self.io.connect(self._order, given_up, self._is_open)
             except DialTimeout as error:
-                self._why_lost = _dial_text(error) or self._why_lost
-                patience = min(patience * 2, DIAL_MAX_S)
+                self._last_connection_error = _dial_text(error) or self._last_connection_error
+                dial_s = min(dial_s * 2, DIAL_MAX_S)
             except DialError as error:
-                self._why_lost = _dial_text(error)
+                self._last_connection_error = _dial_text(error)
                 self._order = self._given or self._order
             else:
                 connection.era = era
@@ -354,23 +356,23 @@ class Channel:
         """Use the next endpoint from now on, unless others have decided so already."""
         if connection.era == self._pool.era:
             self._pool.era += 1
-            self._order = _behind(self._order, connection.endpoint)
+            self._order = _rotated_after(self._order, connection.endpoint)
         self._pool.drop(connection)
 
     def _pause(self, pause: float, until: float | None) -> None:
         if until is not None and self.io.now() + pause >= until:
             self.io.sleep(until - self.io.now())
-            raise self._too_late()
+            raise self._deadline_error()
         self.io.sleep(pause)
 
-    def _too_late(self) -> e.DeadlineExceeded:
+    def _deadline_error(self) -> e.DeadlineExceeded:
         """The error of a call that no member has seen."""
-        if not self._why_lost:
+        if not self._last_connection_error:
             return e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
-        text = f'last connection error: connection error: desc = "{self._why_lost}"'
+        text = f'last connection error: connection error: desc = "{self._last_connection_error}"'
         return e.out_of_time(f"latest balancer error: {text}", unprocessed=True)
 
-    def beside(self, endpoints: Sequence[Endpoint]) -> Channel:
+    def child(self, endpoints: Sequence[Endpoint]) -> Channel:
         """A channel with connections of its own, which ends with this one.  Raises ClientClosed."""
         other = Channel(
             endpoints=endpoints,
@@ -378,20 +380,20 @@ class Channel:
             credentials=self.credentials,
             dial_timeout_s=self.dial_timeout_s,
         )
-        other._owner = self
-        self._beside.add(other)
+        other._parent = self
+        self._children.add(other)
         if self._closed:  # looked at last: `close` of another thread may have missed it
-            self._beside.discard(other)
+            self._children.discard(other)
             raise e.ClientClosed()
         return other
 
     def close(self) -> None:
         """Close all connections: calls under way end, and no further one can be made."""
         self._closed = True
-        for other in self._beside.copy():
+        for other in self._children.copy():
             other.close()
-        if self._owner is not None:
-            self._owner._beside.discard(self)
+        if self._parent is not None:
+            self._parent._children.discard(self)
         self._pool.close()
 
     # -- credentials -------------------------------------------------------------------------------
@@ -422,7 +424,7 @@ class Channel:
         credentials = self.credentials
         assert credentials is not None
         if not credentials.renewing.acquire(until):
-            raise self._too_late()
+            raise self._deadline_error()
         try:
             if credentials.logins == logins:
                 self._log_in_until(until)
@@ -455,7 +457,7 @@ class Channel:
             name=credentials.user, password=credentials.current_password()
         )
         try:
-            answer = self._attempt(methods.AUTHENTICATE, request.encode(), until, (_API_VERSION,))
+            response = self._attempt(methods.AUTHENTICATE, request.encode(), until, (_API_VERSION,))
         except e.ClientError as error:
             self._log_failure(0, error)
             if error.message != e.AUTH_NOT_ENABLED:
@@ -463,12 +465,12 @@ class Channel:
             credentials.token = b""
             credentials.logins += 1
             return
-        credentials.token = AuthenticateResponse.decode(answer).token.encode()
+        credentials.token = AuthenticateResponse.decode(response).token.encode()
         credentials.logins += 1
         credentials.unused_until = self.io.now() + UNUSED_S
 
 
-def _behind(order: list[Endpoint], left: Endpoint | None) -> list[Endpoint]:
+def _rotated_after(order: list[Endpoint], left: Endpoint | None) -> list[Endpoint]:
     """The endpoints, beginning with the one behind that which is left."""
     for at, endpoint in enumerate(order, 1):
         if endpoint is left:

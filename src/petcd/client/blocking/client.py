@@ -54,7 +54,7 @@ if TYPE_CHECKING:
         Roles,
         Users,
     )
-    from petcd.client.blocking.recipes.kit import Kit
+    from petcd.client.blocking.recipes.context import RecipeContext
 
 V = TypeVar("V")
 Text = str | bytes
@@ -454,10 +454,10 @@ class Client(Items[V], Recipes[V]):
         what = f"watch {kv.shown(Get(key, prefix=prefix, start=start, end=end))}"
         return self._watches.open(request, partial(events, self._view), again, what)
 
-    def _kit(self) -> Kit[V]:
-        from petcd.client.blocking.recipes.kit import Kit
+    def _recipe_context(self) -> RecipeContext[V]:
+        from petcd.client.blocking.recipes.context import RecipeContext
 
-        return Kit(self, self._calls, self._view)
+        return RecipeContext(self, self._calls, self._view)
 
     # -- the cluster -------------------------------------------------------------------------------
 

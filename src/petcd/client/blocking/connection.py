@@ -22,11 +22,11 @@ import time
 from collections.abc import Callable
 
 from petcd.client import sockets
+from petcd.client.busy_polling import QuickAnswers, may_look
 from petcd.client.dialing import Clock
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
 from petcd.client.methods import Metadata
-from petcd.client.quick_answers import QuickAnswers, may_look
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall

@@ -76,12 +76,12 @@ class Lease:
         timeout_s = calls.timeout_s if timeout is None else timeout
         until = None if timeout_s == inf else sent_at + timeout_s
         try:
-            answer = renew_once(calls.channel, self.id, until)
+            response = renew_once(calls.channel, self.id, until)
         except e.ClientError as error:
             self._session.alive = self._session.alive and not isinstance(error, e.NotFound)
             error.during(f"renew lease {self.id}")
             raise
-        self._session.renewed(float(answer.TTL), sent_at)
+        self._session.renewed(float(response.TTL), sent_at)
 
     def revoke(self, *, timeout: float | None = None) -> None:
         """End it now, and delete its keys. It is no error when it has ended already."""
@@ -128,7 +128,7 @@ class Leases:
         self._changing = channel.io.lock()
         """Held while leases come and go, which decides whether there is a job."""
         self._job: Job | None = None
-        self.ages: dict[int, tuple[int, float]] = {}
+        self.expiry_leases: dict[int, tuple[int, float]] = {}
         """What the recipes of this client put keys with that are to go at an age: the lease for
         each, and until when it is good."""
 
@@ -165,7 +165,7 @@ class Leases:
         """
         self._changing.acquire()
         try:
-            self._leave_to_parent()
+            self._reset_after_fork()
             lease = Lease(self, self._renewer.add(lease_id, ttl, asked_at), on_lost)
             self._leases[lease_id] = lease
             if self._job is None or not self._job.is_running():
@@ -184,7 +184,7 @@ class Leases:
             self._changing.release()
         self._renewer.wake()
 
-    def _leave_to_parent(self) -> None:
+    def _reset_after_fork(self) -> None:
         """Begin anew in a child process: who had leases before the fork renews them."""
         if self._process != os.getpid():
             self._process, self._leases, self._job = os.getpid(), {}, None
@@ -196,7 +196,7 @@ class Leases:
 
     def close(self) -> None:
         """Renew no lease any more, and wait until nothing runs."""
-        self._leave_to_parent()
+        self._reset_after_fork()
         for lease in list(self._leases.values()):
             lease.stop()
         self._renewer.interrupt()
@@ -208,13 +208,13 @@ class Leases:
 
     def _renew(self) -> None:
         try:
-            while self._go_on():
-                self._renewer.turn()
+            while self._drop_lost():
+                self._renewer.step()
         except e.ClientClosed:
             self._leases.clear()
-            self._go_on()
+            self._drop_lost()
 
-    def _go_on(self) -> bool:
+    def _drop_lost(self) -> bool:
         """Let go of leases that are lost; whether there are others."""
         self._changing.acquire()
         try:

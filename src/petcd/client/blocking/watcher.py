@@ -33,12 +33,12 @@ BACKOFF_MAX_S = 0.1
 """Pauses before a broken stream is opened again, as etcd's client."""
 SILENCE_S = 15.0
 """After so long without a message a persistent watcher asks how far its watches are."""
-ANSWER_S = 15.0
+PROGRESS_TIMEOUT_S = 15.0
 """So long it waits for the answer."""
 OPEN_S = 5.0
 """An interrupted watcher that finds no endpoint notices after so long."""
 
-_REFUSED = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
+_AUTH_ERRORS = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
 class Watcher:
@@ -58,7 +58,7 @@ class Watcher:
         self._heard_at = 0.0
         self._asked_at: float | None = None
         """When the server was asked after a silence, None when it was not."""
-        self._answers = False
+        self._supports_progress = False
         """Whether it has ever answered that on this stream: proxies of etcd do not."""
 
     def create(self, request: WatchCreateRequest) -> Watch:
@@ -78,11 +78,11 @@ class Watcher:
             stream = self.opened()
             if stream is None or self._interrupted:
                 continue
-            if stream.ready(self._patience_s()):
+            if stream.ready(self._silence_timeout_s()):
                 updates = self.received(stream)
                 heard = self._persistent
             else:
-                self._ask_after_silence(stream)
+                self._probe_after_silence(stream)
         self._interrupted = False
         return updates
 
@@ -126,7 +126,7 @@ class Watcher:
             self.session.opened()
             self.fault = None
             self._heard_at = self.channel.io.now()
-            self._asked_at, self._answers = None, False
+            self._asked_at, self._supports_progress = None, False
         self.send()
         return self._stream
 
@@ -152,7 +152,7 @@ class Watcher:
         self._backoff_s = BACKOFF_FIRST_S
         self._heard_at = self.channel.io.now()
         if self._asked_at is not None:
-            self._asked_at, self._answers = None, True
+            self._asked_at, self._supports_progress = None, True
         updates = []
         for update in self.session.received(message):
             if self._has_old_token(update):
@@ -167,7 +167,7 @@ class Watcher:
     def _has_old_token(self, update: WatchUpdate) -> bool:
         """Whether a watch may have been refused for the stream's token alone: members look at that
         for each watch, and it may have expired."""
-        if not (self._persistent and self.channel.credentials and update.reason in _REFUSED):
+        if not (self._persistent and self.channel.credentials and update.reason in _AUTH_ERRORS):
             return False
         return update.watch.id is None and update.watch.refusals == 1
 
@@ -176,9 +176,9 @@ class Watcher:
         stream.cancel()
         if self._interrupted:
             return []
-        if error.message in _REFUSED:
+        if error.message in _AUTH_ERRORS:
             self.channel.distrust_token()
-        if not self._can_be_mended(error):
+        if not self._is_recoverable(error):
             self.fault = error
             return self.session.failed(str(error))
         self.channel.leave(stream.connection)
@@ -186,27 +186,31 @@ class Watcher:
         self._backoff_s = min(self._backoff_s * BACKOFF_GROWTH, BACKOFF_MAX_S)
         return []
 
-    def _can_be_mended(self, error: e.ClientError) -> bool:
-        if self._persistent and error.message in (e.NO_LEADER, *_REFUSED[1:]):
+    def _is_recoverable(self, error: e.ClientError) -> bool:
+        if self._persistent and error.message in (e.NO_LEADER, *_AUTH_ERRORS[1:]):
             return True
         return isinstance(error, e.Unavailable | e.Internal) and error.message != e.NO_LEADER
 
     # -- silence -----------------------------------------------------------------------------------
 
-    def _patience_s(self) -> float | None:
+    def _silence_timeout_s(self) -> float | None:
         if not self._persistent:
             return None
-        due = self._heard_at + SILENCE_S if self._asked_at is None else self._asked_at + ANSWER_S
+        due = (
+            self._heard_at + SILENCE_S
+            if self._asked_at is None
+            else self._asked_at + PROGRESS_TIMEOUT_S
+        )
         return max(due - self.channel.io.now(), 0.0)
 
-    def _ask_after_silence(self, stream: Stream) -> None:
+    def _probe_after_silence(self, stream: Stream) -> None:
         if self._interrupted:
             return
         now = self.channel.io.now()
         if self._asked_at is None:
             self._asked_at = now
             self.request_progress()
-        elif self._answers:
+        elif self._supports_progress:
             stream.cancel()
             self.channel.leave(stream.connection)
             self._stream = None

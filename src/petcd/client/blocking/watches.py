@@ -30,7 +30,7 @@ from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Event as Signal
 from petcd.client.blocking.watcher import Watcher
-from petcd.client.watch_session import Watch as Place
+from petcd.client.watch_session import Watch as WatchState
 from petcd.client.watch_session import WatchUpdate
 from petcd.wire.kv import Event, KeyValue, RangeRequest, RangeResponse
 from petcd.wire.watch import FilterType, WatchCreateRequest
@@ -83,27 +83,27 @@ class Feed:
     def __init__(self, channel: Channel, feeds: set[Feed]) -> None:
         self.channel = channel
         self.watcher = Watcher(channel, persistent=True)
-        self.watches: dict[Place, Watch[Any]] = {}
+        self.watches: dict[WatchState, Watch[Any]] = {}
         self._feeds = feeds
         self._reader: Watch[Any] | None = None
         self._waiting: dict[Watch[Any], Signal] = {}
 
-    def begin(self, watch: Watch[Any], request: WatchCreateRequest) -> Place:
+    def begin(self, watch: Watch[Any], request: WatchCreateRequest) -> WatchState:
         """Ask the server for a watch."""
         self._feeds.add(self)
-        place = self.watcher.create(request)
-        self.watches[place] = watch
+        state = self.watcher.create(request)
+        self.watches[state] = watch
         self.watcher.send()
-        return place
+        return state
 
     def read_for(self, watch: Watch[Any]) -> None:
         """Read until there is something for a watch.  Raises ClientError."""
         try:
-            while not watch.has_news():
+            while not watch.has_update():
                 if self._reader is None:
                     self._reader = watch
                     try:
-                        self._sort(self.watcher.wait())
+                        self._dispatch(self.watcher.wait())
                     finally:
                         self._reader = None
                 else:
@@ -118,7 +118,7 @@ class Feed:
         finally:
             self._waiting.pop(watch, None)
 
-    def _sort(self, updates: list[WatchUpdate]) -> None:
+    def _dispatch(self, updates: list[WatchUpdate]) -> None:
         for update in updates:
             watch = self.watches.get(update.watch)
             if watch is not None:
@@ -141,20 +141,20 @@ class Feed:
         elif self._waiting:
             self._wake(next(iter(self._waiting)))
 
-    def pause(self, place: Place) -> None:
+    def pause(self, state: WatchState) -> None:
         """Have no more sent for a watch until it is resumed."""
-        self.watcher.session.pause(place)
+        self.watcher.session.pause(state)
 
-    def resume(self, place: Place) -> None:
+    def resume(self, state: WatchState) -> None:
         """Go on with a watch that was paused."""
-        self.watcher.session.resume(place)
+        self.watcher.session.resume(state)
         self.watcher.send()
 
-    def drop(self, watch: Watch[Any], place: Place) -> None:
+    def drop(self, watch: Watch[Any], state: WatchState) -> None:
         """A watch is over.  Another task may be reading, and another thread that reads for it."""
-        is_open = self.watches.pop(place, None) is not None
+        is_open = self.watches.pop(state, None) is not None
         if is_open and self.watches:
-            self.watcher.session.cancel(place)
+            self.watcher.session.cancel(state)
             self.watcher.send()
         if self._reader is watch:
             self.watcher.interrupt()
@@ -182,7 +182,7 @@ class Watch(Generic[T]):
         self._request = request
         self._read = read
         self._reset = reset
-        self._place: Place | None = None
+        self._state: WatchState | None = None
         self._events: list[Event] = []
         """What has come and was not read yet."""
         self._ready: deque[T] = deque()
@@ -201,13 +201,13 @@ class Watch(Generic[T]):
             return self._before[-len(self._ready)]
         if self._events:
             return _before(self._events[0])
-        return max(self._place.next_revision - 1, 0) if self._place is not None else 0
+        return max(self._state.next_revision - 1, 0) if self._state is not None else 0
 
     def __enter__(self) -> Self:
         """Wait until the server watches: what happens from then on will come."""
         self._is_entering = True
         try:
-            self._news()
+            self._wait_for_update()
             if self._end is not None and not self._events:
                 self._ended(self._end)
         except BaseException as error:
@@ -235,7 +235,7 @@ class Watch(Generic[T]):
             if self._ready:
                 return self._ready.popleft()
             try:
-                self._go_on()
+                self._refill()
             except e.ClientError as error:
                 if self._is_cancelled:  # with its client, perhaps
                     break
@@ -243,14 +243,14 @@ class Watch(Generic[T]):
                 raise
         raise StopIteration
 
-    def _go_on(self) -> None:
-        self._news()
+    def _refill(self) -> None:
+        self._wait_for_update()
         events, self._events = self._events, []
         self._before = [_before(event) for event in events]
         self._ready.extend(self._read(events))
-        if self._is_paused and self._place is not None:
+        if self._is_paused and self._state is not None:
             self._is_paused = False
-            self._feed.resume(self._place)
+            self._feed.resume(self._state)
         if self._end is not None and not self._ready:
             self._ended(self._end)
 
@@ -258,16 +258,16 @@ class Watch(Generic[T]):
         """End the watch: whoever iterates stops."""
         if not self._is_cancelled:
             self._is_cancelled = True
-            if self._place is not None:
-                self._feed.drop(self, self._place)
+            if self._state is not None:
+                self._feed.drop(self, self._state)
 
     # -- for the feed ------------------------------------------------------------------------------
 
-    def has_news(self) -> bool:
+    def has_update(self) -> bool:
         """Whether there is something to be done before reading on."""
         if self._events or self._end is not None or self._is_cancelled:
             return True
-        return self._is_entering and self._place is not None and self._place.id is not None
+        return self._is_entering and self._state is not None and self._state.id is not None
 
     def take(self, update: WatchUpdate) -> None:
         """What came for this watch."""
@@ -280,9 +280,9 @@ class Watch(Generic[T]):
 
     # -- the end -----------------------------------------------------------------------------------
 
-    def _news(self) -> None:
-        if self._place is None and not self._is_cancelled:
-            self._place = self._feed.begin(self, self._request)
+    def _wait_for_update(self) -> None:
+        if self._state is None and not self._is_cancelled:
+            self._state = self._feed.begin(self, self._request)
         self._feed.read_for(self)
 
     def _ended(self, end: WatchUpdate) -> None:
@@ -293,7 +293,7 @@ class Watch(Generic[T]):
             compacted = e.Compacted(e.COMPACTED)
             compacted.revision = end.compact_revision
             raise compacted
-        pairs, revision = self._read_again()
+        pairs, revision = self._relist()
         if self._is_cancelled:  # meanwhile: nobody would end another one
             return
         self._before = [self.revision] * (1 + len(pairs))
@@ -302,9 +302,9 @@ class Watch(Generic[T]):
             self._ready.extend(self._read([Event(kv=pair) for pair in pairs]))
         self._request.start_revision = revision + 1
         self._end = None
-        self._place = self._feed.begin(self, self._request)
+        self._state = self._feed.begin(self, self._request)
 
-    def _read_again(self) -> tuple[list[KeyValue], int]:
+    def _relist(self) -> tuple[list[KeyValue], int]:
         """All keys of the watch, and the revision at which they were so."""
         pairs: list[KeyValue] = []
         page = RangeRequest(
@@ -318,13 +318,13 @@ class Watch(Generic[T]):
             except e.Compacted:  # while it was read
                 pairs, page.key, page.revision = [], self._request.key, 0
                 continue
-            answer = RangeResponse.decode(body)
-            pairs += answer.kvs
-            if not page.revision and answer.header is not None:
-                page.revision = answer.header.revision
-            if not answer.more or not answer.kvs:
+            response = RangeResponse.decode(body)
+            pairs += response.kvs
+            if not page.revision and response.header is not None:
+                page.revision = response.header.revision
+            if not response.more or not response.kvs:
                 return pairs, page.revision
-            page.key = answer.kvs[-1].key + b"\0"
+            page.key = response.kvs[-1].key + b"\0"
 
 
 def _before(event: Event) -> int:

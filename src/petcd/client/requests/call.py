@@ -21,7 +21,7 @@ class Call(NamedTuple, Generic[T]):
     decode: Callable[[bytes], T]
     reads: bool = False
     what: str = ""
-    alone: bool = False
+    leaderless: bool = False
     key: str | bytes | None = None
 
     def shown(self) -> str:
@@ -29,5 +29,5 @@ class Call(NamedTuple, Generic[T]):
         return self.what if self.key is None else f"{self.what} {self.key!r:.80}"
 
 
-def done(answer: bytes) -> None:
+def done(response: bytes) -> None:
     """Reads an answer that only says that it is done."""

@@ -18,8 +18,8 @@ def members(linearizable: bool = True) -> Call[list[Member]]:
     return Call(methods.MEMBER_LIST, request, _listed, True, "list of members", not linearizable)
 
 
-def _listed(answer: bytes) -> list[Member]:
-    return [member_of(each) for each in wire.MemberListResponse.decode(answer).members]
+def _listed(response: bytes) -> list[Member]:
+    return [member_of(each) for each in wire.MemberListResponse.decode(response).members]
 
 
 def member_of(message: wire.Member) -> Member:
@@ -40,8 +40,8 @@ def add(peer_urls: str | Iterable[str], learner: bool = False) -> Call[Member]:
     return Call(methods.MEMBER_ADD, request, _added, what=f"add member {', '.join(urls)}")
 
 
-def _added(answer: bytes) -> Member:
-    member = wire.MemberAddResponse.decode(answer).member
+def _added(response: bytes) -> Member:
+    member = wire.MemberAddResponse.decode(response).member
     return member_of(member or wire.Member())
 
 

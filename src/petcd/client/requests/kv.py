@@ -51,9 +51,9 @@ def page(view: View[V], wanted: Get) -> Call[Page[V]]:
     return Call(methods.RANGE, request, partial(read_page, view), True, what, wanted.serializable)
 
 
-def read_page(view: View[V], answer: bytes) -> Page[V]:
+def read_page(view: View[V], response: bytes) -> Page[V]:
     """The page that an encoded RangeResponse holds."""
-    revision, pairs, more, count = read_range(answer)
+    revision, pairs, more, count = read_range(response)
     return Page([view.kv(pair) for pair in pairs], revision=revision, count=count, more=more)
 
 
@@ -143,15 +143,15 @@ def delete_message(view: View[Any], wanted: Delete) -> DeleteRangeRequest:
     return DeleteRangeRequest(key=key, range_end=end, prev_kv=wanted.previous)
 
 
-def _delete_result(view: View[V], answer: bytes) -> DeleteResult[V]:
-    return read_deletion(view, DeleteRangeResponse.decode(answer))
+def _delete_result(view: View[V], response: bytes) -> DeleteResult[V]:
+    return read_deletion(view, DeleteRangeResponse.decode(response))
 
 
-def read_deletion(view: View[V], answer: DeleteRangeResponse) -> DeleteResult[V]:
+def read_deletion(view: View[V], response: DeleteRangeResponse) -> DeleteResult[V]:
     """What a deletion did."""
-    previous = [view.kv(pair_of(kv)) for kv in answer.prev_kvs]
-    revision = 0 if answer.header is None else answer.header.revision
-    return DeleteResult(answer.deleted, previous, revision=revision)
+    previous = [view.kv(pair_of(kv)) for kv in response.prev_kvs]
+    revision = 0 if response.header is None else response.header.revision
+    return DeleteResult(response.deleted, previous, revision=revision)
 
 
 def compact(revision: int, physical: bool = False) -> Call[None]:

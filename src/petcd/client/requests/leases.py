@@ -31,8 +31,8 @@ def grant(ttl: int, lease_id: int = 0) -> Call[tuple[int, int]]:
     return Call(methods.LEASE_GRANT, request, _granted, what=f"lease of {ttl} s")
 
 
-def _granted(answer: bytes) -> tuple[int, int]:
-    lease = LeaseGrantResponse.decode(answer)
+def _granted(response: bytes) -> tuple[int, int]:
+    lease = LeaseGrantResponse.decode(response)
     return lease.ID, lease.TTL
 
 
@@ -49,8 +49,8 @@ def status(view: View[Any], lease_id: int, keys: bool = False) -> Call[LeaseStat
     return Call(methods.LEASE_TIME_TO_LIVE, request, partial(_status, view), True, what)
 
 
-def _status(view: View[Any], answer: bytes) -> LeaseStatus | None:
-    lease = LeaseTimeToLiveResponse.decode(answer)
+def _status(view: View[Any], response: bytes) -> LeaseStatus | None:
+    lease = LeaseTimeToLiveResponse.decode(response)
     if lease.TTL < 0:
         return None
     keys = [to_text(view.inner(key)) for key in lease.keys if key.startswith(view.namespace)]
@@ -65,5 +65,5 @@ def list_all() -> Call[list[int]]:
     return Call(methods.LEASE_LEASES, request, _ids, True, "list of leases")
 
 
-def _ids(answer: bytes) -> list[int]:
-    return [lease.ID for lease in LeaseLeasesResponse.decode(answer).leases]
+def _ids(response: bytes) -> list[int]:
+    return [lease.ID for lease in LeaseLeasesResponse.decode(response).leases]

@@ -83,7 +83,7 @@ class Listing(Generic[V]):
         self.call = None
         if self._is_counting:
             self._is_counting = False
-            start = _behind(self._found[-1])
+            start = _key_after(self._found[-1])
             self._recount(page.count)
             self.call = self._read(Get(start=start, end=self._end))
             return
@@ -99,7 +99,7 @@ class Listing(Generic[V]):
             self.call = self._read(Get(prefix=last.raw_key, count_only=True))
         else:
             self._page_keys = min(2 * self._page_keys, PAGE_KEYS_MAX)
-            self.call = self._read(Get(start=_behind(last), end=self._end))
+            self.call = self._read(Get(start=_key_after(last), end=self._end))
 
     def _read(self, wanted: Get) -> Call[Page[V]]:
         if not wanted.count_only:
@@ -119,7 +119,7 @@ class Listing(Generic[V]):
             self._recount(last.count + 1)
             return True
         if last is not None and len(self._found) == self._limit:
-            self._cursor = _behind(last)
+            self._cursor = _key_after(last)
             return False
         folder = folder_of(kv.raw_key, len(self._prefix), self._separator)
         raw_key = folder or kv.raw_key
@@ -140,6 +140,6 @@ def folder_of(key: bytes, start: int, separator: bytes) -> bytes:
     return b"" if found < 0 else key[: found + step]
 
 
-def _behind(child: Child[V]) -> bytes:
+def _key_after(child: Child[V]) -> bytes:
     """Where the next child may begin."""
     return prefix_end(child.raw_key) if child.is_folder else child.raw_key + b"\0"

@@ -18,8 +18,8 @@ def status() -> Call[Status]:
     return Call(methods.STATUS, wire.StatusRequest().encode(), _status, True, "status", True)
 
 
-def _status(answer: bytes) -> Status:
-    message = wire.StatusResponse.decode(answer)
+def _status(response: bytes) -> Status:
+    message = wire.StatusResponse.decode(response)
     header = message.header or ResponseHeader()
     return Status(
         member_id=header.member_id,
@@ -44,8 +44,8 @@ def alarms() -> Call[list[Alarm]]:
     return Call(methods.ALARM, request, _alarms, True, "list of alarms")
 
 
-def _alarms(answer: bytes) -> list[Alarm]:
-    raised = wire.AlarmResponse.decode(answer).alarms
+def _alarms(response: bytes) -> list[Alarm]:
+    raised = wire.AlarmResponse.decode(response).alarms
     return [Alarm(each.memberID, _ALARMS.get(each.alarm, str(each.alarm))) for each in raised]
 
 
@@ -63,7 +63,7 @@ def disarm(alarm: Alarm) -> Call[None]:
 def defragment() -> Call[None]:
     """Give space in a member's database back to its disk."""
     request = wire.DefragmentRequest().encode()
-    return Call(methods.DEFRAGMENT, request, done, what="defragment", alone=True)
+    return Call(methods.DEFRAGMENT, request, done, what="defragment", leaderless=True)
 
 
 def hash_keys(revision: int = 0) -> Call[KeysHash]:
@@ -72,8 +72,8 @@ def hash_keys(revision: int = 0) -> Call[KeysHash]:
     return Call(methods.HASH_KV, request, partial(_hash, revision), True, "hash of the keys", True)
 
 
-def _hash(revision: int, answer: bytes) -> KeysHash:
-    message = wire.HashKVResponse.decode(answer)
+def _hash(revision: int, response: bytes) -> KeysHash:
+    message = wire.HashKVResponse.decode(response)
     header = message.header or ResponseHeader()
     return KeysHash(
         hash=message.hash,

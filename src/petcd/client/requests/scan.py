@@ -33,8 +33,8 @@ class Scan(Generic[V]):
 
     def _next(self) -> Call[Page[V]]:
         request = self._message.encode()
-        decode, alone = partial(read_page, self._view), self._message.serializable
-        return Call(methods.RANGE, request, decode, True, self._what, alone)
+        decode, leaderless = partial(read_page, self._view), self._message.serializable
+        return Call(methods.RANGE, request, decode, True, self._what, leaderless)
 
     def received(self, page: Page[V]) -> None:
         """Go on behind a page."""

@@ -74,8 +74,8 @@ def _attempt(view: View[Any], txn: Txn, what: str) -> Call[bool]:
     return Call(methods.TXN, _message(view, txn).encode(), _succeeded, what=what)
 
 
-def _succeeded(answer: bytes) -> bool:
-    return TxnResponse.decode(answer).succeeded
+def _succeeded(response: bytes) -> bool:
+    return TxnResponse.decode(response).succeeded
 
 
 def _shown(txn: Txn) -> str:
@@ -129,39 +129,39 @@ def _operation(view: View[Any], wanted: Operation) -> RequestOp:
 # -- responses -------------------------------------------------------------------------------------
 
 
-def _decoded(view: View[V], txn: Txn, answer: bytes) -> TransactionResult[V]:
-    return _result(view, txn, TxnResponse.decode(answer))
+def _decoded(view: View[V], txn: Txn, response: bytes) -> TransactionResult[V]:
+    return _result(view, txn, TxnResponse.decode(response))
 
 
-def _result(view: View[V], txn: Txn, answer: TxnResponse) -> TransactionResult[V]:
-    branch: Sequence[Operation] = txn.then if answer.succeeded else txn.otherwise
+def _result(view: View[V], txn: Txn, response: TxnResponse) -> TransactionResult[V]:
+    branch: Sequence[Operation] = txn.then if response.succeeded else txn.otherwise
     responses = [
-        _response(view, wanted, response)
-        for wanted, response in zip(branch, answer.responses, strict=True)
+        _response(view, wanted, op_response)
+        for wanted, op_response in zip(branch, response.responses, strict=True)
     ]
-    return TransactionResult(answer.succeeded, responses, _revision(answer))
+    return TransactionResult(response.succeeded, responses, _revision(response))
 
 
-def _response(view: View[Any], wanted: Operation, response: ResponseOp) -> Any:
-    if response.response_range is not None:
-        page = _page(view, response.response_range)
+def _response(view: View[Any], wanted: Operation, op_response: ResponseOp) -> Any:
+    if op_response.response_range is not None:
+        page = _page(view, op_response.response_range)
         if isinstance(wanted, Get) and wanted.key is None:
             return page
         return page[0] if page else None
-    if response.response_put is not None:
-        previous = response.response_put.prev_kv
+    if op_response.response_put is not None:
+        previous = op_response.response_put.prev_kv
         pair = None if previous is None else view.kv(pair_of(previous))
-        return PutResult(_revision(response.response_put), pair)
-    if response.response_delete_range is not None:
-        return read_deletion(view, response.response_delete_range)
-    assert isinstance(wanted, Txn) and response.response_txn is not None, response
-    return _result(view, wanted, response.response_txn)
+        return PutResult(_revision(op_response.response_put), pair)
+    if op_response.response_delete_range is not None:
+        return read_deletion(view, op_response.response_delete_range)
+    assert isinstance(wanted, Txn) and op_response.response_txn is not None, op_response
+    return _result(view, wanted, op_response.response_txn)
 
 
-def _page(view: View[Any], answer: RangeResponse) -> Page[Any]:
-    pairs = [view.kv(pair_of(kv)) for kv in answer.kvs]
-    return Page(pairs, revision=_revision(answer), count=answer.count, more=answer.more)
+def _page(view: View[Any], response: RangeResponse) -> Page[Any]:
+    pairs = [view.kv(pair_of(kv)) for kv in response.kvs]
+    return Page(pairs, revision=_revision(response), count=response.count, more=response.more)
 
 
-def _revision(answer: Any) -> int:
-    return 0 if answer.header is None else int(answer.header.revision)
+def _revision(response: Any) -> int:
+    return 0 if response.header is None else int(response.header.revision)

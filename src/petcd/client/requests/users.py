@@ -39,13 +39,13 @@ def enabled() -> Call[bool]:
     return Call(methods.AUTH_STATUS, request, _enabled, True, "whether users are on", True)
 
 
-def log_nobody_in() -> Call[None]:
+def anonymous_login() -> Call[None]:
     """A login without a name, which is always refused."""
     return Call(methods.AUTHENTICATE, b"", done, True, "whether users are on")
 
 
-def _enabled(answer: bytes) -> bool:
-    return wire.AuthStatusResponse.decode(answer).enabled
+def _enabled(response: bytes) -> bool:
+    return wire.AuthStatusResponse.decode(response).enabled
 
 
 # -- users -----------------------------------------------------------------------------------------
@@ -77,8 +77,8 @@ def users() -> Call[list[str]]:
     return Call(methods.USER_LIST, request, _users, True, "list of users")
 
 
-def _users(answer: bytes) -> list[str]:
-    return wire.AuthUserListResponse.decode(answer).users
+def _users(response: bytes) -> list[str]:
+    return wire.AuthUserListResponse.decode(response).users
 
 
 def roles_of(name: str) -> Call[list[str]]:
@@ -87,8 +87,8 @@ def roles_of(name: str) -> Call[list[str]]:
     return Call(methods.USER_GET, request, _roles_of, True, f"roles of {name!r}")
 
 
-def _roles_of(answer: bytes) -> list[str]:
-    return wire.AuthUserGetResponse.decode(answer).roles
+def _roles_of(response: bytes) -> list[str]:
+    return wire.AuthUserGetResponse.decode(response).roles
 
 
 def grant_role(name: str, role: str) -> Call[None]:
@@ -124,8 +124,8 @@ def roles() -> Call[list[str]]:
     return Call(methods.ROLE_LIST, request, _roles, True, "list of roles")
 
 
-def _roles(answer: bytes) -> list[str]:
-    return wire.AuthRoleListResponse.decode(answer).roles
+def _roles(response: bytes) -> list[str]:
+    return wire.AuthRoleListResponse.decode(response).roles
 
 
 def permissions(role: str) -> Call[list[Permission]]:
@@ -134,8 +134,8 @@ def permissions(role: str) -> Call[list[Permission]]:
     return Call(methods.ROLE_GET, request, _permissions, True, f"permissions of {role!r}")
 
 
-def _permissions(answer: bytes) -> list[Permission]:
-    return [_permission(each) for each in wire.AuthRoleGetResponse.decode(answer).perm]
+def _permissions(response: bytes) -> list[Permission]:
+    return [_permission(each) for each in wire.AuthRoleGetResponse.decode(response).perm]
 
 
 def _permission(message: wire.Permission) -> Permission:

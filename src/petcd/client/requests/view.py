@@ -76,16 +76,16 @@ class View(Generic[V]):
             return KeyValue((self.inner(pair[0]), *pair[1:]), self.codec)
         return KeyValue(pair, self.codec)
 
-    def got(self, answer: bytes) -> KeyValue[V] | None:
+    def got(self, response: bytes) -> KeyValue[V] | None:
         """The first pair of an encoded RangeResponse, None when it has none."""
-        pairs = read_range(answer)[1]
+        pairs = read_range(response)[1]
         if not pairs:
             return None
         return self.kv(pairs[0]) if self.namespace else KeyValue(pairs[0], self.codec)
 
-    def has_put(self, answer: bytes) -> PutResult[V]:
+    def has_put(self, response: bytes) -> PutResult[V]:
         """What an encoded PutResponse says."""
-        revision, pair = read_put(answer)
+        revision, pair = read_put(response)
         return PutResult(revision, None if pair is None else self.kv(pair))
 
     def inner(self, key: bytes) -> bytes:

@@ -12,7 +12,7 @@ from petcd.client.errors import NotFound
 from petcd.client.ranges import prefix_end
 from petcd.client.settings import Tls
 from petcd.client.transactions import HasId
-from petcd.compat.etcd3.connecting import Line, translating
+from petcd.compat.etcd3.connecting import Transport, translating
 from petcd.compat.etcd3.events import Event, WatchResponse
 from petcd.compat.etcd3.exceptions import WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
@@ -28,7 +28,7 @@ from petcd.compat.etcd3.transactions import (
     Txn,
     to_bytes,
 )
-from petcd.compat.etcd3.watching import Callback, Patience, Watcher
+from petcd.compat.etcd3.watching import Callback, Watcher, WatchTimeout
 from petcd.wire import cluster, kv, maintenance
 from petcd.wire import lease as leases
 from petcd.wire.header import ResponseHeader
@@ -64,12 +64,12 @@ Pair = tuple[bytes, KVMetadata]
 class Status:
     """State of a member; `leader` is None while there is none."""
 
-    def __init__(self, answer: maintenance.StatusResponse, leader: Member | None) -> None:
-        self.version = answer.version
-        self.db_size = answer.dbSize
+    def __init__(self, response: maintenance.StatusResponse, leader: Member | None) -> None:
+        self.version = response.version
+        self.db_size = response.dbSize
         self.leader = leader
-        self.raft_index = answer.raftIndex
-        self.raft_term = answer.raftTerm
+        self.raft_index = response.raftIndex
+        self.raft_term = response.raftTerm
 
 
 class Alarm:
@@ -112,18 +112,18 @@ class Etcd3Client:
         self.timeout = timeout
         self.uses_secure_channel = tls is not None
         self.transactions = Transactions()
-        self._line = Line(
+        self._transport = Transport(
             endpoints or f"{bracketed}:{port}",
             tls=tls,
             user=user,
             password=password,
             timeout=timeout,
         )
-        self._watcher = Watcher(self._line.watches, timeout)
+        self._watcher = Watcher(self._transport.watches, timeout)
 
     def close(self) -> None:
         """End all watches and connections."""
-        self._line.close()
+        self._transport.close()
 
     def __enter__(self) -> Self:
         return self
@@ -176,7 +176,7 @@ class Etcd3Client:
             min_create_revision=min_create_revision or 0,
             max_create_revision=max_create_revision or 0,
         )
-        return self._line.call(methods.RANGE, request, kv.RangeResponse)
+        return self._transport.call(methods.RANGE, request, kv.RangeResponse)
 
     def get_response(
         self, key: Text, serializable: bool = False, revision: int | None = None
@@ -186,8 +186,8 @@ class Etcd3Client:
 
     def get(self, key: Text, **kwargs: Any) -> Pair | tuple[None, None]:
         """Value and metadata of a key, `(None, None)` where there is none."""
-        answer = self.get_response(key, **kwargs)
-        return _pair(answer, answer.kvs[0]) if answer.kvs else (None, None)
+        response = self.get_response(key, **kwargs)
+        return _pair(response, response.kvs[0]) if response.kvs else (None, None)
 
     def get_prefix_response(self, key_prefix: Text, **kwargs: Any) -> kv.RangeResponse:
         """The whole answer for the keys with a prefix."""
@@ -224,7 +224,7 @@ class Etcd3Client:
     ) -> kv.PutResponse:
         """Set a key."""
         request = Put(key, value, lease, prev_kv).request()
-        return self._line.call(methods.PUT, request, kv.PutResponse)
+        return self._transport.call(methods.PUT, request, kv.PutResponse)
 
     def put_if_not_exists(self, key: Text, value: Text, lease: HasId | int | None = None) -> bool:
         """Set a key where there is none; whether that was so."""
@@ -240,15 +240,15 @@ class Etcd3Client:
         self, key: Text, prev_kv: bool = False, return_response: bool = False
     ) -> bool | kv.DeleteRangeResponse:
         """Delete a key; whether there was one, or the whole answer."""
-        answer = self._delete(Delete(key, prev_kv=prev_kv))
-        return answer if return_response else answer.deleted >= 1
+        response = self._delete(Delete(key, prev_kv=prev_kv))
+        return response if return_response else response.deleted >= 1
 
     def delete_prefix(self, prefix: Text) -> kv.DeleteRangeResponse:
         """Delete the keys with a prefix."""
         return self._delete(Delete(*_with_prefix(prefix)))
 
     def _delete(self, wanted: Delete) -> kv.DeleteRangeResponse:
-        return self._line.call(methods.DELETE_RANGE, wanted.request(), kv.DeleteRangeResponse)
+        return self._transport.call(methods.DELETE_RANGE, wanted.request(), kv.DeleteRangeResponse)
 
     def transaction(
         self,
@@ -259,22 +259,22 @@ class Etcd3Client:
         """Whether all comparisons held, and what the operations returned: for `get` a list of
         values with metadata."""
         request = Txn(list(compare), list(success or ()), list(failure or ())).request()
-        answer = self._line.call(methods.TXN, request, kv.TxnResponse)
+        response = self._transport.call(methods.TXN, request, kv.TxnResponse)
         results: list[Any] = []
-        for each in answer.responses:
+        for each in response.responses:
             found = each.response_range
             if found is None:
                 results.append(each)
             else:
                 results.append(
-                    [(pair.value, KVMetadata(pair, answer.header)) for pair in found.kvs]
+                    [(pair.value, KVMetadata(pair, response.header)) for pair in found.kvs]
                 )
-        return answer.succeeded, results
+        return response.succeeded, results
 
     def compact(self, revision: int, physical: bool = False) -> None:
         """Forget history before a revision; `physical` waits until it is off the disk."""
         request = kv.CompactionRequest(revision=revision, physical=physical)
-        self._line.call(methods.COMPACT, request, kv.CompactionResponse)
+        self._transport.call(methods.COMPACT, request, kv.CompactionResponse)
 
     # -- watching ----------------------------------------------------------------------------------
 
@@ -290,8 +290,8 @@ class Etcd3Client:
 
     def watch_response(self, key: Text, **kwargs: Any) -> tuple[Iterator[WatchResponse], Cancel]:
         """An iterator of `WatchResponse` for a key, and the function that ends it."""
-        number, begun = self._watcher.begin(key, **kwargs)
-        return iter(begun), lambda: self.cancel_watch(number)
+        number, active = self._watcher.begin(key, **kwargs)
+        return iter(active), lambda: self.cancel_watch(number)
 
     def watch(self, key: Text, **kwargs: Any) -> tuple[Iterator[Event], Cancel]:
         """An iterator of events of a key, and the function that ends it."""
@@ -314,10 +314,10 @@ class Etcd3Client:
         self, key: Text, timeout: float | None = None, **kwargs: Any
     ) -> WatchResponse:
         """The next response for a key. Raises WatchTimedOut when none comes within `timeout`."""
-        number, begun = self._watcher.begin(key, **kwargs)
+        number, active = self._watcher.begin(key, **kwargs)
         try:
-            with Patience(begun.watch, timeout):
-                for response in begun:
+            with WatchTimeout(active.watch, timeout):
+                for response in active:
                     return response
             raise WatchTimedOut()
         finally:
@@ -349,28 +349,30 @@ class Etcd3Client:
     def lease(self, ttl: int, lease_id: int | None = None) -> Lease:
         """A new lease, which ends after `ttl` seconds unless it is refreshed."""
         request = leases.LeaseGrantRequest(TTL=ttl, ID=lease_id or 0)
-        answer = self._line.call(methods.LEASE_GRANT, request, leases.LeaseGrantResponse)
-        return Lease(answer.ID, answer.TTL, etcd_client=self)
+        response = self._transport.call(methods.LEASE_GRANT, request, leases.LeaseGrantResponse)
+        return Lease(response.ID, response.TTL, etcd_client=self)
 
     def revoke_lease(self, lease_id: int) -> None:
         """End a lease; its keys go."""
         request = leases.LeaseRevokeRequest(ID=lease_id)
-        self._line.call(methods.LEASE_REVOKE, request, leases.LeaseRevokeResponse)
+        self._transport.call(methods.LEASE_REVOKE, request, leases.LeaseRevokeResponse)
 
     def refresh_lease(self, lease_id: int) -> Iterator[leases.LeaseKeepAliveResponse]:
         """Start the time of a lease afresh. A lease that has ended answers with a TTL of 0."""
-        now = self._line.calls.channel.io.now()
+        now = self._transport.calls.channel.io.now()
         until = None if self.timeout is None else now + self.timeout
         with translating():
             try:
-                yield renew_once(self._line.calls.channel, lease_id, until, persistent=False)
+                yield renew_once(self._transport.calls.channel, lease_id, until, persistent=False)
             except NotFound:
                 yield leases.LeaseKeepAliveResponse(ID=lease_id)
 
     def get_lease_info(self, lease_id: int) -> leases.LeaseTimeToLiveResponse:
         """Time and keys of a lease."""
         request = leases.LeaseTimeToLiveRequest(ID=lease_id, keys=True)
-        return self._line.call(methods.LEASE_TIME_TO_LIVE, request, leases.LeaseTimeToLiveResponse)
+        return self._transport.call(
+            methods.LEASE_TIME_TO_LIVE, request, leases.LeaseTimeToLiveResponse
+        )
 
     def lock(self, name: str, ttl: int = 60) -> Lock:
         """A lock, to be acquired or used with `with`."""
@@ -381,12 +383,12 @@ class Etcd3Client:
     @property
     def members(self) -> Iterator[Member]:
         """All members."""
-        answer = self._line.call(
+        response = self._transport.call(
             methods.MEMBER_LIST,
             cluster.MemberListRequest(),
             cluster.MemberListResponse,
         )
-        return (self._member(each) for each in answer.members)
+        return (self._member(each) for each in response.members)
 
     def _member(self, known: cluster.Member) -> Member:
         return Member(known.ID, known.name, known.peerURLs, known.clientURLs, etcd_client=self)
@@ -394,38 +396,38 @@ class Etcd3Client:
     def add_member(self, urls: Sequence[str]) -> Member:
         """Add a member that the others find at these URLs."""
         request = cluster.MemberAddRequest(peerURLs=list(urls))
-        answer = self._line.call(methods.MEMBER_ADD, request, cluster.MemberAddResponse)
-        return self._member(answer.member or cluster.Member())
+        response = self._transport.call(methods.MEMBER_ADD, request, cluster.MemberAddResponse)
+        return self._member(response.member or cluster.Member())
 
     def remove_member(self, member_id: int) -> None:
         """Remove a member."""
         request = cluster.MemberRemoveRequest(ID=member_id)
-        self._line.call(methods.MEMBER_REMOVE, request, cluster.MemberRemoveResponse)
+        self._transport.call(methods.MEMBER_REMOVE, request, cluster.MemberRemoveResponse)
 
     def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
         """Say at which URLs the others find a member from now on."""
         request = cluster.MemberUpdateRequest(ID=member_id, peerURLs=list(peer_urls))
-        self._line.call(methods.MEMBER_UPDATE, request, cluster.MemberUpdateResponse)
+        self._transport.call(methods.MEMBER_UPDATE, request, cluster.MemberUpdateResponse)
 
     def status(self) -> Status:
         """State of the member that answers."""
-        answer = self._line.call(
+        response = self._transport.call(
             methods.STATUS, maintenance.StatusRequest(), maintenance.StatusResponse
         )
-        leaders = [member for member in self.members if member.id == answer.leader]
-        return Status(answer, leaders[0] if leaders else None)
+        leaders = [member for member in self.members if member.id == response.leader]
+        return Status(response, leaders[0] if leaders else None)
 
     def defragment(self) -> None:
         """Give free space of the member that answers back to its disk."""
-        self._line.call(
+        self._transport.call(
             methods.DEFRAGMENT, maintenance.DefragmentRequest(), maintenance.DefragmentResponse
         )
 
     def hash(self) -> int:
         """A number that stands for all data of the member that answers."""
         request = maintenance.HashKVRequest()
-        answer = self._line.call(methods.HASH_KV, request, maintenance.HashKVResponse)
-        return answer.hash
+        response = self._transport.call(methods.HASH_KV, request, maintenance.HashKVResponse)
+        return response.hash
 
     def _alarms(self, action: int, member_id: int, alarm_type: str) -> list[Alarm]:
         if alarm_type not in _ALARMS:
@@ -433,8 +435,8 @@ class Etcd3Client:
         request = maintenance.AlarmRequest(
             action=action, memberID=member_id, alarm=_ALARMS[alarm_type]
         )
-        answer = self._line.call(methods.ALARM, request, maintenance.AlarmResponse)
-        return [Alarm(each.alarm, each.memberID) for each in answer.alarms]
+        response = self._transport.call(methods.ALARM, request, maintenance.AlarmResponse)
+        return [Alarm(each.alarm, each.memberID) for each in response.alarms]
 
     def create_alarm(self, member_id: int = 0) -> list[Alarm]:
         """Raise the alarm for want of space, 0: of all members."""
@@ -451,7 +453,7 @@ class Etcd3Client:
     def snapshot(self, file_obj: BinaryIO) -> None:
         """Write a member's whole database to a file."""
         with translating():
-            stream = self._line.calls.channel.stream(methods.SNAPSHOT)
+            stream = self._transport.calls.channel.stream(methods.SNAPSHOT)
             try:
                 stream.send(maintenance.SnapshotRequest().encode(), last=True)
                 while (message := stream.receive()) is not None:
@@ -494,9 +496,9 @@ def _with_prefix(prefix: Text) -> tuple[bytes, bytes]:
     return key or b"\0", prefix_end(key)
 
 
-def _pair(answer: kv.RangeResponse, found: kv.KeyValue) -> Pair:
-    return found.value, KVMetadata(found, answer.header)
+def _pair(response: kv.RangeResponse, found: kv.KeyValue) -> Pair:
+    return found.value, KVMetadata(found, response.header)
 
 
-def _pairs(answer: kv.RangeResponse) -> Iterator[Pair]:
-    return (_pair(answer, found) for found in answer.kvs)
+def _pairs(response: kv.RangeResponse) -> Iterator[Pair]:
+    return (_pair(response, found) for found in response.kvs)

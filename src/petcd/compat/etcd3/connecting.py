@@ -31,16 +31,16 @@ CONNECT_S = 20.0
 KEEPALIVE_S = 10.0
 
 
-class ImpatientIo(Io):
+class FailFastIo(Io):
     """Fails a call whose members cannot be connected."""
 
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
     ) -> Connection:
         """Raises Unavailable; DialTimeout when the call's own time is up."""
-        patience = self.now() + CONNECT_S
+        connect_deadline = self.now() + CONNECT_S
         try:
-            until_s = patience if until is None else min(until, patience)
+            until_s = connect_deadline if until is None else min(until, connect_deadline)
             return super().connect(endpoints, until_s, wanted)
         except DialError as error:
             if until is not None and self.now() >= until:
@@ -48,7 +48,7 @@ class ImpatientIo(Io):
             raise e.Unavailable(str(error), unprocessed=True) from None
 
 
-class Line:
+class Transport:
     """Calls and watches of one client. Raises ValueError for what cannot be used."""
 
     def __init__(
@@ -65,31 +65,31 @@ class Line:
             context = client_tls(members, tls)
         except e.InvalidArgument as error:
             raise ValueError(str(error)) from None
-        impatient = ImpatientIo(tls=context, keepalive_s=KEEPALIVE_S)
-        patient = Io(tls=context, keepalive_s=KEEPALIVE_S)
+        fail_fast = FailFastIo(tls=context, keepalive_s=KEEPALIVE_S)
+        reconnecting = Io(tls=context, keepalive_s=KEEPALIVE_S)
         credentials = None
         if user is not None and password is not None:
-            credentials = Credentials(user=user, password=password, io=impatient)
+            credentials = Credentials(user=user, password=password, io=fail_fast)
         self.calls = Calls(
-            Channel(endpoints=members, io=impatient, credentials=credentials, dial_timeout_s=inf),
+            Channel(endpoints=members, io=fail_fast, credentials=credentials, dial_timeout_s=inf),
             inf if timeout is None else timeout,
         )
-        self._patient = Channel(
-            endpoints=members, io=patient, credentials=credentials, dial_timeout_s=inf
+        self._watch_channel = Channel(
+            endpoints=members, io=reconnecting, credentials=credentials, dial_timeout_s=inf
         )
-        self.watches = Watches(self._patient)
+        self.watches = Watches(self._watch_channel)
 
-    def call(self, path: bytes, request: Message, answer: type[M]) -> M:
+    def call(self, path: bytes, request: Message, response: type[M]) -> M:
         """A member's answer, or its refusal while there is no leader. Raises Etcd3Exception."""
         what = path.rpartition(b"/")[2].decode()
-        call = Call(path, request.encode(), answer.decode, what=what, alone=True)
+        call = Call(path, request.encode(), response.decode, what=what, leaderless=True)
         with translating():
             return self.calls.send(call)
 
     def close(self) -> None:
         """End everything."""
         self.watches.close()
-        self._patient.close()
+        self._watch_channel.close()
         self.calls.channel.close()
 
 

@@ -52,14 +52,14 @@ class Lock:
     def _taken(self, lease: Lease) -> int:
         """0 when it is ours now, else a revision at which somebody holds it."""
         operations = self.etcd_client.transactions
-        free, answers = self.etcd_client.transaction(
+        free, responses = self.etcd_client.transaction(
             compare=[operations.create(self.key) == 0],
             success=[operations.put(self.key, self.uuid, lease=lease)],
             failure=[operations.get(self.key)],
         )
         if free:
             return 0
-        _, holder = answers[0][0]
+        _, holder = responses[0][0]
         revision: int = holder.response_header.revision  # the holder's own may be compacted
         return revision
 

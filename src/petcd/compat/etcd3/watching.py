@@ -28,7 +28,7 @@ class Watcher:
         self._watches = watches
         self._timeout = timeout
         self._numbers = count(1)
-        self._open: dict[int, Begun] = {}
+        self._open: dict[int, ActiveWatch] = {}
 
     def begin(
         self,
@@ -38,7 +38,7 @@ class Watcher:
         progress_notify: bool = False,
         filters: Sequence[int] | None = None,
         prev_kv: bool = False,
-    ) -> tuple[int, Begun]:
+    ) -> tuple[int, ActiveWatch]:
         """A watch that the server has begun. `progress_notify` changes nothing: how far a watch is
         is known without it. Raises WatchTimedOut, ConnectionFailedError."""
         request = WatchCreateRequest(
@@ -50,30 +50,30 @@ class Watcher:
             progress_notify=True,
         )
         watch = self._watches.open(request, lambda events: responses(list(events)))
-        patience = Patience(watch, CONNECT_S if self._timeout is None else self._timeout)
-        begun = Begun(watch)
-        with patience, translating():
-            begun.enter()
-        if patience.is_over:
+        timeout = WatchTimeout(watch, CONNECT_S if self._timeout is None else self._timeout)
+        active = ActiveWatch(watch)
+        with timeout, translating():
+            active.enter()
+        if timeout.has_expired:
             raise ConnectionFailedError() if self._timeout is None else WatchTimedOut()
         number = next(self._numbers)
-        self._open[number] = begun
-        return number, begun
+        self._open[number] = active
+        return number, active
 
     def call_back(self, key: Text, callback: Callback, **options: Any) -> int:
         """Call a function with each response, in a thread, and with the error that ends it."""
-        number, begun = self.begin(key, **options)
-        Thread(target=_deliver, args=(begun, callback), name="petcd watch", daemon=True).start()
+        number, active = self.begin(key, **options)
+        Thread(target=_deliver, args=(active, callback), name="petcd watch", daemon=True).start()
         return number
 
     def cancel(self, number: int) -> None:
         """End a watch, if it has not ended."""
-        begun = self._open.pop(number, None)
-        if begun is not None:
-            begun.watch.cancel()
+        active = self._open.pop(number, None)
+        if active is not None:
+            active.watch.cancel()
 
 
-class Begun:
+class ActiveWatch:
     """The responses of a watch until it is cancelled. Raises Etcd3Exception while iterating, also
     when the watch could not even begin because its history is compacted."""
 
@@ -95,21 +95,21 @@ class Begun:
             yield from self.watch
 
 
-class Patience:
+class WatchTimeout:
     """Cancels a watch that takes longer than some seconds, None for ever."""
 
     def __init__(self, watch: Watch[WatchResponse], seconds: float | None) -> None:
         self._watch = watch
-        self._over = Signal()
+        self._expired = Signal()
         self._timer = None if seconds is None else Timer(max(seconds, 0.0), self._end)
 
     @property
-    def is_over(self) -> bool:
+    def has_expired(self) -> bool:
         """Whether it has done so."""
-        return self._over.is_set()
+        return self._expired.is_set()
 
     def _end(self) -> None:
-        self._over.set()
+        self._expired.set()
         self._watch.cancel()
 
     def __enter__(self) -> None:
@@ -123,16 +123,16 @@ class Patience:
             self._timer.join()
 
 
-def _deliver(begun: Begun, callback: Callback) -> None:
+def _deliver(active: ActiveWatch, callback: Callback) -> None:
     try:
-        for response in begun:
+        for response in active:
             _safely(callback, response)
     except Etcd3Exception as error:
         _safely(callback, error)
 
 
-def _safely(callback: Callback, news: WatchResponse | Exception) -> None:
+def _safely(callback: Callback, item: WatchResponse | Exception) -> None:
     try:
-        callback(news)
+        callback(item)
     except Exception:
         _log.exception("Watch callback failed")

@@ -23,7 +23,7 @@ from typing import Generic, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.io import Job
-from petcd.client.aio.recipes.kit import Kit
+from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.watches import Watch
 from petcd.client.requests.scan import Scan
 from petcd.client.results import Event, KeyValue
@@ -35,19 +35,19 @@ V = TypeVar("V")
 class Cache(Mapping[str, V], Generic[V]):
     """See `Client.cache`."""
 
-    def __init__(self, kit: Kit[V], prefix: str | bytes) -> None:
+    def __init__(self, context: RecipeContext[V], prefix: str | bytes) -> None:
         self.revision = 0
         """All changes up to this one have been seen."""
         self.changes = 0
         """The number of changes that have been seen."""
-        self._kit = kit
+        self._context = context
         self._prefix = prefix
         self._pairs: dict[str, KeyValue[V]] = {}
         self._relisted: dict[str, KeyValue[V]] | None = None
         """Keys that come again behind a compaction, until all are there."""
         self._relisted_at = 0
-        self._fault: e.ClientError | None = None
-        self._news = kit.io.event()
+        self._error: e.ClientError | None = None
+        self._changed = context.io.event()
         self._watch: Watch[Event[V]] | None = None
         self._job: Job | None = None
 
@@ -71,8 +71,8 @@ class Cache(Mapping[str, V], Generic[V]):
         return f"Cache(prefix={self._prefix!r}, revision={self.revision})"
 
     def _known(self) -> dict[str, KeyValue[V]]:
-        if self._fault is not None:
-            raise self._fault
+        if self._error is not None:
+            raise self._error
         return self._pairs
 
     async def reached(self, revision: int, timeout: float | None = None) -> bool:
@@ -84,16 +84,16 @@ class Cache(Mapping[str, V], Generic[V]):
         """Wait until there are more `changes` than that; False when time is up."""
         return await self._wait(lambda: self.changes > since, timeout)
 
-    async def _wait(self, is_so: Callable[[], bool], timeout: float | None) -> bool:
-        until = self._kit.until(timeout)
+    async def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
+        until = self._context.until(timeout)
         while True:
-            news = self._news  # first: nothing is missed that comes behind the question
+            changed = self._changed  # first: nothing is missed that comes behind the question
             self._known()
-            if is_so():
+            if condition():
                 return True
             if self._watch is None:
                 raise e.ClientClosed("this cache is followed inside of its `with` only")
-            if not await self._kit.wait(news, until):
+            if not await self._context.wait(changed, until):
                 return False
 
     # -- following ---------------------------------------------------------------------------------
@@ -105,11 +105,11 @@ class Cache(Mapping[str, V], Generic[V]):
                 break
             except e.Compacted:  # between two pages
                 continue
-        self._fault = self._relisted = None
-        watch = self._watch = self._kit.client.watch(
+        self._error = self._relisted = None
+        watch = self._watch = self._context.client.watch(
             prefix=self._prefix, revision=self.revision + 1, compacted="relist"
         )
-        self._job = self._kit.io.spawn(lambda: self._follow(watch))
+        self._job = self._context.io.spawn(lambda: self._follow(watch))
         return self
 
     async def __aexit__(
@@ -122,36 +122,36 @@ class Cache(Mapping[str, V], Generic[V]):
         if watch is not None and self._job is not None:
             watch.cancel()
             await self._job.join()
-            self._tell()
+            self._notify()
 
     async def _read(self) -> None:
         pairs: dict[str, KeyValue[V]] = {}
-        scan = Scan(self._kit.view, Get(prefix=self._prefix))
+        scan = Scan(self._context.view, Get(prefix=self._prefix))
         revision = 0
         while scan.call is not None:
-            page = await self._kit.send(scan.call)
+            page = await self._context.send(scan.call)
             revision = revision or page.revision
             pairs.update((kv.key, kv) for kv in page)
             scan.received(page)
         self._pairs, self.revision = pairs, revision
 
     async def _follow(self, watch: Watch[Event[V]]) -> None:
-        fault: e.ClientError = e.ClientClosed()
+        failure: e.ClientError = e.ClientClosed()
         try:
             async for event in watch:
                 self._take(event, watch.revision)
                 self.revision = max(self.revision, watch.revision)
-                self._tell()
+                self._notify()
         except e.ClientError as error:
-            fault = error
+            failure = error
         if self._watch is watch:  # nobody has left the `with`
-            self._fault = fault
+            self._error = failure
             self.changes += 1
-            self._tell()
+            self._notify()
 
-    def _tell(self) -> None:
-        news, self._news = self._news, self._kit.io.event()
-        news.set()
+    def _notify(self) -> None:
+        changed, self._changed = self._changed, self._context.io.event()
+        changed.set()
 
     def _take(self, event: Event[V], revision: int) -> None:
         if event.kind == "reset":

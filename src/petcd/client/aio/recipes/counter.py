@@ -17,7 +17,7 @@ from types import TracebackType
 from typing import Any, Self
 
 from petcd.client import errors as e
-from petcd.client.aio.recipes.kit import Kit
+from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
@@ -27,15 +27,15 @@ from petcd.client.transactions import Key, Put, Txn
 class Counter:
     """See `Client.counter`. Tasks and threads may share it."""
 
-    def __init__(self, kit: Kit[Any], name: str, ttl: int) -> None:
-        self._kit = kit
+    def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
+        self._context = context
         self._name = name
-        self._writer = Writer(kit, name, ttl)
+        self._writer = Writer(context, name, ttl)
 
     async def add(self, number: int = 1, *, timeout: float | None = None) -> int:
         """Add a number, once: the sum. Raises OutcomeUnknown when no member could say in time
         whether it happened, and BadValue when the key holds something else."""
-        until = self._kit.deadline(timeout)
+        until = self._context.deadline(timeout)
         while True:
             now = await self._read(until)
             total = _number(now) + number
@@ -49,7 +49,7 @@ class Counter:
         return _number(await self._read())
 
     async def _read(self, until: float = inf) -> KeyValue[bytes] | None:
-        return await self._kit.send(kv.get(self._kit.raw, self._name), until)
+        return await self._context.send(kv.get(self._context.raw, self._name), until)
 
     async def close(self) -> None:
         """End the session of this program."""

@@ -24,9 +24,9 @@ from typing import Any, Self
 
 from petcd.client import errors as e
 from petcd.client.aio.leases import AsyncLease
-from petcd.client.aio.recipes.kit import Kit, check_limits
+from petcd.client.aio.recipes.context import RecipeContext, check_limits
 from petcd.client.aio.watches import Watch
-from petcd.client.requests import kv, turns, txn
+from petcd.client.requests import kv, lock_queue, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
@@ -34,9 +34,9 @@ from petcd.client.transactions import Delete, Get, Key, Put, Txn
 class DoubleBarrier:
     """See `Client.double_barrier`. Each who takes part has one."""
 
-    def __init__(self, kit: Kit[Any], name: str, *, count: int, ttl: int) -> None:
+    def __init__(self, context: RecipeContext[Any], name: str, *, count: int, ttl: int) -> None:
         check_limits(count=count)
-        self._kit = kit
+        self._context = context
         self._name = name
         self._count = count
         self._ttl = ttl
@@ -50,31 +50,32 @@ class DoubleBarrier:
         ResourceExhausted when they are without this one."""
         if self._ready_at:
             raise RuntimeError(f"{self!r} was entered already")
-        until = self._kit.until(timeout)
+        until = self._context.until(timeout)
         while True:
-            lease = await self._kit.lease(self._ttl, self._lost, self._patience(until))
+            lease = await self._context.lease(self._ttl, self._lost, self._request_deadline(until))
             try:
                 self._ready_at = await self._wait_with(lease, until)
             except e.NotFound:  # the lease is lost: come again
                 pass
             finally:
                 if not self._ready_at:
-                    await self._kit.end(lease)
+                    await self._context.revoke(lease)
             if self._ready_at:
                 self._lease = lease
                 return True
-            if self._kit.io.now() >= until:
+            if self._context.io.now() >= until:
                 return False
 
     async def _wait_with(self, lease: AsyncLease, until: float) -> int:
         """When all were here; 0 when the lease is lost or time is up."""
-        key, ready = self._place(lease), f"{self._name}/ready"
-        since = await self._kit.send(
-            turns.join(self._kit.raw.key(key), b"", lease.id), self._patience(until)
+        key, ready = self._waiter_key(lease), f"{self._name}/ready"
+        since = await self._context.send(
+            lock_queue.join(self._context.raw.key(key), b"", lease.id),
+            self._request_deadline(until),
         )
         while True:
-            call = kv.page(self._kit.raw, Get(prefix=f"{self._name}/"))
-            page = await self._kit.send(call, self._patience(until))
+            call = kv.page(self._context.raw, Get(prefix=f"{self._name}/"))
+            page = await self._context.send(call, self._request_deadline(until))
             known = {pair.key: pair for pair in page}
             if key not in known:
                 return 0
@@ -89,26 +90,26 @@ class DoubleBarrier:
                 if written.succeeded:
                     return written.revision
                 continue
-            if lease.lost or self._kit.io.now() >= until:
+            if lease.lost or self._context.io.now() >= until:
                 return 0
-            self._watch = self._kit.client.watch(
+            self._watch = self._context.client.watch(
                 ready, revision=page.revision + 1, only="put", compacted="relist"
             )
             if not lease.lost:  # whoever loses it from now on finds the watch
-                event = await self._kit.next_event(self._watch, until)
+                event = await self._context.next_event(self._watch, until)
                 if event is not None and event.kind == "put" and event.revision > since:
                     return event.revision  # the key may be gone by now
 
     async def leave(self, timeout: float | None = None) -> bool:
         """Wait until all are done; False when they are not for `timeout` seconds. This one is in
         any case, unless it came first: it may ask again."""
-        until = self._kit.until(timeout)
+        until = self._context.until(timeout)
         while self._ready_at:
-            call = kv.page(self._kit.raw, Get(prefix=f"{self._name}/waiters/"))
-            page = await self._kit.send(call, self._patience(until))
+            call = kv.page(self._context.raw, Get(prefix=f"{self._name}/waiters/"))
+            page = await self._context.send(call, self._request_deadline(until))
             inside = [pair for pair in page if pair.create_revision < self._ready_at]
             inside.sort(key=lambda pair: pair.create_revision)
-            mine = self._place(self._lease) if self._lease is not None else ""
+            mine = self._waiter_key(self._lease) if self._lease is not None else ""
             if [pair.key for pair in inside] == [mine]:
                 await self._write(mine, Delete(f"{self._name}/ready"), until)
             if not inside or inside[-1].key == mine == inside[0].key:
@@ -117,13 +118,13 @@ class DoubleBarrier:
             is_first = inside[0].key == mine
             if not is_first:
                 await self._end()
-            if self._kit.io.now() >= until:
+            if self._context.io.now() >= until:
                 return False
             other = inside[-1 if is_first else 0]
-            watch = self._kit.client.watch(
+            watch = self._context.client.watch(
                 other.key, revision=page.revision + 1, only="delete", compacted="relist"
             )
-            await self._kit.next_event(watch, until)
+            await self._context.next_event(watch, until)
         return True
 
     async def give_up(self) -> None:
@@ -134,21 +135,23 @@ class DoubleBarrier:
     async def _end(self) -> None:
         lease, self._lease = self._lease, None
         if lease is not None:
-            await self._kit.end(lease)
+            await self._context.revoke(lease)
 
     async def _write(
-        self, place: str, wanted: Put | Delete, until: float
+        self, waiter_key: str, wanted: Put | Delete, until: float
     ) -> TransactionResult[bytes]:
         """Only while the place is there: what arrives late must not open the next round."""
-        once = Txn([Key(place).version > 0], [wanted])
-        return await self._kit.send(txn.transaction(self._kit.raw, once), self._patience(until))
+        once = Txn([Key(waiter_key).version > 0], [wanted])
+        return await self._context.send(
+            txn.transaction(self._context.raw, once), self._request_deadline(until)
+        )
 
-    def _place(self, lease: AsyncLease) -> str:
+    def _waiter_key(self, lease: AsyncLease) -> str:
         return f"{self._name}/waiters/{lease.id:x}"
 
-    def _patience(self, until: float) -> float:
+    def _request_deadline(self, until: float) -> float:
         """A timeout is for waiting for others; requests have the client's at least."""
-        return max(until, self._kit.deadline(None))
+        return max(until, self._context.deadline(None))
 
     def _lost(self, lease: AsyncLease) -> None:
         if self._watch is not None:

@@ -22,9 +22,9 @@ from types import TracebackType
 from typing import Generic, Self, TypeVar
 
 from petcd.client import errors as e
-from petcd.client.aio.recipes.kit import Kit
-from petcd.client.aio.recipes.turns import Holder, Line, Waiting
-from petcd.client.requests import turns, txn
+from petcd.client.aio.recipes.context import RecipeContext
+from petcd.client.aio.recipes.lock_queue import Holder, LockQueue, Waiter
+from petcd.client.requests import lock_queue, txn
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get, Key, Put, Txn
 
@@ -36,13 +36,13 @@ class Election(Holder, Generic[V]):
 
     def __init__(
         self,
-        kit: Kit[V],
-        line: Line,
+        context: RecipeContext[V],
+        queue: LockQueue,
         ttl: int,
         *,
         on_lost: Callable[[Election[V]], object] | None = None,
     ) -> None:
-        super().__init__(kit, line, ttl)
+        super().__init__(context, queue, ttl)
         self._on_lost = on_lost
 
     async def campaign(self, value: V | str | bytes, timeout: float | None = None) -> bool:
@@ -52,46 +52,50 @@ class Election(Holder, Generic[V]):
         if not self.lost:
             raise RuntimeError(f"{self!r}: this candidate leads already; `proclaim` a new value")
         await self.resign()  # what was lost
-        waiting = Waiting(self._kit, self._line, self._kit.view.codec.encode(value), self._tell)
-        self._turn = await waiting.take(self._ttl, self._kit.until(timeout))
-        return self._turn is not None
+        waiter = Waiter(
+            self._context, self._queue, self._context.view.codec.encode(value), self._notify
+        )
+        self._ownership = await waiter.take(self._ttl, self._context.until(timeout))
+        return self._ownership is not None
 
     async def proclaim(self, value: V | str | bytes) -> bool:
         """Lead with another value; False when others may lead by now. Raises RuntimeError when this
         program did not."""
-        turn = self._held()
-        data = self._kit.view.codec.encode(value)
-        put = Put(turn.key, data, lease=turn.lease)
+        ownership = self._held()
+        data = self._context.view.codec.encode(value)
+        put = Put(ownership.key, data, lease=ownership.lease)
         while True:
             # The revision is for requests that arrive late, behind newer ones.
-            change = Txn([Key(turn.key).revision == turn.revision], [put], [Get(turn.key)])
+            change = Txn(
+                [Key(ownership.key).revision == ownership.revision], [put], [Get(ownership.key)]
+            )
             try:
-                done = await self._kit.send(txn.transaction(self._kit.raw, change))
+                done = await self._context.send(txn.transaction(self._context.raw, change))
             except e.NotFound:  # the lease
                 return False
             if done.succeeded:
-                turn.revision = done.revision
+                ownership.revision = done.revision
                 return True
-            there = done.responses[0]
-            if there is None or there.create_revision != turn.token:
+            current = done.responses[0]
+            if current is None or current.create_revision != ownership.token:
                 return False
-            turn.revision = there.revision
-            if there.raw_value == data:  # by a try whose answer was lost
+            ownership.revision = current.revision
+            if current.raw_value == data:  # by a try whose answer was lost
                 return True
 
     async def resign(self) -> None:
         """Let the next one lead. It is no error when this one does not (any more)."""
-        turn, self._turn = self._turn, None
-        if turn is not None:
-            await turn.end()
+        ownership, self._ownership = self._ownership, None
+        if ownership is not None:
+            await ownership.end()
 
     async def leader(self) -> KeyValue[V] | None:
         """Who leads: `.value` is what it campaigned with."""
         return (await self._first())[0]
 
     async def _first(self) -> tuple[KeyValue[V] | None, int]:
-        name = self._kit.raw.key(self._line.name)
-        return await self._kit.send(turns.leader(self._kit.view, name))
+        name = self._context.raw.key(self._queue.name)
+        return await self._context.send(lock_queue.leader(self._context.view, name))
 
     async def observe(self) -> AsyncIterator[KeyValue[V]]:
         """The leader, then each new one or new value, until the client is closed. Of changes that
@@ -100,10 +104,10 @@ class Election(Holder, Generic[V]):
             while True:
                 leader, revision = await self._first()
                 if leader is None:
-                    await self._somebody(revision)
+                    await self._wait_for_candidate(revision)
                     continue
                 yield leader
-                async with self._kit.client.watch(
+                async with self._context.client.watch(
                     leader.raw_key, revision=revision + 1, compacted="relist"
                 ) as events:
                     async for event in events:
@@ -113,17 +117,17 @@ class Election(Holder, Generic[V]):
         except e.ClientClosed:
             return
 
-    async def _somebody(self, revision: int) -> None:
+    async def _wait_for_candidate(self, revision: int) -> None:
         """Wait until somebody stands."""
-        watch = self._kit.client.watch(
-            prefix=self._line.name + b"/",
+        watch = self._context.client.watch(
+            prefix=self._queue.name + b"/",
             revision=revision + 1,
             only="put",
             compacted="relist",
         )
-        await self._kit.next_event(watch)
+        await self._context.next_event(watch)
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if self._on_lost is not None:
             self._on_lost(self)
 

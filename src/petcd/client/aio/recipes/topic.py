@@ -31,7 +31,7 @@ from typing import Any, Generic, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.aio.leases import AsyncLease
-from petcd.client.aio.recipes.kit import Kit, check_limits
+from petcd.client.aio.recipes.context import RecipeContext, check_limits
 from petcd.client.aio.recipes.queue import PRIORITY, Queue
 from petcd.client.aio.recipes.writer import Writer
 from petcd.client.requests import kv
@@ -68,25 +68,25 @@ class Topic(Generic[V]):
     """See `Client.topic`. Tasks and threads may share it."""
 
     def __init__(
-        self, kit: Kit[V], name: str, *, ttl: int, max_messages: int, max_age: int
+        self, context: RecipeContext[V], name: str, *, ttl: int, max_messages: int, max_age: int
     ) -> None:
         check_limits(max_messages=max_messages, max_age=max_age)
-        self._kit = kit
+        self._context = context
         self._name = name
         self._ttl = ttl
         self._messages_max = max_messages
         self._age_s = max_age
         self.messages = f"{name}/messages/"
         """With what the keys of messages begin."""
-        self._writer = Writer(kit, name, ttl)
+        self._writer = Writer(context, name, ttl)
 
     async def publish(self, value: V | str | bytes, *, timeout: float | None = None) -> int:
         """Add a message, once, also when answers are lost: its position. Raises OutcomeUnknown when
         no member could say in time whether it happened."""
-        until = self._kit.deadline(timeout)
-        data = self._kit.view.codec.encode(value)
+        until = self._context.deadline(timeout)
+        data = self._context.view.codec.encode(value)
         before = await self._page(Get(prefix=self.messages, count_only=True), until)
-        age = await self._writer.lasting(self._age_s, until)
+        age = await self._writer.expiry_lease(self._age_s, until)
 
         def publishing(lease: AsyncLease) -> Txn:
             key = f"{self.messages}{before.revision:016x}-{self._writer.new_name(lease)}"
@@ -107,8 +107,8 @@ class Topic(Generic[V]):
             extra = min(oldest.count - self._messages_max, len(oldest))  # others may be at it
             if extra > 0:
                 end = oldest[extra - 1].key + "\0"
-                left = until - self._kit.io.now()
-                await self._kit.client.delete(start=self.messages, end=end, timeout=left)
+                left = until - self._context.io.now()
+                await self._context.client.delete(start=self.messages, end=end, timeout=left)
 
     async def subscribe(self, after: int | None = None) -> AsyncIterator[Message[V]]:
         """The messages from now on, or those behind a position, 0 for all that are kept; until the
@@ -120,10 +120,10 @@ class Topic(Generic[V]):
                 page = await self.behind(after, PAGE_MESSAGES)
                 for pair in page:
                     after = pair.create_revision
-                    yield Message(self._kit.seen(pair))
+                    yield Message(self._context.with_codec(pair))
                 if page.more:
                     continue
-                watch = self._kit.client.watch(
+                watch = self._context.client.watch(
                     prefix=self.messages, revision=page.revision + 1, only="put"
                 )
                 try:
@@ -148,7 +148,7 @@ class Topic(Generic[V]):
         return await self._page(wanted)
 
     async def _page(self, wanted: Get, until: float = inf) -> Page[bytes]:
-        return await self._kit.send(kv.page(self._kit.raw, wanted), until)
+        return await self._context.send(kv.page(self._context.raw, wanted), until)
 
     def group(self, name: str, *, after: int | None = None, attempts: int = 5) -> Group[V]:
         """Subscribers that share the messages: each is a job for one of them, see `Client.queue`.
@@ -158,7 +158,7 @@ class Topic(Generic[V]):
         """
         queue = f"{self._name}/groups/{name}"
         return Group(
-            self._kit,
+            self._context,
             queue,
             ttl=self._ttl,
             attempts=attempts,
@@ -207,12 +207,12 @@ class Group(Queue[V]):
         """Make the next messages jobs; False when there are none. Members may do so at a time: the
         position changes once."""
         key = f"{self._name}/position"
-        position = await self._kit.send(kv.get(self._kit.raw, key))
+        position = await self._context.send(kv.get(self._context.raw, key))
         if position is None:
             await self._begin(key)
             return True
         page = await self._topic.behind(int(position.raw_value), MOVED_MESSAGES)
-        age = await self.writer.lasting(self._age_s) if page else 0
+        age = await self.writer.expiry_lease(self._age_s) if page else 0
         jobs: list[Put] = []
         moved_bytes, last = 0, 0
         for pair in page:

@@ -18,8 +18,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from petcd.client.blocking.recipes.kit import Kit
-from petcd.client.blocking.recipes.turns import TTL_S
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.lock_queue import TTL_S
 from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.requests import kv
 from petcd.client.transactions import Delete, Get, Key, Put, Txn
@@ -28,8 +28,8 @@ from petcd.client.transactions import Delete, Get, Key, Put, Txn
 class Barrier:
     """See `Client.barrier`."""
 
-    def __init__(self, kit: Kit[Any], name: str) -> None:
-        self._kit = kit
+    def __init__(self, context: RecipeContext[Any], name: str) -> None:
+        self._context = context
         self._name = name
 
     def hold(self) -> bool:
@@ -42,27 +42,27 @@ class Barrier:
         self._write(Txn([], [Delete(self._name)]))
 
     def _write(self, wanted: Txn) -> bool:
-        writer = Writer(self._kit, self._name, TTL_S)
+        writer = Writer(self._context, self._name, TTL_S)
         try:
-            return writer.write(wanted, self._kit.deadline(None)) is not None
+            return writer.write(wanted, self._context.deadline(None)) is not None
         finally:
             writer.close()
 
     def wait(self, timeout: float | None = None) -> bool:
         """Wait until it is open; False when it is not for `timeout` seconds. Outages of the cluster
         are waited out."""
-        until = self._kit.until(timeout)
+        until = self._context.until(timeout)
         while True:
-            call = kv.page(self._kit.raw, Get(start=self._name, end=self._name + "\0"))
-            page = self._kit.send(call)
+            call = kv.page(self._context.raw, Get(start=self._name, end=self._name + "\0"))
+            page = self._context.send(call)
             if not page:
                 return True
-            if self._kit.io.now() >= until:
+            if self._context.io.now() >= until:
                 return False
-            watch = self._kit.client.watch(
+            watch = self._context.client.watch(
                 self._name, revision=page.revision + 1, only="delete", compacted="relist"
             )
-            self._kit.next_event(watch, until)
+            self._context.next_event(watch, until)
 
     def __repr__(self) -> str:
         return f"Barrier({self._name!r})"

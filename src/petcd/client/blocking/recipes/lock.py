@@ -23,8 +23,8 @@ from collections.abc import Callable
 from types import TracebackType
 from typing import Any, Self
 
-from petcd.client.blocking.recipes.kit import Kit
-from petcd.client.blocking.recipes.turns import Holder, Line, Waiting
+from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.lock_queue import Holder, LockQueue, Waiter
 
 
 class Lock(Holder):
@@ -33,19 +33,19 @@ class Lock(Holder):
 
     def __init__(
         self,
-        kit: Kit[Any],
-        line: Line,
+        context: RecipeContext[Any],
+        queue: LockQueue,
         ttl: int,
         *,
         on_lost: Callable[[Lock], object] | None = None,
         reentrant: bool = False,
         timeout: float | None = None,
     ) -> None:
-        super().__init__(kit, line, ttl)
+        super().__init__(context, queue, ttl)
         self._on_lost = on_lost
         self._is_reentrant = reentrant
         self._timeout = timeout
-        self._here = kit.io.lock()
+        self._local_lock = context.io.lock()
         """Held by one of those who share the object."""
         self._owner: object = None
         self._depth = 0
@@ -55,37 +55,37 @@ class Lock(Holder):
 
         An outage of the cluster is waited out like others. Raises ClientError for anything else.
         """
-        owner = self._kit.io.caller()
+        owner = self._context.io.caller()
         if self._is_reentrant and self._depth and self._owner == owner:
             self._depth += 1
             return True
-        until = self._kit.until(timeout)
-        if not self._here.acquire(self._kit.finite(until)):
+        until = self._context.until(timeout)
+        if not self._local_lock.acquire(self._context.finite(until)):
             return False
         try:
-            waiting = Waiting(self._kit, self._line, b"", self._tell)
-            self._turn = waiting.take(self._ttl, until)
+            waiter = Waiter(self._context, self._queue, b"", self._notify)
+            self._ownership = waiter.take(self._ttl, until)
         finally:
-            if self._turn is None:
-                self._here.release()
-        if self._turn is not None:
+            if self._ownership is None:
+                self._local_lock.release()
+        if self._ownership is not None:
             self._owner, self._depth = owner, 1
-        return self._turn is not None
+        return self._ownership is not None
 
     def release(self) -> None:
         """Give it back; it is no error when it was lost. When no member can be reached it is free
         after `ttl`. Raises RuntimeError when it is not held."""
-        turn = self._held()
+        ownership = self._held()
         self._depth -= 1
         if self._depth:
             return
-        self._turn = self._owner = None
+        self._ownership = self._owner = None
         try:
-            turn.end()
+            ownership.end()
         finally:
-            self._here.release()
+            self._local_lock.release()
 
-    def _tell(self) -> None:
+    def _notify(self) -> None:
         if self._on_lost is not None:
             self._on_lost(self)
 

@@ -13,15 +13,15 @@ from petcd.client.errors import invalid
 if TYPE_CHECKING:
     from petcd.client.blocking.recipes.barrier import Barrier
     from petcd.client.blocking.recipes.cache import Cache
+    from petcd.client.blocking.recipes.context import RecipeContext
     from petcd.client.blocking.recipes.counter import Counter
     from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
     from petcd.client.blocking.recipes.election import Election
-    from petcd.client.blocking.recipes.kit import Kit
     from petcd.client.blocking.recipes.lock import Lock
+    from petcd.client.blocking.recipes.lock_queue import LockQueue
     from petcd.client.blocking.recipes.queue import Queue
     from petcd.client.blocking.recipes.registry import Registry
     from petcd.client.blocking.recipes.topic import Topic
-    from petcd.client.blocking.recipes.turns import Line
 
 V = TypeVar("V")
 WEEK_S = 7 * 24 * 3600
@@ -31,7 +31,7 @@ Text = str | bytes
 class Recipes(Generic[V]):
     """What a client has of them."""
 
-    def _kit(self) -> Kit[V]:
+    def _recipe_context(self) -> RecipeContext[V]:
         raise NotImplementedError
 
     def lock(
@@ -56,7 +56,9 @@ class Recipes(Generic[V]):
         `etcdctl lock` use the same locks. No other recipe may have this name, and no other key may
         be below it: the lock would wait for that.
         """
-        return self._lock(_line(name), ttl, on_lost=on_lost, reentrant=reentrant, timeout=timeout)
+        return self._lock(
+            _lock_queue(name), ttl, on_lost=on_lost, reentrant=reentrant, timeout=timeout
+        )
 
     def read_lock(
         self,
@@ -71,8 +73,8 @@ class Recipes(Generic[V]):
         Whoever waits for that one comes before later readers. Otherwise as `lock`. Go's
         `recipe.RWMutex` uses the same locks.
         """
-        line = _line(name, "/read", before="/write")
-        return self._lock(line, ttl, on_lost=on_lost, timeout=timeout)
+        queue = _lock_queue(name, "/read", before="/write")
+        return self._lock(queue, ttl, on_lost=on_lost, timeout=timeout)
 
     def write_lock(
         self,
@@ -86,7 +88,7 @@ class Recipes(Generic[V]):
 
         Otherwise as `lock`, with which it shares no names.
         """
-        return self._lock(_line(name, "/write"), ttl, on_lost=on_lost, timeout=timeout)
+        return self._lock(_lock_queue(name, "/write"), ttl, on_lost=on_lost, timeout=timeout)
 
     def semaphore(
         self,
@@ -107,11 +109,11 @@ class Recipes(Generic[V]):
         """
         if seats < 1:
             raise invalid(f"seats={seats}: at least one program has a semaphore")
-        return self._lock(_line(name, seats=seats), ttl, on_lost=on_lost, timeout=timeout)
+        return self._lock(_lock_queue(name, seats=seats), ttl, on_lost=on_lost, timeout=timeout)
 
     def _lock(
         self,
-        line: Line,
+        queue: LockQueue,
         ttl: int,
         *,
         on_lost: Callable[[Lock], object] | None,
@@ -120,7 +122,14 @@ class Recipes(Generic[V]):
     ) -> Lock:
         from petcd.client.blocking.recipes.lock import Lock
 
-        return Lock(self._kit(), line, ttl, on_lost=on_lost, reentrant=reentrant, timeout=timeout)
+        return Lock(
+            self._recipe_context(),
+            queue,
+            ttl,
+            on_lost=on_lost,
+            reentrant=reentrant,
+            timeout=timeout,
+        )
 
     def barrier(self, name: str) -> Barrier:
         """A gate that one program closes and others wait for.
@@ -134,7 +143,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.barrier import Barrier
 
-        return Barrier(self._kit(), name)
+        return Barrier(self._recipe_context(), name)
 
     def double_barrier(self, name: str, count: int, *, ttl: int = 10) -> DoubleBarrier:
         """A piece of work that `count` programs begin together and end together.
@@ -148,7 +157,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
 
-        return DoubleBarrier(self._kit(), name, count=count, ttl=ttl)
+        return DoubleBarrier(self._recipe_context(), name, count=count, ttl=ttl)
 
     def counter(self, name: str, *, ttl: int = 10) -> Counter:
         """A number that many programs count up and down, each step once.
@@ -160,7 +169,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.counter import Counter
 
-        return Counter(self._kit(), name, ttl)
+        return Counter(self._recipe_context(), name, ttl)
 
     def election(
         self,
@@ -183,7 +192,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.election import Election
 
-        return Election(self._kit(), _line(name), ttl, on_lost=on_lost)
+        return Election(self._recipe_context(), _lock_queue(name), ttl, on_lost=on_lost)
 
     def registry(self, prefix: str = "services/") -> Registry:
         """Which services there are, and where: below a prefix.
@@ -199,7 +208,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.registry import Registry
 
-        return Registry(self._kit(), prefix)
+        return Registry(self._recipe_context(), prefix)
 
     def cache(self, *, prefix: Text) -> Cache[V]:
         """The keys with a prefix as a mapping in memory, which follows their changes.
@@ -213,7 +222,7 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.cache import Cache
 
-        return Cache(self._kit(), prefix)
+        return Cache(self._recipe_context(), prefix)
 
     def queue(
         self,
@@ -241,7 +250,12 @@ class Recipes(Generic[V]):
         from petcd.client.blocking.recipes.queue import Queue
 
         return Queue(
-            self._kit(), name, ttl=ttl, attempts=attempts, max_jobs=max_jobs, max_age=max_age
+            self._recipe_context(),
+            name,
+            ttl=ttl,
+            attempts=attempts,
+            max_jobs=max_jobs,
+            max_age=max_age,
         )
 
     def topic(
@@ -263,11 +277,13 @@ class Recipes(Generic[V]):
         """
         from petcd.client.blocking.recipes.topic import Topic
 
-        return Topic(self._kit(), name, ttl=ttl, max_messages=max_messages, max_age=max_age)
+        return Topic(
+            self._recipe_context(), name, ttl=ttl, max_messages=max_messages, max_age=max_age
+        )
 
 
-def _line(name: Text, here: str = "", *, before: str = "", seats: int = 1) -> Line:
-    from petcd.client.blocking.recipes.turns import Line
+def _lock_queue(name: Text, suffix: str = "", *, before: str = "", seats: int = 1) -> LockQueue:
+    from petcd.client.blocking.recipes.lock_queue import LockQueue
 
     name = to_bytes(name)
-    return Line(name + here.encode(), name + before.encode(), seats)
+    return LockQueue(name + suffix.encode(), name + before.encode(), seats)

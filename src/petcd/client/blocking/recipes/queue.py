@@ -34,7 +34,12 @@ from typing import Any, Generic, Self, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.leases import Lease
-from petcd.client.blocking.recipes.kit import PASSING, PAUSE_S, Kit, check_limits
+from petcd.client.blocking.recipes.context import (
+    PAUSE_S,
+    TRANSIENT_ERRORS,
+    RecipeContext,
+    check_limits,
+)
 from petcd.client.blocking.recipes.writer import Writer
 from petcd.client.requests import kv, txn
 from petcd.client.results import Event, KeyValue, Page
@@ -43,7 +48,7 @@ from petcd.client.transactions import Comparison, Delete, Get, Key, Put, Txn
 V = TypeVar("V")
 
 PRIORITY, PRIORITY_MAX = 5, 999
-SPARE = 8
+EXTRA_CANDIDATES = 8
 """So many jobs more are looked at than there are claims."""
 
 
@@ -103,10 +108,17 @@ class Queue(Generic[V]):
     """See `Client.queue`. Tasks and threads may share it."""
 
     def __init__(
-        self, kit: Kit[V], name: str, *, ttl: int, attempts: int, max_jobs: int, max_age: int
+        self,
+        context: RecipeContext[V],
+        name: str,
+        *,
+        ttl: int,
+        attempts: int,
+        max_jobs: int,
+        max_age: int,
     ) -> None:
         check_limits(attempts=attempts, max_jobs=max_jobs, max_age=max_age)
-        self._kit = kit
+        self._context = context
         self._name = name
         self._attempts_max = attempts
         self._jobs_max = max_jobs
@@ -116,7 +128,7 @@ class Queue(Generic[V]):
         self._dead = f"{name}/dead/"
         self._watched = (self._claims, self._jobs[:-1] + "0")
         """Where something may happen that makes work."""
-        self.writer = Writer(kit, name, ttl)
+        self.writer = Writer(context, name, ttl)
 
     # -- pushing -----------------------------------------------------------------------------------
 
@@ -130,17 +142,17 @@ class Queue(Generic[V]):
         """
         if not 0 <= priority <= PRIORITY_MAX:
             raise e.invalid(f"priority={priority}: it is 0 to {PRIORITY_MAX}, 0 comes first")
-        until = self._kit.deadline(timeout)
-        data = self._kit.view.codec.encode(value)
+        until = self._context.deadline(timeout)
+        data = self._context.view.codec.encode(value)
         jobs = self._page(Get(prefix=self._jobs, count_only=True), until)
         if jobs.count >= self._jobs_max:
             full = f"{self._jobs_max} jobs wait already"
             raise e.ResourceExhausted(full).during(f"push to {self._name!r}")
-        place = f"{self._jobs}{priority:03}/{jobs.revision:016x}"
-        age = self.writer.lasting(self._age_s, until)
+        key_prefix = f"{self._jobs}{priority:03}/{jobs.revision:016x}"
+        age = self.writer.expiry_lease(self._age_s, until)
 
         def pushing(lease: Lease) -> Txn:
-            return Txn([], [Put(f"{place}-{self.writer.new_name(lease)}", data, lease=age)])
+            return Txn([], [Put(f"{key_prefix}-{self.writer.new_name(lease)}", data, lease=age)])
 
         self.writer.write(pushing, until)
 
@@ -153,18 +165,22 @@ class Queue(Generic[V]):
     def pull(self, timeout: float | None = None) -> Job[V] | None:
         """The next job, for this worker; None when there is none for `timeout` seconds, 0 to look
         only. Outages of the cluster are waited out."""
-        until = self._kit.until(timeout)
-        rivals = 0
+        until = self._context.until(timeout)
+        conflicts = 0
         while True:
             free, revision = self._free()
             if free:
                 # After a defeat not all go for the same one again.
-                chosen = free[int(self._kit.io.chance() * min(len(free), 1 + rivals * SPARE))]
+                chosen = free[
+                    int(
+                        self._context.io.chance() * min(len(free), 1 + conflicts * EXTRA_CANDIDATES)
+                    )
+                ]
                 job = self._claim(chosen)
                 if job is not None:
                     return job
-                rivals += 1
-            elif self._kit.io.now() >= until:
+                conflicts += 1
+            elif self._context.io.now() >= until:
                 return None
             else:
                 self._wait(revision + 1, until)
@@ -172,19 +188,19 @@ class Queue(Generic[V]):
     def _free(self) -> tuple[list[KeyValue[bytes]], int]:
         """The first jobs that nobody has, without their values, and since when others may have
         come."""
-        start, limit, since = self._jobs, SPARE, 0
+        start, limit, since = self._jobs, EXTRA_CANDIDATES, 0
         while True:
             claims = Get(prefix=self._claims, keys_only=True)
             jobs = Get(start=start, end=self._jobs[:-1] + "0", keys_only=True, limit=limit)
-            call = txn.transaction(self._kit.raw, Txn([], [claims, jobs]))
-            result = self._kit.send(call)
+            call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
+            result = self._context.send(call)
             since = since or result.revision  # what comes in front of a later page is in none
             claimed, page = result.responses
             taken = {kv.key.removeprefix(self._claims) for kv in claimed}
             free = [kv for kv in page if kv.key.removeprefix(self._jobs) not in taken]
             if free or not page.more:
                 return free, since
-            start, limit = page[-1].key + "\0", len(taken) + SPARE
+            start, limit = page[-1].key + "\0", len(taken) + EXTRA_CANDIDATES
 
     def _claim(self, found: KeyValue[bytes]) -> Job[V] | None:
         """Have a job, unless others were faster or it has failed too often."""
@@ -195,7 +211,7 @@ class Queue(Generic[V]):
             raise
         except BaseException as error:  # whoever wanted the job waits no more
             if sent and self.writer.is_on(sent[-1][0]):
-                self._kit.io.spawn(lambda: self.writer.undo(*sent[-1]))
+                self._context.io.spawn(lambda: self.writer.undo(*sent[-1]))
             if isinstance(error, e.OutcomeUnknown):
                 return None
             raise
@@ -225,21 +241,23 @@ class Queue(Generic[V]):
         if written.responses:
             pair = written.responses[2]
         else:
-            pair = self._kit.send(kv.get(self._kit.raw, key))
+            pair = self._context.send(kv.get(self._context.raw, key))
             if pair is None:  # too old meanwhile
                 return None
-        job = Job(self, self._kit.seen(pair), lease, written.revision)
+        job = Job(self, self._context.with_codec(pair), lease, written.revision)
         if job.attempts <= self._attempts_max:
             return job
-        grave = Put(self._grave_of(key), pair.raw_value, lease=pair.lease)
-        self.finish(job, [Delete(key), grave])
+        dead_letter = Put(self._dead_letter_key(key), pair.raw_value, lease=pair.lease)
+        self.finish(job, [Delete(key), dead_letter])
         return None
 
     def _wait(self, revision: int, until: float) -> None:
         """Until there may be a job."""
         start, end = self._watched
-        watch = self._kit.client.watch(start=start, end=end, revision=revision, compacted="relist")
-        self._kit.next_event(watch, until, self._may_be_work)
+        watch = self._context.client.watch(
+            start=start, end=end, revision=revision, compacted="relist"
+        )
+        self._context.next_event(watch, until, self._may_be_work)
 
     def _may_be_work(self, event: Event[Any]) -> bool:
         if event.key.startswith(self._jobs):
@@ -260,23 +278,23 @@ class Queue(Generic[V]):
                 raise
         # The lease is lost here, perhaps not yet in the cluster. Without the claim, what is still
         # under way changes nothing.
-        places = [Get(job.pair.key), Get(self._grave_of(job.pair.key))]
-        leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], places)
-        left = self._kit.send(txn.transaction(self._kit.raw, leaving))
+        job_keys = [Get(job.pair.key), Get(self._dead_letter_key(job.pair.key))]
+        leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], job_keys)
+        left = self._context.send(txn.transaction(self._context.raw, leaving))
         return not left.succeeded and left.responses == [None, None]
 
     def give_back(self, job: Job[V]) -> bool:
         """End a claim, unless it was lost: it ends with its lease while no member answers."""
         while not job.lost:
-            with suppress(*PASSING):
+            with suppress(*TRANSIENT_ERRORS):
                 return self._end(job, [], job._lease.remaining() + 2 * PAUSE_S)
         return False
 
-    def _end(self, job: Job[V], then: list[Delete | Put], patience: float = inf) -> bool:
+    def _end(self, job: Job[V], then: list[Delete | Put], timeout_s: float = inf) -> bool:
         ending = Txn([job.guard], [Delete(self.claim_of(job.pair.key)), *then])
-        return self.writer.write(ending, self._kit.until(patience)) is not None
+        return self.writer.write(ending, self._context.until(timeout_s)) is not None
 
-    def _grave_of(self, key: str) -> str:
+    def _dead_letter_key(self, key: str) -> str:
         return self._dead + key.removeprefix(self._jobs)
 
     # -- dead letters ------------------------------------------------------------------------------
@@ -284,7 +302,7 @@ class Queue(Generic[V]):
     def dead(self) -> list[KeyValue[V]]:
         """Jobs that were given out too often without being done."""
         page = self._page(Get(prefix=self._dead))
-        return [self._kit.seen(pair) for pair in page]
+        return [self._context.with_codec(pair) for pair in page]
 
     def revive(self) -> int:
         """Give dead jobs out again, as if they were new: how many."""
@@ -301,7 +319,7 @@ class Queue(Generic[V]):
     # ----------------------------------------------------------------------------------------------
 
     def _page(self, wanted: Get, until: float = inf) -> Page[bytes]:
-        return self._kit.send(kv.page(self._kit.raw, wanted), until)
+        return self._context.send(kv.page(self._context.raw, wanted), until)
 
     def close(self) -> None:
         """Give back the jobs that this worker has."""

@@ -32,7 +32,7 @@ from petcd.client import errors as e
 from petcd.client.blocking.io import Job
 from petcd.client.blocking.leases import Lease
 from petcd.client.blocking.recipes.cache import Cache
-from petcd.client.blocking.recipes.kit import Kit
+from petcd.client.blocking.recipes.context import RecipeContext
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
@@ -58,9 +58,9 @@ class Service:
 class Registry:
     """See `Client.registry`."""
 
-    def __init__(self, kit: Kit[Any], prefix: str) -> None:
+    def __init__(self, context: RecipeContext[Any], prefix: str) -> None:
         self.prefix = prefix
-        self._kit = kit
+        self._context = context
 
     def register(
         self,
@@ -79,15 +79,17 @@ class Registry:
         counts. Registering the same address again replaces what is there.
         """
         service = Service(name, address, metadata or {}, self._key(name, address))
-        return Registration(self._kit, service, ttl=ttl, check=check, every=every)
+        return Registration(self._context, service, ttl=ttl, check=check, every=every)
 
     def _key(self, name: str, address: str) -> str:
         return f"{self.prefix}{name}/{address.replace('/', '%2F')}"
 
     def discover(self, name: str = "") -> list[Service]:
         """Where a service is; without a name all services. Raises ClientError."""
-        call = kv.page(self._kit.raw, Get(prefix=self.below(name)))
-        return services_of(self.prefix, name, self._kit.send(call, self._kit.deadline(None)))
+        call = kv.page(self._context.raw, Get(prefix=self.below(name)))
+        return services_of(
+            self.prefix, name, self._context.send(call, self._context.deadline(None))
+        )
 
     def watch(self, name: str = "") -> Iterator[list[Service]]:
         """What `discover` returns, at once and whenever it has changed, until the client is
@@ -115,7 +117,7 @@ class Registry:
 
     def cache(self, name: str) -> Cache[Any]:
         """A fresh copy of the registrations of a service."""
-        return Cache(self._kit, self.below(name))
+        return Cache(self._context, self.below(name))
 
     def below(self, name: str) -> str:
         """With what the keys of a service begin."""
@@ -127,7 +129,7 @@ class Registration:
 
     def __init__(
         self,
-        kit: Kit[Any],
+        context: RecipeContext[Any],
         service: Service,
         *,
         ttl: int,
@@ -135,13 +137,13 @@ class Registration:
         every: float,
     ) -> None:
         self.service = service
-        self._kit = kit
+        self._context = context
         self._ttl = ttl
         self._check = check
         self._every = every
         self._lease: Lease | None = None
-        self._wake = kit.io.event()
-        self._is_over = False
+        self._wake = context.io.event()
+        self._is_stopped = False
         self._job: Job | None = None
 
     @property
@@ -150,10 +152,10 @@ class Registration:
         return self._lease is not None and not self._lease.lost
 
     def __enter__(self) -> Self:
-        self._is_over = False
+        self._is_stopped = False
         self._wake.clear()
         self._adjust()
-        self._job = self._kit.io.spawn(self._keep)
+        self._job = self._context.io.spawn(self._keep)
         return self
 
     def __exit__(
@@ -162,47 +164,49 @@ class Registration:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        self._is_over = True
+        self._is_stopped = True
         self._wake.set()
         assert self._job is not None
         self._job.join()
         lease, self._lease = self._lease, None
         if lease is not None:
-            self._kit.end(lease)
+            self._context.revoke(lease)
 
     def _keep(self) -> None:
         """Check again and again, and register anew what was lost."""
-        while not self._is_over:
-            due = self._kit.until(self._every if self._check is not None else None)
-            self._kit.wait(self._wake, due)
+        while not self._is_stopped:
+            due = self._context.until(self._every if self._check is not None else None)
+            self._context.wait(self._wake, due)
             self._wake.clear()
-            if not self._is_over:
+            if not self._is_stopped:
                 try:
                     self._adjust()
                 except e.ClientClosed:
                     return
                 except e.ClientError:  # of whatever kind: it may be right later
-                    self._kit.wait(self._wake, self._kit.until(1.0))
+                    self._context.wait(self._wake, self._context.until(1.0))
                     self._wake.set()
 
     def _adjust(self) -> None:
         """Register it or take it out, as it should be."""
-        is_well = self._check is None or self._asked(self._check)
-        if is_well and not self.is_registered:
-            until = self._kit.deadline(None)
-            lease = self._kit.lease(self._ttl, lambda lease: self._wake.set(), until)
+        is_healthy = self._check is None or self._run_check(self._check)
+        if is_healthy and not self.is_registered:
+            until = self._context.deadline(None)
+            lease = self._context.lease(self._ttl, lambda lease: self._wake.set(), until)
             try:
-                call = kv.put_value(self._kit.raw, self.service.key, _value(self.service), lease)
-                self._kit.send(call, self._kit.until(self._ttl))
+                call = kv.put_value(
+                    self._context.raw, self.service.key, _value(self.service), lease
+                )
+                self._context.send(call, self._context.until(self._ttl))
             except BaseException:
-                self._kit.end(lease)
+                self._context.revoke(lease)
                 raise
             self._lease = lease
-        elif not is_well and self._lease is not None:
+        elif not is_healthy and self._lease is not None:
             lease, self._lease = self._lease, None
-            self._kit.end(lease)
+            self._context.revoke(lease)
 
-    def _asked(self, check: Callable[[], bool]) -> bool:
+    def _run_check(self, check: Callable[[], bool]) -> bool:
         try:
             return check()
         except Exception:  # a check that fails says no

@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from petcd.client import errors as e
 from petcd.client.blocking.leases import Lease
-from petcd.client.blocking.recipes.kit import PASSING, PAUSE_S, Kit
+from petcd.client.blocking.recipes.context import PAUSE_S, TRANSIENT_ERRORS, RecipeContext
 from petcd.client.requests import leases, txn
 from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
@@ -38,11 +38,11 @@ class Written(NamedTuple):
 class Writer:
     """See the module. Tasks and threads may share it: they write one after the other."""
 
-    def __init__(self, kit: Kit[Any], name: str, ttl: int) -> None:
-        self._kit = kit
+    def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
+        self._context = context
         self._below = f"{name}/writers/"
         self._ttl = ttl
-        self._busy = kit.io.lock()
+        self._busy = context.io.lock()
         self._lease: Lease | None = None
         self._process = 0
         """That of the session: a child has one of its own."""
@@ -54,88 +54,92 @@ class Writer:
         """The lease of this writer, a new one when the last was lost."""
         if self._lease is None or self._lease.lost or self._process != os.getpid():
             self._lease, self._process = None, os.getpid()
-            self._lease, self._count = self._kit.lease(self._ttl, None, until), 0
+            self._lease, self._count = self._context.lease(self._ttl, None, until), 0
         return self._lease
 
     def write(self, wanted: Txn | Callable[[Lease], Txn], until: float = inf) -> Written | None:
         """Do it once, or what it says for a session; None when its conditions do not hold. Raises
         OutcomeUnknown when time or the session ended before the outcome was known."""
-        if not self._busy.acquire(self._kit.finite(until)):
+        if not self._busy.acquire(self._context.finite(until)):
             raise e.DeadlineExceeded("others are writing", local=True)
         try:
             self._number += 1
-            return self._insist(wanted, until)
+            return self._write_with_retries(wanted, until)
         finally:
             self._busy.release()
 
-    def _insist(self, wanted: Txn | Callable[[Lease], Txn], until: float) -> Written | None:
-        unsure: e.ClientError | None = None
+    def _write_with_retries(
+        self, wanted: Txn | Callable[[Lease], Txn], until: float
+    ) -> Written | None:
+        unknown_outcome: e.ClientError | None = None
         has_failed = False
         while True:
-            if unsure is None:
+            if unknown_outcome is None:
                 lease = self._session(until)
             elif self._lease is not lease or lease.lost:
-                raise unsure
+                raise unknown_outcome
             try:
                 once = wanted if isinstance(wanted, Txn) else wanted(lease)
-                result = self._kit.once(self._call(once, lease), until)
+                result = self._context.once(self._call(once, lease), until)
             except e.NotFound:  # a lease: this one did not happen
                 self._lease = None
                 if has_failed:  # so it was another one, for keys that are to last
-                    self._kit.ages.clear()
-                    if unsure is None:
+                    self._context.expiry_leases.clear()
+                    if unknown_outcome is None:
                         raise
                 has_failed = True
                 continue
-            except PASSING as error:
+            except TRANSIENT_ERRORS as error:
                 if isinstance(error, e.OutcomeUnknown):
-                    unsure = error
-                if self._kit.is_late(until):
-                    raise (unsure or error) from None
-                self._kit.io.sleep(PAUSE_S)
+                    unknown_outcome = error
+                if self._context.is_late(until):
+                    raise (unknown_outcome or error) from None
+                self._context.io.sleep(PAUSE_S)
                 continue
             except e.ClientError as error:
-                if unsure is None:
+                if unknown_outcome is None:
                     raise
-                raise unsure from error  # this try was refused, the one before may have happened
+                raise unknown_outcome from error  # this try was refused, the one before may have happened
             if result.succeeded:
                 self._count += 1
                 return Written(result.revision, result.responses)
             if self._is_current(result):
-                written = self._before(result)
-                if written is None and unsure is not None:
+                written = self._earlier_write(result)
+                if written is None and unknown_outcome is not None:
                     self._number += 1
                     try:
-                        self._insist(Txn(), until)  # the one that was lost can come no more
+                        self._write_with_retries(
+                            Txn(), until
+                        )  # the one that was lost can come no more
                     except e.ClientError as error:
-                        raise unsure from error
+                        raise unknown_outcome from error
                 return written
 
     def _call(self, wanted: Txn, lease: Lease) -> Any:
         key = f"{self._below}{lease.id:x}"
-        mark = Put(key, b"%d" % self._number, lease=lease)
+        marker = Put(key, b"%d" % self._number, lease=lease)
         once = Txn(
-            [Key(key).version == self._count, *wanted.when], [*wanted.then, mark], [Get(key)]
+            [Key(key).version == self._count, *wanted.when], [*wanted.then, marker], [Get(key)]
         )
-        return txn.transaction(self._kit.raw, once)
+        return txn.transaction(self._context.raw, once)
 
     def _is_current(self, result: TransactionResult[bytes]) -> bool:
         """Whether the count was right, or this write is why it was not; otherwise it is now."""
-        mark = result.responses[0]
-        if mark is None and self._count:  # gone with its lease
+        marker = result.responses[0]
+        if marker is None and self._count:  # gone with its lease
             self._lease = None
             return False
-        version = 0 if mark is None else mark.version
-        is_current = version == self._count or mark.raw_value == b"%d" % self._number
+        version = 0 if marker is None else marker.version
+        is_current = version == self._count or marker.raw_value == b"%d" % self._number
         self._count = version
         return is_current
 
-    def _before(self, result: TransactionResult[bytes]) -> Written | None:
+    def _earlier_write(self, result: TransactionResult[bytes]) -> Written | None:
         """The write as it happened at an earlier try, if it did."""
-        mark = result.responses[0]
-        if mark is None or mark.raw_value != b"%d" % self._number:
+        marker = result.responses[0]
+        if marker is None or marker.raw_value != b"%d" % self._number:
             return None
-        return Written(mark.revision, [])
+        return Written(marker.revision, [])
 
     def is_on(self, lease: Lease) -> bool:
         """Whether this is the lease of the session, which goes on."""
@@ -158,18 +162,18 @@ class Writer:
         """Something that no other write calls anything, for the one that is being made."""
         return f"{lease.id:x}-{self._number}"
 
-    def lasting(self, age_s: int, until: float = inf) -> int:
+    def expiry_lease(self, age_s: int, until: float = inf) -> int:
         """The ID of a lease for keys that are to go at this age, whoever lives then."""
-        lease_id, good_until = self._kit.ages.get(age_s, (0, 0.0))
-        if self._kit.io.now() >= good_until:
-            good_until = self._kit.io.now() + age_s * AGE_SHARE
+        lease_id, good_until = self._context.expiry_leases.get(age_s, (0, 0.0))
+        if self._context.io.now() >= good_until:
+            good_until = self._context.io.now() + age_s * AGE_SHARE
             call = leases.grant(int(age_s * (1 + AGE_SHARE)) + 1)
-            lease_id, _ = self._kit.send(call, until)
-            self._kit.ages[age_s] = (lease_id, good_until)
+            lease_id, _ = self._context.send(call, until)
+            self._context.expiry_leases[age_s] = (lease_id, good_until)
         return lease_id
 
     def close(self) -> None:
         """End the session, and what goes with its lease."""
         lease, self._lease = self._lease, None
         if lease is not None and self._process == os.getpid():
-            self._kit.end(lease)
+            self._context.revoke(lease)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import petcd
 from petcd.client import errors as e
-from petcd.client.aio.recipes.turns import Holder
+from petcd.client.aio.recipes.lock_queue import Holder
 from sim.client_io import SimClient
 from sim.recipes.world import TTL_S, RecipeWorld
 from sim.world import Failed
@@ -20,7 +20,7 @@ WRITES = 8
 SEATS = 2
 
 
-class Line(NamedTuple):
+class LockQueue(NamedTuple):
     """Holders have places below `name`; fewer than `seats` below `before` are older."""
 
     name: str
@@ -28,22 +28,22 @@ class Line(NamedTuple):
     seats: int = 1
 
 
-class Turns:
+class LockChecker:
     """Judges the lines below `name`."""
 
     def __init__(self, world: RecipeWorld, name: str) -> None:
         self.writes = 0
         self._name = name
-        self._places: dict[str, int] = {}
+        self._waiters: dict[str, int] = {}
         self._observer = world.observer
         world.observer.io.spawn(self._observe)
 
-    async def write(self, client: SimClient, holder: Holder, line: Line) -> None:
+    async def write(self, client: SimClient, holder: Holder, queue: LockQueue) -> None:
         """Write until the turn is over."""
-        told = " ".join(map(str, (holder.token, *line)))
+        record = " ".join(map(str, (holder.token, *queue)))
         for _ in range(WRITES):
             try:
-                write = [petcd.Put(f"{self._name}-written", told)]
+                write = [petcd.Put(f"{self._name}-written", record)]
                 if not (await client.transaction([holder.guard], write)).succeeded:
                     break
             except e.ClientError:
@@ -54,21 +54,21 @@ class Turns:
         async for event in self._observer.watch(prefix=self._name, revision=1):
             if event.key == f"{self._name}-written":
                 token, name, before, seats = (event.value or "").split()
-                self._judge(int(token), Line(name, before, int(seats)))
+                self._check(int(token), LockQueue(name, before, int(seats)))
             elif event.kind == "put":
-                self._places[event.key] = event.kv.create_revision
+                self._waiters[event.key] = event.kv.create_revision
             else:
-                del self._places[event.key]
+                del self._waiters[event.key]
 
-    def _judge(self, token: int, line: Line) -> None:
+    def _check(self, token: int, queue: LockQueue) -> None:
         self.writes += 1
-        if token not in self._below(line.name):
-            raise Failed(f"who had lost {line.name} wrote all the same")
-        if sum(place < token for place in self._below(line.before)) >= line.seats:
-            raise Failed(f"somebody wrote who had to wait for {line.name}")
+        if token not in self._below(queue.name):
+            raise Failed(f"who had lost {queue.name} wrote all the same")
+        if sum(created < token for created in self._below(queue.before)) >= queue.seats:
+            raise Failed(f"somebody wrote who had to wait for {queue.name}")
 
     def _below(self, name: str) -> list[int]:
-        return [place for key, place in self._places.items() if key.startswith(f"{name}/")]
+        return [created for key, created in self._waiters.items() if key.startswith(f"{name}/")]
 
 
 class Locks:
@@ -76,7 +76,7 @@ class Locks:
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
-        self._turns = Turns(world, "locks")
+        self._checker = LockChecker(world, "locks")
         for player in world.players:
             for actor in (self._lock, self._semaphore, self._read_or_write):
                 player.io.spawn(partial(actor, player))
@@ -84,28 +84,28 @@ class Locks:
     async def _lock(self, client: SimClient) -> None:
         while not self._world.is_over:
             async with client.lock("locks/door", ttl=TTL_S) as lock:
-                await self._turns.write(client, lock, Line("locks/door", "locks/door"))
+                await self._checker.write(client, lock, LockQueue("locks/door", "locks/door"))
 
     async def _semaphore(self, client: SimClient) -> None:
         while not self._world.is_over:
             async with client.semaphore("locks/seats", SEATS, ttl=TTL_S) as lock:
-                line = Line("locks/seats", "locks/seats", SEATS)
-                await self._turns.write(client, lock, line)
+                queue = LockQueue("locks/seats", "locks/seats", SEATS)
+                await self._checker.write(client, lock, queue)
 
     async def _read_or_write(self, client: SimClient) -> None:
         while not self._world.is_over:
             if client.io.chance() < 0.7:
                 async with client.read_lock("locks/book", ttl=TTL_S) as lock:
-                    line = Line("locks/book/read", "locks/book/write")
-                    await self._turns.write(client, lock, line)
+                    queue = LockQueue("locks/book/read", "locks/book/write")
+                    await self._checker.write(client, lock, queue)
             else:
                 async with client.write_lock("locks/book", ttl=TTL_S) as lock:
-                    line = Line("locks/book/write", "locks/book")
-                    await self._turns.write(client, lock, line)
+                    queue = LockQueue("locks/book/write", "locks/book")
+                    await self._checker.write(client, lock, queue)
 
     def end(self) -> None:
         """Everything was judged when it was seen."""
 
     def seen(self) -> dict[str, int]:
         """See `Scene`."""
-        return {"writes under locks": self._turns.writes}
+        return {"writes under locks": self._checker.writes}

@@ -21,11 +21,11 @@ from petcd.wire.queue_requests import created_at, first_place, joined_at, joinin
 V = TypeVar("V")
 
 
-class Ahead(NamedTuple):
+class Predecessors(NamedTuple):
     """Who is before a place at a revision: the keys, the nearest first. `is_here` tells whether the
     place itself still was."""
 
-    is_here: bool
+    is_queued: bool
     keys: list[bytes]
     revision: int
 
@@ -36,29 +36,31 @@ def join(key: bytes, value: bytes, lease_id: int) -> Call[int]:
     return Call(methods.TXN, request, _joined, what=_queue(key))
 
 
-def _joined(answer: bytes) -> int:
-    return joined_at(TxnResponse.decode(answer))
+def _joined(response: bytes) -> int:
+    return joined_at(TxnResponse.decode(response))
 
 
 def _queue(key: bytes) -> str:
     return f"queue up as {to_text(key)!r:.80}"
 
 
-def ahead(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Ahead]:
+def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:
     """Those in the line `before` who are older than a place of a revision; `seats` at most."""
     found = place_before(before, revision, keys_only=True)
     found.limit = seats
     request = TxnRequest(
         compare=[created_at(key, revision)], success=[RequestOp(request_range=found)]
     )
-    return Call(methods.TXN, request.encode(), _ahead, True, _queue(key))
+    return Call(methods.TXN, request.encode(), _predecessors, True, _queue(key))
 
 
-def _ahead(answer: bytes) -> Ahead:
-    txn = TxnResponse.decode(answer)
+def _predecessors(response: bytes) -> Predecessors:
+    txn = TxnResponse.decode(response)
     assert txn.header is not None
     found = txn.responses[0].response_range if txn.succeeded else None
-    return Ahead(txn.succeeded, [kv.key for kv in found.kvs] if found else [], txn.header.revision)
+    return Predecessors(
+        txn.succeeded, [kv.key for kv in found.kvs] if found else [], txn.header.revision
+    )
 
 
 def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
@@ -68,7 +70,7 @@ def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
     return Call(methods.RANGE, request, partial(_leader, view), True, what)
 
 
-def _leader(view: View[Any], answer: bytes) -> tuple[KeyValue[Any] | None, int]:
-    found = RangeResponse.decode(answer)
+def _leader(view: View[Any], response: bytes) -> tuple[KeyValue[Any] | None, int]:
+    found = RangeResponse.decode(response)
     assert found.header is not None
     return (view.kv(pair_of(found.kvs[0])) if found.kvs else None), found.header.revision

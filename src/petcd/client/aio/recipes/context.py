@@ -1,6 +1,6 @@
 """What a recipe needs of its client, and how it waits and insists.
 
-`petcd.client.blocking.recipes.kit` is generated from this file.
+`petcd.client.blocking.recipes.context` is generated from this file.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ T = TypeVar("T")
 V = TypeVar("V")
 PAUSE_S = 0.1
 """Before a call is repeated that failed although it was tried until its deadline."""
-PASSING = (e.Unavailable, e.DeadlineExceeded, e.OutcomeUnknown)
+TRANSIENT_ERRORS = (e.Unavailable, e.DeadlineExceeded, e.OutcomeUnknown)
 """What may be right at another try."""
 
 
-class Kit(Generic[V]):
+class RecipeContext(Generic[V]):
     """See the module. `view` has the client's codec, `raw` takes bytes as they are."""
 
     def __init__(self, client: AsyncClient[V], calls: Calls, view: View[V]) -> None:
@@ -41,7 +41,7 @@ class Kit(Generic[V]):
         self.view = view
         self.raw: View[bytes] = View(BYTES, view.namespace)
         self.io: Io = calls.channel.io
-        self.ages = client._leases.ages
+        self.expiry_leases = client._leases.expiry_leases
         self._calls = calls
 
     def until(self, timeout: float | None) -> float:
@@ -52,7 +52,7 @@ class Kit(Generic[V]):
         """The same for a call, which has the client's timeout unless it brings its own."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
-    def seen(self, pair: KeyValue[bytes]) -> KeyValue[V]:
+    def with_codec(self, pair: KeyValue[bytes]) -> KeyValue[V]:
         """A pair with its value as the client's codec reads it."""
         return KeyValue(pair._pair, self.view.codec)
 
@@ -70,7 +70,7 @@ class Kit(Generic[V]):
         while True:
             try:
                 return await self.once(call, until)
-            except PASSING:
+            except TRANSIENT_ERRORS:
                 if self.is_late(until):
                     raise
             await self.io.sleep(PAUSE_S)
@@ -94,12 +94,12 @@ class Kit(Generic[V]):
         while True:
             try:
                 return await self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
-            except PASSING:
+            except TRANSIENT_ERRORS:
                 if self.is_late(until):
                     raise
             await self.io.sleep(PAUSE_S)
 
-    async def end(self, lease: AsyncLease) -> None:
+    async def revoke(self, lease: AsyncLease) -> None:
         """Renew a lease no more and delete its keys; they go by themselves when nobody can be
         told."""
         with suppress(e.ClientError):

@@ -5,18 +5,18 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.client import quick_answers
+from petcd.client import busy_polling
 from petcd.client.blocking.connection import Connection
+from petcd.client.busy_polling import POLL_S, SKIP_MAX, SKIP_MIN, QuickAnswers, may_look
 from petcd.client.dialing import connect_any
-from petcd.client.quick_answers import LOOK_S, REST_MAX, REST_MIN, QuickAnswers, may_look
 
-QUICK_S, SLOW_S = LOOK_S / 3, LOOK_S * 3
+QUICK_S, SLOW_S = POLL_S / 3, POLL_S * 3
 
 
 @pytest.fixture(autouse=True)
 def threads(monkeypatch):
     others = []
-    monkeypatch.setattr(quick_answers, "_thread", SimpleNamespace(_count=others.__len__))
+    monkeypatch.setattr(busy_polling, "_thread", SimpleNamespace(_count=others.__len__))
     monkeypatch.delenv("PETCD_CLIENT_POLL", raising=False)
     return others
 
@@ -24,11 +24,11 @@ def threads(monkeypatch):
 class Caller:
     def __init__(self):
         self.now = self.due = 0.0
-        self.answers = QuickAnswers(self.look, lambda: self.now)
+        self.answers = QuickAnswers(self.poll, lambda: self.now)
 
-    def look(self, timeout_ms):
+    def poll(self, timeout_ms):
         assert timeout_ms == 0
-        self.now += LOOK_S / 100
+        self.now += POLL_S / 100
         return self.now >= self.due
 
     def awake_s(self, answers_s):
@@ -43,15 +43,15 @@ class Caller:
 
 def test_quick_answers_are_looked_for_but_not_the_first():
     spent = Caller().awake_s([QUICK_S] * 100)
-    assert not any(spent[:REST_MIN])
-    assert all(QUICK_S <= each < 1.1 * QUICK_S for each in spent[REST_MIN:])
+    assert not any(spent[:SKIP_MIN])
+    assert all(QUICK_S <= each < 1.1 * QUICK_S for each in spent[SKIP_MIN:])
 
 
 @pytest.mark.parametrize("pattern", [[SLOW_S], [QUICK_S, SLOW_S], [QUICK_S] * 4 + [SLOW_S]])
 def test_slow_answers_cost_next_to_nothing(pattern):
     spent = Caller().awake_s(pattern * (20_000 // len(pattern)))
-    assert max(spent) < 1.1 * LOOK_S
-    assert sum(spent) / len(spent) < LOOK_S / 100
+    assert max(spent) < 1.1 * POLL_S
+    assert sum(spent) / len(spent) < POLL_S / 100
 
 
 def test_a_slow_one_now_and_then_changes_nothing():
@@ -63,9 +63,9 @@ def test_a_slow_one_now_and_then_changes_nothing():
 def test_it_looks_again_when_answers_have_become_quick():
     caller = Caller()
     caller.awake_s([SLOW_S] * 20_000)
-    assert all(caller.awake_s([QUICK_S] * 2 * REST_MAX)[REST_MAX:])
+    assert all(caller.awake_s([QUICK_S] * 2 * SKIP_MAX)[SKIP_MAX:])
     caller.awake_s([SLOW_S] * 4)
-    assert all(caller.awake_s([QUICK_S] * 100)[2 * REST_MIN :])  # the long rests are forgotten
+    assert all(caller.awake_s([QUICK_S] * 100)[2 * SKIP_MIN :])  # the long rests are forgotten
 
 
 def test_it_never_looks_beside_other_threads(threads):

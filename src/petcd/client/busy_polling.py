@@ -23,46 +23,46 @@ if TYPE_CHECKING:
     import socket
     from typing import Final
 
-LOOK_S: Final = 0.0003
+POLL_S: Final = 0.0003
 CREDIT: Final = 24
 """Each answer in time earns one, up to so many."""
 MISS: Final = 8
 """What an answer costs that was looked for in vain."""
-REST_MIN: Final = 16
-REST_MAX: Final = 1024
+SKIP_MIN: Final = 16
+SKIP_MAX: Final = 1024
 
 
 class QuickAnswers:
     """Those of one connection. `look(0)` tells without waiting whether bytes are there."""
 
-    def __init__(self, look: Callable[[int], object], clock: Callable[[], float]) -> None:
-        self._look = look
+    def __init__(self, poll: Callable[[int], object], clock: Callable[[], float]) -> None:
+        self._poll = poll
         self._clock = clock
         self._credit = 0
-        self._rest = self._resting = REST_MIN
+        self._skip = self._skip_left = SKIP_MIN
 
     def wait(self) -> None:
         """A request has left: return when its answer is there, or is to be slept for."""
-        if self._resting:
-            self._resting -= 1
+        if self._skip_left:
+            self._skip_left -= 1
             return
         if _thread._count():
             return
-        until = self._clock() + LOOK_S
-        while not self._look(0):
+        until = self._clock() + POLL_S
+        while not self._poll(0):
             if self._clock() >= until:
                 self._missed()
                 return
         if self._credit < CREDIT:
             self._credit += 1
         else:
-            self._rest = REST_MIN
+            self._skip = SKIP_MIN
 
     def _missed(self) -> None:
         self._credit -= MISS
         if self._credit < 0:
             self._credit = 0
-            self._rest = self._resting = min(2 * self._rest, REST_MAX)
+            self._skip = self._skip_left = min(2 * self._skip, SKIP_MAX)
 
 
 def may_look(sock: socket.socket) -> bool:
