@@ -48,4 +48,4 @@ class LossyClient(petcd.AsyncClient):
         self.lossy = LossyCalls(self._calls, seed)
 
     def _recipe_context(self) -> RecipeContext:
-        return RecipeContext(self, self.lossy, self._view)
+        return RecipeContext(self, self.lossy, self._view, self._leases.expiry_leases)

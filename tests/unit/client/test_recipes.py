@@ -32,7 +32,7 @@ class WatchedClient(petcd.AsyncClient):
         self.calls.hook = as_it_is
 
     def _recipe_context(self) -> RecipeContext:
-        return RecipeContext(self, self.calls, self._view)
+        return RecipeContext(self, self.calls, self._view, self._leases.expiry_leases)
 
 
 async def as_it_is(call: Call, send: Send) -> object:

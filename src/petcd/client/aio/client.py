@@ -459,7 +459,7 @@ class AsyncClient(Items[V], Recipes[V]):
     def _recipe_context(self) -> RecipeContext[V]:
         from petcd.client.aio.recipes.context import RecipeContext
 
-        return RecipeContext(self, self._calls, self._view)
+        return RecipeContext(self, self._calls, self._view, self._leases.expiry_leases)
 
     # -- the cluster -------------------------------------------------------------------------------
 

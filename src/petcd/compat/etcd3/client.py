@@ -17,6 +17,7 @@ from petcd.compat.etcd3.events import Event, WatchResponse
 from petcd.compat.etcd3.exceptions import WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
 from petcd.compat.etcd3.locks import Lock
+from petcd.compat.etcd3.members import Alarm as Alarm
 from petcd.compat.etcd3.members import Member
 from petcd.compat.etcd3.transactions import (
     BaseCompare,
@@ -70,14 +71,6 @@ class Status:
         self.leader = leader
         self.raft_index = response.raftIndex
         self.raft_term = response.raftTerm
-
-
-class Alarm:
-    """An alarm of a member."""
-
-    def __init__(self, alarm_type: int, member_id: int) -> None:
-        self.alarm_type = alarm_type
-        self.member_id = member_id
 
 
 class Etcd3Client:

@@ -2,18 +2,26 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from collections.abc import Iterator
+from typing import Protocol
 
-from petcd.wire.lease import LeaseKeepAliveResponse
+from petcd.wire.lease import LeaseKeepAliveResponse, LeaseTimeToLiveResponse
 
-if TYPE_CHECKING:
-    from petcd.compat.etcd3.client import Etcd3Client
+
+class LeaseClient(Protocol):
+    """The methods of `Etcd3Client` that a `Lease` calls."""
+
+    def revoke_lease(self, lease_id: int) -> None: ...
+
+    def refresh_lease(self, lease_id: int) -> Iterator[LeaseKeepAliveResponse]: ...
+
+    def get_lease_info(self, lease_id: int) -> LeaseTimeToLiveResponse: ...
 
 
 class Lease:
     """`id` is its number, `ttl` the seconds that it lives after a `refresh`."""
 
-    def __init__(self, lease_id: int, ttl: int, etcd_client: Etcd3Client) -> None:
+    def __init__(self, lease_id: int, ttl: int, etcd_client: LeaseClient) -> None:
         self.id = lease_id
         self.ttl = ttl
         self.etcd_client = etcd_client

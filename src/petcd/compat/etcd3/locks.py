@@ -4,16 +4,35 @@ from __future__ import annotations
 
 import time
 import uuid
+from collections.abc import Sequence
 from types import TracebackType
-from typing import TYPE_CHECKING, Self
+from typing import Any, Protocol, Self
 
+from petcd.compat.etcd3.events import Event
 from petcd.compat.etcd3.exceptions import WatchTimedOut
 from petcd.compat.etcd3.leases import Lease
+from petcd.compat.etcd3.transactions import BaseCompare, Operation, Text, Transactions
 from petcd.wire.lease import LeaseKeepAliveResponse
 from petcd.wire.watch import FilterType
 
-if TYPE_CHECKING:
-    from petcd.compat.etcd3.client import Etcd3Client
+
+class LockClient(Protocol):
+    """The part of `Etcd3Client` that a `Lock` uses."""
+
+    transactions: Transactions
+
+    def get(self, key: Text) -> tuple[bytes | None, object]: ...
+
+    def lease(self, ttl: int) -> Lease: ...
+
+    def transaction(
+        self,
+        compare: Sequence[BaseCompare],
+        success: Sequence[Operation],
+        failure: Sequence[Operation],
+    ) -> tuple[bool, list[Any]]: ...
+
+    def watch_once(self, key: Text, timeout: float | None, **kwargs: Any) -> Event: ...
 
 
 class Lock:
@@ -27,7 +46,7 @@ class Lock:
 
     lock_prefix = "/locks/"
 
-    def __init__(self, name: str, ttl: int = 60, *, etcd_client: Etcd3Client) -> None:
+    def __init__(self, name: str, ttl: int = 60, *, etcd_client: LockClient) -> None:
         self.name = name
         self.ttl = ttl
         self.etcd_client = etcd_client

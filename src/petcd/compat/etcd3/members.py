@@ -3,10 +3,25 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
-if TYPE_CHECKING:
-    from petcd.compat.etcd3.client import Alarm, Etcd3Client
+
+class Alarm:
+    """An alarm of a member."""
+
+    def __init__(self, alarm_type: int, member_id: int) -> None:
+        self.alarm_type = alarm_type
+        self.member_id = member_id
+
+
+class MemberClient(Protocol):
+    """The methods of `Etcd3Client` that a `Member` calls."""
+
+    def remove_member(self, member_id: int) -> None: ...
+
+    def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None: ...
+
+    def list_alarms(self, member_id: int) -> Iterator[Alarm]: ...
 
 
 class Member:
@@ -18,7 +33,7 @@ class Member:
         name: str,
         peer_urls: Sequence[str],
         client_urls: Sequence[str],
-        etcd_client: Etcd3Client,
+        etcd_client: MemberClient,
     ) -> None:
         self.id = id
         self.name = name

@@ -16,26 +16,36 @@ from __future__ import annotations
 
 from _thread import allocate_lock
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from math import inf
 from types import TracebackType
-from typing import Self
+from typing import Any, Literal, Self
 
 from petcd.client import errors as e
-from petcd.client.blocking.recipes.registry import Policy, Registry, Service, services_of
+from petcd.client.blocking.recipes.cache import Cache
+from petcd.client.blocking.recipes.service import Service
+from petcd.client.results import KeyValue
+
+Policy = Literal["round robin", "least used", "weighted"]
 
 
 class Balancer:
     """See `Registry.balancer`. Threads may share it."""
 
-    def __init__(self, registry: Registry, name: str, policy: Policy) -> None:
+    def __init__(
+        self,
+        name: str,
+        policy: Policy,
+        cache: Cache[Any],
+        decode: Callable[[list[KeyValue[Any]]], list[Service]],
+    ) -> None:
         if policy not in ("round robin", "least used", "weighted"):
             raise TypeError(f"policy={policy!r}: it is 'round robin', 'least used' or 'weighted'")
-        self._registry = registry
+        self._decode = decode
         self._name = name
         self._policy = policy
-        self._cache = registry.cache(name)
+        self._cache = cache
         self._choosing = allocate_lock()
         self._seen = -1
         self._services: list[Service] = []
@@ -71,7 +81,7 @@ class Balancer:
     def _known(self) -> list[Service]:
         changes = self._cache.changes
         if changes != self._seen:
-            self._services = services_of(self._registry.prefix, self._name, self._cache.pairs())
+            self._services = self._decode(self._cache.pairs())
             self._credit = {each.key: self._credit.get(each.key, 0.0) for each in self._services}
             self._seen = changes
         return self._services

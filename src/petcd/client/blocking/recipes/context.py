@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import Any, Generic, Literal, Protocol, TypeVar
 
 from petcd.client import errors as e
 from petcd.client.blocking.calls import Calls
@@ -19,10 +19,7 @@ from petcd.client.codecs import BYTES
 from petcd.client.requests import leases
 from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
-from petcd.client.results import KeyValue
-
-if TYPE_CHECKING:
-    from petcd.client.blocking.client import Client
+from petcd.client.results import DeleteResult, Event, KeyValue
 
 T = TypeVar("T")
 V = TypeVar("V")
@@ -32,15 +29,46 @@ TRANSIENT_ERRORS = (e.Unavailable, e.DeadlineExceeded, e.OutcomeUnknown)
 """What may be right at another try."""
 
 
+class RecipeClient(Protocol[V]):
+    """The client methods that recipes call, with the arguments that recipes use."""
+
+    def lease(
+        self, ttl: int, *, on_lost: Callable[[Lease], object] | None, timeout: float
+    ) -> Lease:
+        """Grant a lease and keep it alive."""
+
+    def delete(self, *, start: str, end: str, timeout: float) -> DeleteResult[V]:
+        """Delete a range of keys."""
+
+    def watch(
+        self,
+        key: str | bytes | None = ...,
+        *,
+        prefix: str | bytes | None = ...,
+        start: str | None = ...,
+        end: str | None = ...,
+        revision: int,
+        only: Literal["put", "delete"] | None = ...,
+        compacted: Literal["raise", "relist"] = ...,
+    ) -> Watch[Event[V]]:
+        """Watch a key or a range of keys."""
+
+
 class RecipeContext(Generic[V]):
     """See the module. `view` has the client's codec, `raw` takes bytes as they are."""
 
-    def __init__(self, client: Client[V], calls: Calls, view: View[V]) -> None:
+    def __init__(
+        self,
+        client: RecipeClient[V],
+        calls: Calls,
+        view: View[V],
+        expiry_leases: dict[int, tuple[int, float]],
+    ) -> None:
         self.client = client
         self.view = view
         self.raw: View[bytes] = View(BYTES, view.namespace)
         self.io: Io = calls.channel.io
-        self.expiry_leases = client._leases.expiry_leases
+        self.expiry_leases = expiry_leases
         self._calls = calls
 
     def until(self, timeout: float | None) -> float:

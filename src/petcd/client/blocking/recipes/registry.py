@@ -24,35 +24,23 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from functools import partial
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Literal, Self
+from typing import Any, Self
 
 from petcd.client import errors as e
 from petcd.client.blocking.io import Job
 from petcd.client.blocking.leases import Lease
+from petcd.client.blocking.recipes.balancer import Balancer, Policy
 from petcd.client.blocking.recipes.cache import Cache
 from petcd.client.blocking.recipes.context import RecipeContext
+from petcd.client.blocking.recipes.service import Service
 from petcd.client.requests import kv
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
 
-if TYPE_CHECKING:
-    from petcd.client.blocking.recipes.balancer import Balancer
-
-Policy = Literal["round robin", "least used", "weighted"]
 CHECK_S = 5.0
 """Between two health checks."""
-
-
-@dataclass(frozen=True, slots=True)
-class Service:
-    """One address where a service is found. `key` is that of its registration."""
-
-    name: str
-    address: str
-    metadata: Mapping[str, Any] = field(default_factory=dict, hash=False)
-    key: str = ""
 
 
 class Registry:
@@ -111,9 +99,7 @@ class Registry:
         "round robin" takes one after the other, "weighted" too, but more often those with a higher
         `weight` in their metadata (1 without it), "least used" the one with the fewest `using()`.
         """
-        from petcd.client.blocking.recipes.balancer import Balancer
-
-        return Balancer(self, name, policy)
+        return Balancer(name, policy, self.cache(name), partial(services_of, self.prefix, name))
 
     def cache(self, name: str) -> Cache[Any]:
         """A fresh copy of the registrations of a service."""

@@ -99,7 +99,8 @@ class Writer:
             except e.ClientError as error:
                 if unknown_outcome is None:
                     raise
-                raise unknown_outcome from error  # this try was refused, the one before may have happened
+                # This attempt was rejected, but an earlier attempt may have been applied.
+                raise unknown_outcome from error
             if result.succeeded:
                 self._count += 1
                 return Written(result.revision, result.responses)

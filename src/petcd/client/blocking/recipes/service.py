@@ -1,0 +1,17 @@
+# Generated from petcd/client/aio/recipes/service.py. Do not edit.
+# Edit that file, then run: ./dev exec python -m tools.generate_blocking
+"""The record of one service instance, shared by the registry and the balancer."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """One address where a service is found. `key` is that of its registration."""
+
+    name: str
+    address: str
+    metadata: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    key: str = ""
