@@ -28,6 +28,7 @@ from server_pair import Pair
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.connection import Stream
 from petcd.client.endpoint import parse_endpoint
+from petcd.transport.grpc_status import status_message
 from petcd.wire import auth as a
 from petcd.wire.codec import Message
 from petcd.wire.kv import RangeRequest, RangeResponse, TxnResponse
@@ -253,7 +254,7 @@ class PairWithUsers(Pair):
 def _of_watch(answer: WatchResponse) -> tuple[int, str]:
     """As an answer with that refusal."""
     reasons = {text: (code, text) for code, text in (DENIED, NO_USER)}
-    return reasons.get(answer.cancel_reason, (0, answer.cancel_reason))
+    return reasons.get(status_message(answer.cancel_reason), (0, answer.cancel_reason))
 
 
 def turn_on(pair: PairWithUsers) -> None:

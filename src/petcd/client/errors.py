@@ -15,7 +15,7 @@ users and scripts know them; anything else is shown with its code, as Go clients
 
 from __future__ import annotations
 
-from petcd.transport.grpc_status import CODE_NAMES
+from petcd.transport.grpc_status import status_text
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -58,8 +58,7 @@ class ClientError(Exception):
 
     def describe(self) -> str:
         """Code and text, as gRPC's status prints them."""
-        name = CODE_NAMES[self.code] if self.code < len(CODE_NAMES) else f"Code({self.code})"
-        return f"rpc error: code = {name} desc = {self.message}"
+        return status_text(self.code, self.message)
 
     def during(self, call: str, endpoint: str = "") -> Self:
         """The same error, which now tells what was tried, and where unless it knows that."""

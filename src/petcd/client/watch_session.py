@@ -26,6 +26,7 @@ from __future__ import annotations
 from collections import deque
 
 from petcd.client.errors import COMPACTED
+from petcd.transport.grpc_status import status_message
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event
 from petcd.wire.watch import (
@@ -79,6 +80,11 @@ class WatchUpdate:
         self.compact_revision = compact_revision
         self.canceled = canceled
         self.reason = reason
+
+    @property
+    def message(self) -> str:
+        """`reason` without the gRPC status prefix that etcd adds when it rejects a watch."""
+        return status_message(self.reason)
 
     @property
     def is_progress(self) -> bool:

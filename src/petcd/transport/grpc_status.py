@@ -73,6 +73,19 @@ _TIMEOUT_S_MAX: Final = 292.0 * 365 * 86400
 _PLAIN: Final = frozenset(range(0x20, 0x7F)) - {0x25}
 
 
+def status_text(code: int, message: str) -> str:
+    """Format a status as grpc-go prints it. etcd sends this form when it rejects a watch."""
+    name = CODE_NAMES[code] if code < len(CODE_NAMES) else f"Code({code})"
+    return f"rpc error: code = {name} desc = {message}"
+
+
+def status_message(text: str) -> str:
+    """Return the message of a `status_text`, or `text` itself if it does not have that form."""
+    if text.startswith("rpc error: code = ") and " desc = " in text:
+        return text.partition(" desc = ")[2]
+    return text
+
+
 def percent_encode(message: str) -> bytes:
     """`grpc-message` as it goes on the wire: UTF-8, printable ASCII but `%` as it is, the rest
     %XX."""

@@ -5,13 +5,14 @@ import pickle
 import pytest
 
 from petcd.client import errors as e
+from petcd.transport.grpc_status import CODE_NAMES
 
 
 def test_every_code_has_its_class() -> None:
     for code in range(1, 17):
         error = e.error_of(code, "text")
         assert error.code == code
-        assert type(error).__name__ == e.CODE_NAMES[code].replace("Canceled", "Cancelled")
+        assert type(error).__name__ == CODE_NAMES[code].replace("Canceled", "Cancelled")
 
 
 def test_texts_of_etcd_stand_alone_and_others_with_their_code() -> None:

@@ -285,8 +285,10 @@ def test_an_event_does_not_wait_for_the_stream_that_ended_behind_it(history, mon
     asyncio.run(main())
 
 
-def test_a_refused_watch_is_an_error(history) -> None:
-    history.refusal = e.PERMISSION_DENIED
+@pytest.mark.parametrize("prefix", ["", "rpc error: code = PermissionDenied desc = "])
+def test_a_rejected_watch_is_an_error(history, prefix) -> None:
+    """etcd 3.5.1 and petcd's release 37fcd43 send the reason without the prefix."""
+    history.refusal = prefix + e.PERMISSION_DENIED
 
     async def main() -> None:
         async with watches_of(history.server) as watches:

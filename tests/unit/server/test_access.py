@@ -35,6 +35,10 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 ALL = b"/etcdserverpb."
 DENIED, NOBODY = "etcdserver: permission denied", "etcdserver: user name is empty"
+# The `cancel_reason` of a watch that is not created.
+NOT_CREATED_DENIED = f"rpc error: code = PermissionDenied desc = {DENIED}"
+NOT_CREATED_NOBODY = f"rpc error: code = InvalidArgument desc = {NOBODY}"
+NOT_CREATED_TOKEN = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token"
 
 
 class Secured:
@@ -192,13 +196,13 @@ def watching(secured, user: str, *ranges: tuple[bytes, bytes]):
 def test_a_watch_is_refused_with_etcds_reasons(secured) -> None:
     stream = watching(secured, "ann", (b"a", b"d"), (b"a", b"\0"), (b"", b"\0"), (b"x", b""))
     answers = [created(stream) for _ in range(4)]
-    assert [answer.cancel_reason for answer in answers] == ["", DENIED, DENIED, ""]
+    assert [answer.cancel_reason for answer in answers] == ["", *[NOT_CREATED_DENIED] * 2, ""]
     assert [(answer.created, answer.canceled) for answer in answers[:2]] == [
         (True, False),
         (True, True),
     ]
     assert answers[1].watch_id == -1
-    for user, reason in (("", NOBODY), ("forged", "etcdserver: invalid auth token")):
+    for user, reason in (("", NOT_CREATED_NOBODY), ("forged", NOT_CREATED_TOKEN)):
         assert created(watching(secured, user, (b"a", b""))).cancel_reason == reason
 
 
@@ -241,7 +245,7 @@ def test_streams_that_outlive_their_token_get_nothing_new(secured) -> None:
         keeping.receive(5.0)
     create = WatchCreateRequest(key=b"a")
     watches.send(WatchRequest(create_request=create).encode())
-    assert created(watches).cancel_reason == "etcdserver: invalid auth token"
+    assert created(watches).cancel_reason == NOT_CREATED_TOKEN
     secured("Auth/RoleAdd", a.AuthRoleAddRequest(name="more"), "root")
     secured("KV/Put", PutRequest(key=b"x"), "root")
     heard = WatchResponse.decode(watches.receive(5.0))

@@ -21,6 +21,7 @@ from petcd.json_gateway.shapes import shape_of
 from petcd.json_gateway.writing import write_message
 from petcd.server.config.settings import default_config
 from petcd.server.listen_sockets import address_of
+from petcd.transport.grpc_status import status_message
 from petcd.transport.tls.contexts import TlsSettings
 from petcd.wire import auth as a
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
@@ -125,7 +126,7 @@ class World:
         except ClientError as error:
             return error.message
         if row.method == "Watch/Watch":
-            return WatchResponse.decode(answer).cancel_reason
+            return status_message(WatchResponse.decode(answer).cancel_reason)
         if row.method == "Lease/LeaseKeepAlive":
             assert LeaseKeepAliveResponse.decode(answer).TTL == 600
         return ""
@@ -148,7 +149,7 @@ class World:
         error = answer.get("error", "")
         if error and row.method in STREAMS:
             return error["message"]
-        return error or answer.get("result", {}).get("cancel_reason", "")
+        return error or status_message(answer.get("result", {}).get("cancel_reason", ""))
 
     def status(self, row: HttpRow, who: str) -> int:
         """The status of an answer over HTTP."""

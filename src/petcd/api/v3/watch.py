@@ -14,6 +14,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.watch_rights import WatchRights, range_to_watch
 from petcd.mvcc.watch_hub import WatchHub
+from petcd.transport.grpc_status import status_text
 from petcd.transport.http2.call import Call
 from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
@@ -119,7 +120,8 @@ class _Requests:
         def answer(refusal: Exception | None = None) -> None:
             self._is_asking = False
             call.identity = call.identity or call.context
-            self._stream.receive(request, "" if refusal is None else status_of(refusal)[1])
+            reason = "" if refusal is None else status_text(*status_of(refusal))
+            self._stream.receive(request, reason)
             if self._call.read_paused:
                 self._call.resume_reading()
             self._go_on()

@@ -288,7 +288,7 @@ class Watch(Generic[T]):
     async def _ended(self, end: WatchUpdate) -> None:
         """Begin anew behind a compaction, or raise why it is over."""
         if not end.compact_revision:
-            raise self._feed.watcher.fault or _error_of(end.reason)
+            raise self._feed.watcher.fault or _error_of(end.message)
         if self._reset is None:
             compacted = e.Compacted(e.COMPACTED)
             compacted.revision = end.compact_revision

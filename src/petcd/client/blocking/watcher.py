@@ -167,7 +167,7 @@ class Watcher:
     def _has_old_token(self, update: WatchUpdate) -> bool:
         """Whether a watch may have been refused for the stream's token alone: members look at that
         for each watch, and it may have expired."""
-        if not (self._persistent and self.channel.credentials and update.reason in _AUTH_ERRORS):
+        if not (self._persistent and self.channel.credentials and update.message in _AUTH_ERRORS):
             return False
         return update.watch.id is None and update.watch.refusals == 1
 

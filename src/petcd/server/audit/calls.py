@@ -22,7 +22,7 @@ from petcd.api.errors import INTERNAL, OK
 from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditLog
 from petcd.server.audit.long_answers import outline
-from petcd.transport.grpc_status import CANCELLED
+from petcd.transport.grpc_status import CANCELLED, status_message
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.auth import AuthenticateRequest
@@ -283,7 +283,7 @@ class AuditedWatches(AuditedStream):
             return
         told = WatchResponse.decode(response)
         if told.created:
-            self._answered(CANCELLED if told.canceled else OK, told.cancel_reason)
+            self._answered(CANCELLED if told.canceled else OK, status_message(told.cancel_reason))
 
 
 class AuditedRenewals(AuditedStream):
