@@ -78,6 +78,12 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
         UNAVAILABLE,
         "etcdserver: request timed out, possibly due to connection lost",
     ),
+    # No etcd client retries DATA_LOSS by itself.
+    member.ResponseLost: (
+        DATA_LOSS,
+        "petcd: the write was applied, but its response was lost because the member installed a "
+        "snapshot; do not retry the write",
+    ),
     member.NotLeader: (FAILED_PRECONDITION, "etcdserver: not leader"),
     member.NotEnoughStarted: (UNKNOWN, _NOT_ENOUGH_STARTED),
     member.Unhealthy: (UNAVAILABLE, "etcdserver: unhealthy cluster"),

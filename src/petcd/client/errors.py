@@ -35,6 +35,7 @@ INVALID_AUTH_TOKEN = "etcdserver: invalid auth token"
 AUTH_OLD_REVISION = "etcdserver: revision of auth store is old"
 ROOT_ROLE_NOT_GRANTED = "etcdserver: root user does not have root role"
 USER_EMPTY = "etcdserver: user name is empty"
+RESPONSE_LOST_PREFIX = "petcd: the write was applied, but its response was lost"
 NOT_SUPPORTED_FOR_LEARNER = "etcdserver: rpc not supported for learner"
 
 

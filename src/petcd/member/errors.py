@@ -42,6 +42,10 @@ class TimedOutByConnectionLoss(TimedOut):
     """The same, and this member was cut off from those who must take the request."""
 
 
+class ResponseLost(Exception):
+    """A write was applied, but a snapshot replaced the store before its response was complete."""
+
+
 class NotLeader(RequestRefused):
     """Only the leader can do this."""
 

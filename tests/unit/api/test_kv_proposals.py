@@ -3,8 +3,12 @@ outcome is told."""
 
 import pytest
 
+from petcd.api.errors import DATA_LOSS
 from petcd.api.v3.kv import KvService
-from petcd.mvcc.errors import Compacted
+from petcd.client.errors import RESPONSE_LOST_PREFIX
+from petcd.mvcc.errors import Compacted, StoreReplaced
+from petcd.mvcc.store import DeleteOutcome
+from petcd.mvcc.txn_answer import TxnResult
 from petcd.wire.hot import parse_internal
 from petcd.wire.kv import (
     CompactionRequest,
@@ -52,7 +56,7 @@ class FakeCall:
     text = identity = None
 
     def fail(self, code, text):
-        self.text = text
+        self.code, self.text = code, text
 
 
 @pytest.fixture
@@ -107,3 +111,19 @@ def test_who_compacts_what_is_compacted_waits_for_that_if_he_wants_it_physical(h
     assert call.text == "etcdserver: mvcc: required revision has been compacted"
     KvService(host).compact(call, CompactionRequest(revision=5).encode())
     assert len(host.when_done) == 1
+
+
+@pytest.mark.parametrize("method", ["delete_range", "txn"])
+def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_retries(host, method):
+    host.delete_answer_steps = host.txn_answer_steps = lambda outcome: None
+    host.drive = lambda steps, done, call: done(call, StoreReplaced())
+    if method == "txn":
+        host.outcome = TxnResult(2, True, b"", [object()])
+        request = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))])
+    else:
+        host.outcome = DeleteOutcome(2, 1, [], object())
+        request = DeleteRangeRequest(key=b"k", prev_kv=True)
+    call = FakeCall()
+    getattr(KvService(host), method)(call, request.encode())
+    assert call.code == DATA_LOSS
+    assert call.text.startswith(RESPONSE_LOST_PREFIX)

@@ -16,9 +16,9 @@ from petcd.api.v3.put_batches import PutBatches
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
 from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN
-from petcd.member.errors import NoSpace, RequestTooLarge
+from petcd.member.errors import NoSpace, RequestTooLarge, ResponseLost
 from petcd.member.quota import PUT_OVERHEAD_BYTES, puts_cost, txn_cost
-from petcd.mvcc.errors import Compacted, MvccError
+from petcd.mvcc.errors import Compacted, MvccError, StoreReplaced
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.store import DeleteOutcome, PutOutcome
 from petcd.mvcc.txn import delete_response
@@ -287,7 +287,7 @@ class KvService:
     def _answer_delete(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if isinstance(outcome, DeleteOutcome) and outcome.unread is not None:
-            self._host.drive(self._store.delete_answer_steps(outcome), self._answer_parts, call)
+            self._host.drive(self._store.delete_answer_steps(outcome), self._respond_applied, call)
         elif isinstance(outcome, DeleteOutcome):
             header = self._header(outcome.revision)
             call.reply(delete_response(header, outcome.deleted, outcome.prevs))
@@ -352,6 +352,10 @@ class KvService:
         call, request = context
         self._answer_parts(call, self._why_not_read(call, request) or outcome)
 
+    def _respond_applied(self, call: UnaryCall, outcome: object) -> None:
+        """Respond to an applied write. An error must not make the client retry the write."""
+        self._answer_parts(call, ResponseLost() if isinstance(outcome, StoreReplaced) else outcome)
+
     def _answer_parts(self, call: UnaryCall, outcome: object) -> None:
         if not isinstance(outcome, TxnReading):
             _fail(call, outcome)
@@ -366,7 +370,7 @@ class KvService:
         call, body = context
         if isinstance(outcome, TxnResult):
             if outcome.unread:
-                self._host.drive(self._store.txn_answer_steps(outcome), self._answer_parts, call)
+                self._host.drive(self._store.txn_answer_steps(outcome), self._respond_applied, call)
             else:
                 call.reply(outcome.encode(self._header(outcome.revision)))
         elif self._host.callers.were_others(call, outcome):

@@ -52,7 +52,8 @@ class Calls:
     def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
         """The error as the program gets it: what was tried, where, and whether it may have
         happened all the same."""
-        if isinstance(error, _LOST) and not call.reads and not error.unprocessed:
+        is_lost = isinstance(error, _LOST) or error.message.startswith(e.RESPONSE_LOST_PREFIX)
+        if is_lost and not call.reads and not error.unprocessed:
             unknown = e.OutcomeUnknown(error.explain(), error.code)
             unknown.endpoint = error.endpoint
             error = unknown
