@@ -103,7 +103,9 @@ BESIDES: dict[str, tuple[str, ...]] = {
         *("server.start.offline_checks", "server.start.opening"),
         *("storage.datadir", "storage.errors", "lease.errors"),
     ),
-    "petcd.cli.utl.take_over": ("server.start.take_over", "server.start.opening", "storage"),
+    "petcd.cli.utl.take_over": (
+        *("server.start.take_over", "server.start.opening", "storage", "transport.tls"),
+    ),
     "petcd.cli.serving": ("transport.event_loop",),
     "petcd.cli.etcd": ("server", "storage.errors"),
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),
@@ -137,7 +139,7 @@ EFFECT_BUILTINS = {"open", "input", "print", "exec", "eval", "__import__"}
 OUTSIDE_OF_PURE_ROOMS: dict[str, set[str]] = {"mvcc": {"sortedcontainers", "google_crc32c"}}
 OUTSIDE = {
     *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns"),
-    *("bcrypt", "cryptography", "jwt"),
+    *("bcrypt", "cryptography", "OpenSSL", "jwt"),
 }
 # Runs where there are these: in builds, in tests, and where somebody wants traces.
 OUTSIDE_OF_SERVERS = {
@@ -148,7 +150,7 @@ OUTSIDE_OF_SERVERS = {
     "petcd.cli.compiling.extensions": {"mypyc", "setuptools"},
     "petcd.cli.compiling.__main__": {"setuptools"},
 }
-NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "conftest"}
+NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "tools", "conftest"}
 
 ARCHITECTURE = ROOT / "docs" / "architecture.md"
 

@@ -121,7 +121,8 @@ def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_re
         host.outcome = TxnResult(2, True, b"", [object()])
         request = TxnRequest(success=[RequestOp(request_delete_range=DeleteRangeRequest(key=b"k"))])
     else:
-        host.outcome = DeleteOutcome(2, 1, [], object())
+        host.outcome = DeleteOutcome(2, 1, [])
+        host.outcome.unread = object()
         request = DeleteRangeRequest(key=b"k", prev_kv=True)
     call = FakeCall()
     getattr(KvService(host), method)(call, request.encode())
