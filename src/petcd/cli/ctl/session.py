@@ -63,6 +63,10 @@ class Session:
 
         return write
 
+    def warn(self, message: str) -> None:
+        """Print `Warning: <message>` to stderr."""
+        self.console.error_line(f"Warning: {message}")
+
     def prepare(self, known_variables: Sequence[str] = ()) -> None:
         """Read variables and global flags, once.  Raises CommandError or Ended."""
         if self._is_prepared:

@@ -93,7 +93,7 @@ class Dump:
 
     def __init__(self, file: BinaryIO, name: str) -> None:
         """Raises NoDump, OSError."""
-        self._file = file if file.seekable() else _kept(file)
+        self._file = seekable(file)
         self.name = name
         self.head = Head(3, 0, "")
         self.leases: dict[int, Lease] = {}
@@ -179,10 +179,13 @@ class Dump:
                 raise Damaged(f"lease {line.lease:x} is in no line before")
 
 
-def _kept(file: BinaryIO) -> BinaryIO:
-    kept = tempfile.TemporaryFile()  # noqa: SIM115
-    shutil.copyfileobj(file, kept)
-    return kept
+def seekable(file: BinaryIO) -> BinaryIO:
+    """Return `file`, or a temporary copy of its content if `file` is a pipe."""
+    if file.seekable():
+        return file
+    copy = tempfile.TemporaryFile()  # noqa: SIM115
+    shutil.copyfileobj(file, copy)
+    return copy
 
 
 def _from_utf_16(file: BinaryIO) -> Iterator[str]:

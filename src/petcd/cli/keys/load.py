@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Final
 
 from petcd.cli.commands import Command
@@ -23,12 +23,14 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys.etcdctl_json import LeasedKeys, open_dump
 from petcd.cli.keys.file import Dump, NoDump
 from petcd.cli.keys.lines import Pair
 from petcd.cli.keys.names import shown
 from petcd.client.errors import ClientError, PermissionDenied
 from petcd.client.results import KeyValue
 from petcd.client.transactions import Comparison, Key, Put, Txn
+from petcd.go_text.units import SECOND, DurationFault, parse_duration
 
 EXISTING: Final = ("keep", "replace", "fail")
 BATCH_BYTES: Final = 1 << 20
@@ -195,24 +197,43 @@ def run(session: Session) -> None:
     if existing not in EXISTING:
         text = f"--existing {existing}: it is one of {', '.join(EXISTING)}"
         raise CommandError(BAD_ARGUMENTS, text)
-    path = session.args[0]
+    path, leased_keys = session.args[0], _leased_keys(session.flags.string("leased-keys"))
     with ExitStack() as files:
         try:
             file = session.console.stdin
             if path != "-":
                 file = files.enter_context(open(path, "rb"))
-            dump = Dump(file, "standard input" if path == "-" else path)
+            dump, warnings = open_dump(
+                file,
+                "standard input" if path == "-" else path,
+                leased_keys=leased_keys,
+                allow_empty_values=session.flags.boolean("allow-empty-values"),
+            )
             files.callback(dump.close)
         except NoDump as error:
             raise CommandError(ERROR, f"{error}\nnothing was written") from None
         except OSError as error:
             raise CommandError(IO_ERROR, f"{path}: {error.strerror or error}") from None
+        for warning in warnings:
+            session.warn(warning)
         if dump.head.api == 2:
             from petcd.cli.keys.nodes import load_nodes
 
             load_nodes(session, dump, existing)
             return
         _load(session, dump, existing)
+
+
+def _leased_keys(text: str) -> LeasedKeys:
+    """Parse the value of `--leased-keys`. Raises CommandError."""
+    modes: dict[str, LeasedKeys] = {"fail": "fail", "skip": "skip", "permanent": "permanent"}
+    if text in modes:
+        return modes[text]
+    with suppress(DurationFault):
+        if (ttl_s := parse_duration(text) // SECOND) > 0:
+            return ttl_s
+    expected = "fail, skip, permanent or a TTL of at least 1s"
+    raise CommandError(BAD_ARGUMENTS, f"invalid --leased-keys {text!r}: expected {expected}")
 
 
 def _load(session: Session, dump: Dump, existing: str) -> None:
@@ -271,28 +292,34 @@ LOAD = Command(
     "load [options] <file>",
     run,
     """
-Writes the keys of a `petcd dump` into the cluster, petcd's or etcd's.  Nothing is written before
-every line of the file has been checked.
+Writes the keys in <file> to a petcd or etcd cluster. <file> is the output of `petcd dump` or of
+`etcdctl get -w json`; "-" is standard input. The whole file is validated before the first write.
 
-Keys that exist with the same value and lease are left alone.  For the others --existing decides:
-with `fail` nothing is written when there is one, `keep` and `replace` do what they say.
+Keys that already exist with the same value and lease are left unchanged. If a key exists with a
+different value or lease, --existing decides: "fail" aborts before writing anything, "keep" keeps
+the cluster's value, and "replace" overwrites it.
 
-Leases are made anew with their IDs and their whole time.  When the command ends early, the same
-command goes on.""",
+Leases in a dump are recreated with their original IDs and full TTLs. etcdctl does not export
+TTLs, so its output needs --leased-keys if any key has a lease.
+
+If a load is interrupted, run the same command again to resume it.""",
     (
-        ("% load --dry-run monday.jsonl", "what would happen"),
-        ("% load --existing=keep monday.jsonl", "only keys that are missing"),
-        ("zcat app.jsonl.gz | % load -", "from standard input"),
+        ("% load --dry-run monday.jsonl", "preview the changes"),
+        ("% load --existing=keep monday.jsonl", "load only the missing keys"),
+        ("zcat app.jsonl.gz | % load -", "read from standard input"),
+        ("etcdctl get --prefix /app/ -w json | % load --leased-keys=skip -", "load etcdctl output"),
     ),
     (
+        Flag("existing", STRING, "fail", "action for conflicting keys: fail, keep or replace"),
+        Flag("dry-run", BOOL, False, "print the key counts without writing anything"),
+        Flag("from-line", UINT, 0, "resume at this line number, as printed by an interrupted load"),
+        Flag("max-txn-ops", UINT, 128, "maximum number of keys per transaction"),
         Flag(
-            "existing",
+            "leased-keys",
             STRING,
             "fail",
-            "keys that are there with another value: keep, replace, fail",
+            "action for leased keys in etcdctl output: fail, skip, permanent, or a TTL (60s)",
         ),
-        Flag("dry-run", BOOL, False, "write nothing, show the numbers"),
-        Flag("from-line", UINT, 0, "leave out the keys before this line"),
-        Flag("max-txn-ops", UINT, 128, "most keys in one transaction"),
+        Flag("allow-empty-values", BOOL, False, "accept etcdctl output whose values are all empty"),
     ),
 )

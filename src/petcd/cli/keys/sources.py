@@ -9,6 +9,7 @@ from typing import Final, NamedTuple
 
 from petcd.cli.ctl.session import Session
 from petcd.cli.keys.cluster import Cluster
+from petcd.cli.keys.etcdctl_json import open_dump
 from petcd.cli.keys.file import Dump, NoDump
 from petcd.cli.keys.lines import Node, Pair
 from petcd.cli.keys.snapshots import read_snapshot
@@ -38,9 +39,11 @@ def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> S
     """
     if os.path.exists(text):
         file = files.enter_context(open(text, "rb"))  # noqa: SIM115
-        if file.peek(3).startswith(_DUMP_STARTS):
-            dump = Dump(file, text)
+        if file.peek(3).lstrip().startswith(_DUMP_STARTS):
+            dump, warnings = open_dump(file, text, leased_keys="permanent", allow_empty_values=True)
             files.callback(dump.close)
+            for warning in warnings:
+                session.warn(warning)
             return Side(text, dump.head.revision, dump.head.api, _dumped(dump, prefix))
         if not file.seekable():
             raise NoDump(f"{text} is no dump; a snapshot has to be a file")
