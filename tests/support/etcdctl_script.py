@@ -2,6 +2,8 @@
 
 from etcdctl_runs import FOLLOW, HELP, Step
 
+# The patch version, and the last line, which only petcd prints.
+VERSIONS = (r"3\.5\.\d+", r"(?<=API version: 3\.5)\n(petcd version: .*\n)?")
 HIDE_TTL = (r"remaining\(\d+s\)", r'"ttl":\d+', r'"TTL" : \d+')
 HIDE_STATUS = (
     r'"version":"[^"]*"',
@@ -19,8 +21,8 @@ DEAD = {"ETCDCTL_ENDPOINTS": "127.0.0.1:1"}
 SOON = "--command-timeout=300ms"
 
 PROGRAM = [
-    Step("version", hide=(r"3\.5\.\d+",)),
-    Step("version extra words", hide=(r"3\.5\.\d+",)),
+    Step("version", hide=VERSIONS),
+    Step("version extra words", hide=VERSIONS),
     Step("get --help", kind=HELP),
     Step("get a b c -h", kind=HELP),
     Step("help put", kind=HELP),
@@ -77,7 +79,7 @@ SETTINGS = [
     Step("get s1", env={"ETCDCTL_HEX": "true"}),
     Step("get s1", env={"ETCDCTL_HEX": ""}),
     Step("get s1 --hex", env={"ETCDCTL_HEX": ""}),
-    Step("version", env={"ETCDCTL_NOPE": "1"}, hide=(r"3\.5\.\d+",)),
+    Step("version", env={"ETCDCTL_NOPE": "1"}, hide=VERSIONS),
     Step("get s1", env={"ETCDCTL_API": "3"}),
     Step("get s1", env={"ETCDCTL_API": "4"}),
     Step("get s1 --debug"),

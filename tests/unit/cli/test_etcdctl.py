@@ -9,11 +9,13 @@ from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import ROOT
 from petcd.cli.flags import FlagSet
-from petcd.version import ETCD_VERSION
+from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 
 def test_version_is_two_lines(etcdctl) -> None:
-    assert etcdctl("version").out == f"etcdctl version: {ETCD_VERSION}\nAPI version: 3.5\n"
+    assert etcdctl("version").out == (
+        f"etcdctl version: {ETCD_VERSION}\nAPI version: 3.5\npetcd version: {PETCD_VERSION}\n"
+    )
 
 
 def test_without_a_command_the_help_is_shown(etcdctl) -> None:
