@@ -6,7 +6,7 @@ import time
 from typing import Final
 
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl.progress import Progress, terminal_columns
+from petcd.cli.ctl.progress import KEYS, Progress, terminal_columns
 
 STDOUT: Final = 1
 STDERR: Final = 2
@@ -18,16 +18,18 @@ STEPS: Final = 1_000
 class Bar:
     """A bar up to `total`; without one, the number of steps so far.
 
-    `beside_lines`: the command prints lines meanwhile, between which a bar would be a nuisance.
+    `prints_lines`: the command prints lines meanwhile, between which a bar would be a nuisance.
     """
 
-    def __init__(self, console: Console, total: int = 0, *, beside_lines: bool = False) -> None:
-        hidden = beside_lines and terminal_columns(STDOUT)
+    def __init__(
+        self, console: Console, total: int = 0, unit: str = KEYS, *, prints_lines: bool = False
+    ) -> None:
+        hidden = prints_lines and terminal_columns(STDOUT)
         self._columns = 0 if hidden else terminal_columns(STDERR)
         self._console = console
         self._total = total
         self._progress = Progress(
-            console=console, total=total, columns=self._columns, beside_output=True
+            console=console, total=total, unit=unit, columns=self._columns, on_stderr=True
         )
         self._started = self._shown = time.monotonic()
         self._steps = 0
@@ -47,7 +49,7 @@ class Bar:
         if self._total:
             self._progress.show(done, now - self._started)
         else:
-            self._console.write_error(f"\r {done:,} ".encode())
+            self._console.write_error(f"\r {done:,} {self._progress.unit} ".encode())
 
     def finish(self) -> None:
         """Wipe the line, before what the command has to say."""

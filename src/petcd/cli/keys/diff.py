@@ -46,7 +46,7 @@ def run(session: Session) -> None:
 def _compare(session: Session, left: Side, right: Side) -> bool:
     """Print how they differ; whether they do."""
     console, flags = session.console, session.flags
-    bar = Bar(console, beside_lines=not flags.boolean("quiet"))
+    bar = Bar(console, prints_lines=not flags.boolean("quiet"))
     counts = [0, 0, 0]
     for each in differences(left.pairs, right.pairs, bar.step):
         if not any(counts) and not flags.boolean("quiet"):

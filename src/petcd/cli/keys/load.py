@@ -19,6 +19,7 @@ from typing import Final
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, IO_ERROR, CommandError
+from petcd.cli.ctl.progress import BYTES
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
@@ -270,7 +271,7 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
     batches = Batches(
         dump, ops_max=flags.integer("max-txn-ops"), first_line=flags.integer("from-line")
     )
-    bar = Bar(session.console, dump.size)
+    bar = Bar(session.console, dump.size, BYTES)
     try:
         for batch in batches:
             loader.put(batch)

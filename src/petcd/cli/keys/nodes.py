@@ -12,6 +12,7 @@ from contextlib import closing, contextmanager
 from typing import Final
 
 from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.progress import BYTES
 from petcd.cli.ctl.session import Session
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.file import Dump
@@ -80,7 +81,7 @@ def load_nodes(session: Session, dump: Dump, existing: str) -> None:
 def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
     flags = session.flags
     counts = dict.fromkeys(("new", "replaced", "there already", "kept as they were"), 0)
-    bar = Bar(session.console, dump.size)
+    bar = Bar(session.console, dump.size, BYTES)
     number = 0
     try:
         there = _there(keys, "/", session.timeout_s)
