@@ -18,14 +18,14 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import redirect_stdout
 from textwrap import dedent
 
-from petcd.cli import compile, console, etcd, etcdctl, etcdutl, init, petcd, render
+from petcd.cli import etcd, etcdctl, etcdutl
 from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.table import ROOT as API_3
 from petcd.cli.ctl2.table import ROOT as API_2
 from petcd.cli.etcd_help import USAGE, flag_help
-from petcd.cli.keys import program as keys
-from petcd.cli.keys.table import ROOT as FOR_KEYS
+from petcd.cli.keys import program as petcd
+from petcd.cli.keys.table import ROOT as PETCD
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.version import PETCD_VERSION
 
@@ -49,7 +49,7 @@ def pages() -> dict[str, str]:
         "etcd": page("etcd", USAGE + flag_help(), _parts_of_etcd()),
         "etcdctl": page("etcdctl", _help(etcdctl.run), _parts_of_etcdctl()),
         "etcdutl": page("etcdutl", _help(etcdutl.run), _below(etcdutl.run, ETCDUTL, "etcdutl")),
-        "petcd": page("petcd", petcd.usage(), _parts_of_petcd()),
+        "petcd": page("petcd", _help(petcd.run), _below(petcd.run, PETCD, "petcd")),
     }
 
 
@@ -81,15 +81,6 @@ def _printed(run: Callable[[list[str]], int], *words: str) -> str:
 def _parts_of_etcd() -> Texts:
     yield "etcd gateway start", _printed(etcd.run, "gateway", "start")
     yield "etcd grpc-proxy start", _printed(etcd.run, "grpc-proxy", "start")
-
-
-def _parts_of_petcd() -> Texts:
-    """The commands that have no page of their own."""
-    for command in (init, render, console, compile):
-        yield command.__name__.replace(".cli.", " "), _printed(command.run)
-    yield from _below(keys.run, FOR_KEYS, "petcd")
-    _, heading, options = _help(keys.run).partition("OPTIONS:\n")
-    yield "OPTIONS OF ALL COMMANDS FOR KEYS", heading + options
 
 
 def _parts_of_etcdctl() -> Texts:

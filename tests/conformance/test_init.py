@@ -15,10 +15,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from petcd_commands import run_init as run
 from steady_clients import PUT, TIMEOUT_S, Clients, spaced_ports
 
 from bench.servers import real_etcd
-from petcd.cli.init import run
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint

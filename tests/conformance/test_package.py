@@ -17,7 +17,7 @@ from package import deb, man_pages, rpm, tree
 from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode
 from package.tree import Contents
 from petcd.cli.compiling.wheel import description, pack
-from petcd.cli.petcd import COMMANDS, FOR_KEYS
+from petcd.cli.keys.table import ROOT as PETCD
 from petcd.cluster_files.systemd_files import STATE_DIR
 from petcd.server.config.settings import load_config
 from petcd.version import PETCD_VERSION
@@ -190,9 +190,9 @@ def test_man_shows_the_help(contents: Contents, program: str) -> None:
     assert done.stdout.startswith(f"{program.upper()}(1)") and not done.stderr
 
 
-def test_man_petcd_has_every_command_without_a_page_of_its_own() -> None:
-    page, others = man_pages.pages()["petcd"], {"server", "ctl", "utl"}
-    for name in {*COMMANDS, *FOR_KEYS} - others:
+def test_man_petcd_has_every_command() -> None:
+    page = man_pages.pages()["petcd"]
+    for name in [entry.name for entry in PETCD.entries]:
         assert re.search(f'^\\.SH "petcd {name}[ "]', page, re.MULTILINE), name
 
 

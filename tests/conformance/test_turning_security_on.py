@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 import yaml
+from petcd_commands import run_init as petcd_init
 from steady_clients import TIMEOUT_S, Clients, spaced_ports
 
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
-from petcd.cli.init import run as petcd_init
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import parse_endpoint

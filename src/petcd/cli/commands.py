@@ -42,7 +42,7 @@ class Command:
     own flags, `run` what it does.  `run` gets the invocation (the command set's own type).
     """
 
-    __slots__ = ("description", "examples", "flags", "run", "usage")
+    __slots__ = ("description", "examples", "flag_error_code", "flags", "run", "usage")
 
     def __init__(
         self,
@@ -51,7 +51,10 @@ class Command:
         description: str = "",
         examples: Sequence[tuple[str, str]] = (),
         flags: Sequence[Flag] = (),
+        *,
+        flag_error_code: int = 1,
     ) -> None:
+        self.flag_error_code = flag_error_code
         self.usage = usage
         self.run = run
         self.description = description
@@ -62,12 +65,19 @@ class Command:
 class Entry:
     """A command's place in the table.  `where` is `module:NAME` of its `Command`."""
 
-    __slots__ = ("name", "summary", "where")
+    __slots__ = ("inherits", "name", "summary", "where")
 
-    def __init__(self, name: str, summary: str, where: str) -> None:
+    def __init__(
+        self, name: str, summary: str, where: str, *, inherits: tuple[str, ...] | None = None
+    ) -> None:
+        self.inherits = inherits
         self.name = name
         self.summary = summary
         self.where = where
+
+    def accepted(self, flags: Sequence[Flag]) -> list[Flag]:
+        """Return the group flags in `flags` that this command inherits."""
+        return [flag for flag in flags if self.inherits is None or flag.name in self.inherits]
 
     def load(self) -> Command:
         """Import the command's module."""
@@ -108,6 +118,12 @@ class UnknownCommand(Exception):
     """A first word that names nothing; the text may suggest what was meant."""
 
 
+class UsageError(Exception):
+    """The arguments of a `petcd` subcommand are invalid. The message gets a pointer to `--help`."""
+
+    EXIT_CODE = 2
+
+
 class Found:
     """What a command line names: the path from the root, and the words that are left."""
 
@@ -128,7 +144,12 @@ class Found:
 
     def inherited(self) -> list[Flag]:
         """Flags from the groups above the target."""
-        return [flag for node in self.path[:-1] if isinstance(node, Group) for flag in node.flags]
+        flags = [flag for node in self.path[:-1] if isinstance(node, Group) for flag in node.flags]
+        return self.target.accepted(flags) if isinstance(self.target, Entry) else flags
+
+    def command_line(self) -> str:
+        """Return the full name, including the program: `etcdctl lease grant`."""
+        return " ".join([node.name for node in self.path])
 
     def title(self) -> str:
         """Name without the program: `lease grant`; the program's for the root."""
@@ -155,6 +176,38 @@ def find(root: Group, words: Sequence[str]) -> Found:
         if isinstance(child, Group):
             known += child.flags
     return Found(path, left)
+
+
+def find_strictly(root: Group, words: Sequence[str]) -> Found:
+    """Like `find`, but raise UnknownCommand for an unknown subcommand at any level.
+
+    Top-level commands cannot be abbreviated. The error is one line and suggests similar names.
+    """
+    position = _first_argument(words, [HELP, *root.flags])
+    if position is not None and all(entry.name != words[position] for entry in root.entries):
+        raise UnknownCommand(_suggestion(root, root.name, words[position]))
+    found = find(root, words)
+    if isinstance(found.target, Group):
+        position = _first_argument(found.words, [HELP, *found.inherited(), *found.target.flags])
+        if position is not None:
+            word = found.words[position]
+            raise UnknownCommand(_suggestion(found.target, found.command_line(), word))
+    return found
+
+
+def _suggestion(group: Group, command_line: str, word: str) -> str:
+    """Return the error for an unknown subcommand of `group`, with the closest names."""
+    similar = [entry.name for entry in group.entries if word and _is_similar(word, entry.name)]
+    closest = sorted(similar, key=lambda name: _distance(word.lower(), name))
+    nested = [
+        f"{entry.name} {word}"
+        for entry in group.entries
+        if isinstance(entry, Group) and any(child.name == word for child in entry.entries)
+    ]
+    text = f"unknown command {quote(word)} for {quote(command_line)}"
+    if names := nested or closest:
+        return f"{text}; did you mean {' or '.join([quote(name) for name in names])}?"
+    return f"{text}; see '{command_line} --help'"
 
 
 def _first_argument(words: Sequence[str], known: Sequence[Flag]) -> int | None:

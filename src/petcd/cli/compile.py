@@ -1,89 +1,91 @@
-"""`petcd compile`: has the hot modules compiled, which roughly halves what a request costs.
+"""`petcd compile`: compiles the hot modules with mypyc, which about halves the cost of a request.
 
-A compiled copy of the installed petcd becomes a wheel, and pip puts it in place of the plain one.
-`--into DIR` leaves the installation alone and makes a compiled copy in DIR, for PYTHONPATH.
+By default, the command builds a wheel from a compiled copy of the installed petcd, and pip installs
+that wheel. `--into DIR` leaves the installation unchanged and writes a compiled copy to DIR, for
+use with PYTHONPATH.
 """
 
 import os
 import shutil
-import signal
-import sys
 import tempfile
-from collections.abc import Sequence
 from pathlib import Path
 
+from petcd.cli.commands import Command, UsageError
 from petcd.cli.compiling.build import CannotCompile, check_compiler, compile_copy
 from petcd.cli.compiling.hot_modules import are_compiled
 from petcd.cli.compiling.wheel import description, install, installed, pack
-from petcd.cli.flags import HELP, STRING, Flag, FlagError, FlagSet
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import STRING, Flag
 
 PACKAGE = Path(__file__).parents[1]
-FLAGS = (Flag("into", STRING, "", "make a compiled copy in this directory, for PYTHONPATH"),)
-USAGE = """usage: petcd compile [flags]
-
-Compiles the modules of petcd that work for every request. Needs a C compiler.
-
-"""
 
 
-def run(words: Sequence[str]) -> int:
-    """Run `petcd compile WORDS`; returns the exit code."""
-    flags = FlagSet([*FLAGS, HELP])
+def run(session: Session) -> None:
+    """Compile the installed petcd in place, or into the directory given by `--into`."""
+    if session.args:
+        raise UsageError(f"unexpected argument {session.args[0]!r}")
     try:
-        flags.parse(words)
-        if flags.args:
-            raise ValueError(f"compile takes no arguments, got {flags.args[0]!r}")
-    except (FlagError, ValueError) as error:
-        sys.stderr.write(f"petcd: {error}\n")
-        return 2
-    if flags.boolean("help"):
-        sys.stdout.write(USAGE + "".join(f"  --{flag.name}  {flag.usage}\n" for flag in FLAGS))
-        return 0
-    try:
-        if flags.string("into"):
+        if into := session.flags.string("into"):
             check_compiler()
-            make_copy(PACKAGE, Path(flags.string("into")).resolve())
+            make_copy(PACKAGE, Path(into).resolve())
         elif are_compiled():
-            print("petcd is compiled already")
+            session.console.line("petcd is already compiled")
         else:
             replace_installed()
+            session.console.line("petcd is compiled; restart members to use the compiled modules")
     except CannotCompile as error:
-        sys.stderr.write(f"petcd: {error}\n")
-        return 1
+        raise CommandError(ERROR, str(error)) from None
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        raise CommandError(ERROR, f"{where}{(error.strerror or str(error)).lower()}") from None
     except KeyboardInterrupt:
-        sys.stderr.write("\npetcd: interrupted; nothing has changed\n")
-        return 130
-    return 0
+        session.console.error_line("")  # ends the progress line
+        raise CommandError(130, "interrupted; nothing was changed") from None
 
 
-def make_copy(source: Path, folder: Path) -> None:
-    """The copy has its name only when it is whole. It replaces an older one and nothing else."""
-    if folder.exists() and any(folder.iterdir()) and not any(folder.glob("*__mypyc.*")):
-        raise CannotCompile(f"{folder} holds something else; name a new directory")
-    work = folder.with_name(f".{folder.name}.part")
+def make_copy(source: Path, directory: Path) -> None:
+    """Compile `source` in a temporary directory, then rename that to `directory`.
+
+    Raises CannotCompile if `directory` contains anything but an earlier compiled copy.
+    """
+    if directory.exists() and any(directory.iterdir()) and not any(directory.glob("*__mypyc.*")):
+        raise CannotCompile(f"{directory} contains other files; pass a new directory to --into")
+    work = directory.with_name(f".{directory.name}.part")
     shutil.rmtree(work, ignore_errors=True)
     try:
         work.mkdir(parents=True)
         compile_copy(source, work)
-        shutil.rmtree(folder, ignore_errors=True)
-        os.rename(work, folder)
+        shutil.rmtree(directory, ignore_errors=True)
+        os.rename(work, directory)
     finally:
         shutil.rmtree(work, ignore_errors=True)
 
 
 def replace_installed() -> None:
-    """What runs already goes on with the plain modules until it is started again."""
+    """Replace the installed petcd with a compiled build.
+
+    Running processes keep using the uncompiled modules until they restart.
+    """
     plain = installed()
     check_compiler()
-    with tempfile.TemporaryDirectory(prefix="petcd-compile-") as folder:
-        work = Path(folder, "work")
+    with tempfile.TemporaryDirectory(prefix="petcd-compile-") as directory:
+        work = Path(directory, "work")
         work.mkdir()
         compile_copy(PACKAGE, work)
-        install(pack(work, description(plain), Path(folder)))
-    print("petcd is compiled; members use it from their next start")
+        install(pack(work, description(plain), Path(directory)))
 
 
-def main() -> int:
-    """Entry point; returns the exit code."""
-    signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))  # cleans up
-    return run(sys.argv[1:])
+COMPILE = Command(
+    "compile",
+    run,
+    """
+Compiles the modules on the request hot path with mypyc, which roughly doubles throughput. Requires
+a C compiler.""",
+    (
+        ("% compile", "replace the installed petcd with a compiled build"),
+        ("% compile --into ./compiled", "leave the installation unchanged"),
+    ),
+    (Flag("into", STRING, "", "write a compiled copy to this directory, for use with PYTHONPATH"),),
+    flag_error_code=UsageError.EXIT_CODE,
+)

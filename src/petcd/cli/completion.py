@@ -40,7 +40,7 @@ def places(node: Group | Entry, above: Sequence[Flag] = (), path: str = "") -> I
     """Every place below a group, itself first."""
     if isinstance(node, Entry):
         own = node.load().flags
-        yield Place(path, [], _flags((*own, HELP, *above)))
+        yield Place(path, [], _flags((*own, HELP, *node.accepted(above))))
         return
     flags = (*node.flags, *above)
     children = [(child.name, child.summary) for child in node.entries]

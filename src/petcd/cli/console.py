@@ -1,80 +1,69 @@
-"""`petcd console`: a page on this machine to look at any cluster, and to change what it holds."""
+"""`petcd console`: serves a local web console for any petcd or etcd cluster."""
 
-import os
-import sys
-from collections.abc import Sequence
-
-from petcd.cli.flags import BOOL, HELP, STRING, Flag, FlagError, FlagSet
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.cli.serving import serve
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.client.errors import InvalidArgument
 from petcd.client.settings import DEFAULT_ENDPOINT, Tls, client_tls, endpoints_of
-from petcd.console.standalone import Standalone
+from petcd.console.standalone import DIAL_TIMEOUT_S, Standalone
 from petcd.server.log import Logger
 
-FLAGS = (
-    Flag("endpoints", STRING, "", "members, as HOST:PORT or URLs, with commas between"),
-    Flag("listen-addr", STRING, "127.0.0.1:2378", "where the page is served"),
-    Flag("read-only", BOOL, False, "refuse everything that would change the cluster"),
-    Flag("cacert", STRING, "", "authorities that members are checked against"),
-    Flag("cert", STRING, "", "certificate shown to members"),
-    Flag("key", STRING, "", "its key"),
-    Flag("insecure-skip-tls-verify", BOOL, False, "do not check members' certificates (for tests)"),
-)
-USAGE = """usage: petcd console [--endpoints HOST:PORT,...] [flags]
 
-Serves a page on this machine that shows a cluster of petcd or etcd and changes what it holds, and
-prints its address. Ctrl-C ends it. Members of petcd serve the same page themselves, at /console.
-
-"""
-
-
-def main() -> int:
-    """Entry point; returns the exit code."""
-    return run(sys.argv[1:])
-
-
-def run(words: Sequence[str]) -> int:
-    """Run `petcd console WORDS`; returns the exit code."""
-    flags = FlagSet([*FLAGS, HELP])
+def run(session: Session) -> None:
+    """Serve the console until SIGINT or SIGTERM."""
+    if session.args:
+        raise UsageError(f"unexpected argument {session.args[0]!r}")
     try:
-        flags.parse(words)
-        if flags.boolean("help"):
-            lines = [f"  --{flag.name:<26} {flag.usage}\n" for flag in FLAGS]
-            sys.stdout.write(USAGE + "".join(lines))
-            return 0
-        if flags.args:
-            raise FlagError(f"unknown argument {flags.args[0]!r}")
-        console = console_of(flags)
-    except (FlagError, InvalidArgument, ValueError) as error:
-        sys.stderr.write(f"petcd: {error}; see petcd console --help\n")
-        return 2
+        console = console_of(session)
+    except (InvalidArgument, ValueError) as error:
+        raise UsageError(str(error)) from None
+
+    def announce() -> None:
+        session.console.line(f"Open {console.address}")
+        session.console.flush()
+
     try:
-        serve(console, _log(), lambda: print(f"Open {console.address}", flush=True))
+        serve(console, _log(), announce)
     except OSError as error:
-        where = flags.string("listen-addr")
-        sys.stderr.write(f"petcd: cannot listen on {where}: {(error.strerror or error)}\n")
-        return 1
-    return 0
+        where = session.flags.string("listen-addr")
+        raise CommandError(ERROR, f"cannot listen on {where}: {error.strerror or error}") from None
 
 
-def console_of(flags: FlagSet) -> Standalone:
-    """What the flags ask for. Raises InvalidArgument, ValueError."""
-    files = {name: flags.string(name) for name in ("cert", "key")}
+def console_of(session: Session) -> Standalone:
+    """Build the console server from the flags and the `ETCDCTL_*` variables.
+
+    Raises InvalidArgument or ValueError for an invalid setting, and CommandError if DNS discovery
+    fails.
+    """
+    flags = session.flags
+    for name in ("endpoints", "cacert", "cert", "key"):
+        if not flags.get(name):
+            flags.unset(name)
+    # The flag implies TLS for endpoints without a scheme. As in etcdctl, its variable does not.
+    implies_tls = flags.boolean("insecure-skip-tls-verify")
+    texts = session.endpoint_texts
+    if not flags.given & {"endpoints", "discovery-srv"}:
+        texts = [DEFAULT_ENDPOINT]
     tls = Tls(
-        ca=flags.string("cacert"), verify=not flags.boolean("insecure-skip-tls-verify"), **files
+        ca=flags.string("cacert"),
+        cert=flags.string("cert"),
+        key=flags.string("key"),
+        server_name=session.server_name(),
+        verify=not flags.boolean("insecure-skip-tls-verify"),
     )
-    has_tls = bool(tls.ca or tls.cert or not tls.verify)
-    text = flags.string("endpoints") or os.environ.get("ETCDCTL_ENDPOINTS") or DEFAULT_ENDPOINT
-    endpoints = endpoints_of(text, tls if has_tls else None)
+    has_tls = implies_tls or tls.ca or tls.cert or not flags.boolean("insecure-transport")
+    endpoints = endpoints_of(texts, tls if has_tls else None)
     if any(endpoint.network != "tcp" for endpoint in endpoints):
-        raise ValueError("--endpoints: write members as HOST:PORT or URLs")
+        raise ValueError("invalid --endpoints: the console needs HOST:PORT or an HTTP(S) URL")
     try:
         host, port = split_host_port(flags.string("listen-addr"))
     except AddressError as error:
-        raise ValueError(f"--listen-addr: {error}") from None
+        raise ValueError(f"invalid --listen-addr: {error}") from None
     if not port.isdigit() or int(port) > 65535:
-        raise ValueError(f"--listen-addr: {port!r} is no port")
+        raise ValueError(f"invalid --listen-addr: {port!r} is not a port number")
     return Standalone(
         endpoints=endpoints,
         tls=client_tls(endpoints, tls),
@@ -82,8 +71,29 @@ def console_of(flags: FlagSet) -> Standalone:
         port=int(port),
         log=_log(),
         is_read_only=flags.boolean("read-only"),
+        dial_timeout_s=flags.seconds("dial-timeout") or DIAL_TIMEOUT_S,
     )
 
 
 def _log() -> Logger:
     return Logger(level="warn", style="console", outputs=("default",))
+
+
+CONSOLE = Command(
+    "console",
+    run,
+    """
+Serves a web console on this machine for browsing and editing a petcd or etcd cluster, and prints
+the URL to open. If authentication is enabled, log in on the page. Press Ctrl-C to stop.
+
+petcd members also serve the console themselves, at /console.""",
+    (
+        ("% console --endpoints 10.0.0.1:2379", "open a console for a remote cluster"),
+        ("% console --read-only", "browse the local cluster without allowing changes"),
+    ),
+    (
+        Flag("listen-addr", STRING, "127.0.0.1:2378", "HOST:PORT to serve the console on"),
+        Flag("read-only", BOOL, False, "reject all requests that would modify the cluster"),
+    ),
+    flag_error_code=UsageError.EXIT_CODE,
+)

@@ -26,6 +26,8 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import BinaryIO, NoReturn
 
+    from petcd.cli.ctl.session import Session
+
 SETS = ("", "2", "3")
 """Values of ETCDCTL_API."""
 ONLY_IN_SET_2 = frozenset(
@@ -147,16 +149,16 @@ def _run(root: Group, words: Sequence[str], env: Mapping[str, str], console: Con
         return SUCCESS
     if target.name == "help" and len(found.path) == 2:
         return _help(root, flags.args, console)
-    return _execute(command, flags, found, env, console)
-
-
-def _execute(
-    command: Command, flags: FlagSet, found: Found, env: Mapping[str, str], console: Console
-) -> int:
     from petcd.cli.ctl.session import Session
+
+    execute(command, Session(flags, found.inherited(), env, console))
+    return SUCCESS
+
+
+def execute(command: Command, session: Session) -> None:
+    """Run `command` and close `session`. Client errors are raised as CommandError."""
     from petcd.client.errors import ClientError
 
-    session = Session(flags, found.inherited(), env, console)
     try:
         command.run(session)
     except ClientError as error:
@@ -165,7 +167,6 @@ def _execute(
         raise CommandError(BAD_ARGUMENTS, "names and passwords must be valid UTF-8") from None
     finally:
         session.close()
-    return SUCCESS
 
 
 def _help(root: Group, topic: Sequence[str], console: Console) -> int:

@@ -111,6 +111,11 @@ class FlagSet:
         self.values[flag.name] = value
         self.given.add(flag.name)
 
+    def unset(self, name: str) -> None:
+        """Reset a flag to its default, as if it had not been given."""
+        self.values.pop(name, None)
+        self.given.discard(name)
+
     def get(self, name: str) -> Value:
         """The value, or the default."""
         value = self.values.get(name)

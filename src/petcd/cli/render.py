@@ -1,76 +1,76 @@
-"""`petcd render DIR`: write the files that run a member as a systemd service."""
+"""`petcd render DIR`: writes the files that run a member as a systemd service."""
 
 import os
 import shutil
 import sys
 from collections.abc import Sequence
 
-from petcd.cli.flags import HELP, STRING, Flag, FlagError, FlagSet
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.exits import ERROR, CommandError
+from petcd.cli.ctl.session import Session
+from petcd.cli.flags import STRING, Flag
 from petcd.cluster_files.addresses import Place
 from petcd.cluster_files.systemd_files import STATE_DIR, render
 
-FLAGS = (
-    Flag("data-dir", STRING, f"{STATE_DIR}default.etcd", "where members keep their data"),
-    Flag("program", STRING, "", "the etcd command (default: the one beside this program)"),
-    Flag("token", STRING, "etcd-cluster", "text that tells this cluster from others"),
-)
-
-USAGE = """usage: petcd render DIR [NAME=HOST ...] [flags]
-
-Writes a systemd unit, the user it runs as, and the environment file of a member into DIR; with
-several NAME=HOST one environment file for each of these members of a cluster.
-
-"""
-
 
 def places(words: Sequence[str]) -> list[Place]:
-    """Members from NAME=HOST; one on this machine when there are none. Raises ValueError."""
+    """Parse NAME=HOST arguments. Without any, return one member on localhost.
+
+    Raises ValueError for an invalid argument.
+    """
     found = []
     for word in words:
         name, equals, host = word.partition("=")
         if not (name and equals and host) or any(ch in word for ch in '/," '):
-            raise ValueError(f"expected NAME=HOST, not {word!r}")
+            raise ValueError(f"expected NAME=HOST, got {word!r}")
         if host.count(":") == 1:
-            raise ValueError(f"a host without a port, not {host!r}")
+            raise ValueError(f"expected a host without a port, got {host!r}")
         found.append(Place(name, host.strip("[]")))
     if len({place.name for place in found}) < len(found):
-        raise ValueError("two members have one name")
+        raise ValueError("member names must be unique")
     return found or [Place("default", "localhost")]
 
 
-def run(words: Sequence[str]) -> int:
-    """Run `petcd render WORDS`; returns the exit code."""
-    flags = FlagSet([*FLAGS, HELP])
+def run(session: Session) -> None:
+    """Write the files and print their paths."""
+    if not session.args:
+        raise UsageError("the output directory is missing")
     try:
-        flags.parse(words)
-        if flags.boolean("help"):
-            sys.stdout.write(USAGE)
-            for flag in FLAGS:
-                sys.stdout.write(f"  --{flag.name:<10} {flag.usage}\n")
-            return 0
-        if not flags.args:
-            raise ValueError("render needs a directory to write to")
-        members = places(flags.args[1:])
-    except (FlagError, ValueError) as error:
-        sys.stderr.write(f"petcd: {error}\n")
-        return 2
-    program = flags.string("program") or program_beside()
+        members = places(session.args[1:])
+    except ValueError as error:
+        raise UsageError(str(error)) from None
+    flags = session.flags
+    program = flags.string("program") or installed_etcd()
     data_dir, token = flags.string("data-dir"), flags.string("token")
     try:
-        for path in render(flags.args[0], members, program, data_dir, token):
-            print(path)
+        paths = render(session.args[0], members, program, data_dir, token)
     except OSError as error:
-        sys.stderr.write(f"petcd: {error.filename}: {(error.strerror or '').lower()}\n")
-        return 1
-    return 0
+        raise CommandError(ERROR, f"{error.filename}: {(error.strerror or '').lower()}") from None
+    for path in paths:
+        session.console.line(path)
 
 
-def main() -> int:
-    """Entry point; returns the exit code."""
-    return run(sys.argv[1:])
+def installed_etcd() -> str:
+    """Return the path of this installation's `etcd` command, or /usr/bin/etcd if it has none."""
+    path = os.path.join(os.path.dirname(sys.executable), "etcd")
+    return path if shutil.which(path) else "/usr/bin/etcd"
 
 
-def program_beside() -> str:
-    """The `etcd` of this installation, or where packages put it."""
-    beside = os.path.join(os.path.dirname(sys.executable), "etcd")
-    return beside if shutil.which(beside) else "/usr/bin/etcd"
+RENDER = Command(
+    "render <directory> [NAME=HOST ...]",
+    run,
+    """
+Writes a systemd unit, a sysusers file for the etcd user, and a member's environment file to the
+directory. With several NAME=HOST arguments, writes one environment file for each member of the
+cluster. Nothing outside the directory is changed.""",
+    (
+        ("% render ./systemd", "one member on this machine"),
+        ("% render ./systemd m1=10.0.0.1 m2=10.0.0.2 m3=10.0.0.3", "a three-member cluster"),
+    ),
+    (
+        Flag("data-dir", STRING, f"{STATE_DIR}default.etcd", "data directory of each member"),
+        Flag("program", STRING, "", "path of the etcd command (default: this installation's)"),
+        Flag("token", STRING, "etcd-cluster", "initial cluster token, unique to this cluster"),
+    ),
+    flag_error_code=UsageError.EXIT_CODE,
+)

@@ -59,7 +59,9 @@ class Standalone:
         port: int,
         log: Log,
         is_read_only: bool = False,
+        dial_timeout_s: float = DIAL_TIMEOUT_S,
     ) -> None:
+        self._dial_timeout_s = dial_timeout_s
         self._is_read_only = is_read_only
         self._urls = [
             one.text if "://" in one.text else f"http{'s' * one.tls}://{one.address}"
@@ -80,7 +82,7 @@ class Standalone:
     async def start(self) -> None:
         """Listen. Raises OSError."""
         loop = asyncio.get_running_loop()
-        self._connections = MemberConnections(Dialling(DIAL_TIMEOUT_S), self._tls)
+        self._connections = MemberConnections(Dialling(self._dial_timeout_s), self._tls)
         forwarding = self._way_to(self._urls)
         router = forwarded(forwarding)
         if self._is_read_only:

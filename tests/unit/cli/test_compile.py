@@ -8,8 +8,8 @@ import tomllib
 from pathlib import Path
 
 import pytest
+from petcd_commands import run_petcd
 
-from petcd.cli.compile import run
 from petcd.cli.compiling.build import TOOLS, complaint, share_done
 from petcd.cli.compiling.hot_modules import HOT, HOTTEST, hot_paths
 from petcd.cli.compiling.platform_tag import platform_tag
@@ -23,14 +23,14 @@ def test_without_a_compiler_it_says_what_to_install(
 ) -> None:
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.delenv("CC", raising=False)
-    assert run(["--into", str(tmp_path / "made")]) == 1
+    assert run_petcd(["compile", "--into", str(tmp_path / "made")]) == 1
     said = capsys.readouterr().err
     assert "no C compiler" in said and "install" in said and said.count("\n") == 1
     assert not list(tmp_path.iterdir())
 
 
 def test_a_checkout_is_sent_to_its_own_command(capsys: pytest.CaptureFixture[str]) -> None:
-    assert run([]) == 1
+    assert run_petcd(["compile"]) == 1
     assert "./dev compile" in capsys.readouterr().err
 
 
@@ -51,8 +51,8 @@ def test_it_replaces_no_directory_but_a_compiled_copy(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "thesis.txt").write_text("years of work")
-    assert run(["--into", str(tmp_path)]) == 1
-    assert "holds something else" in capsys.readouterr().err
+    assert run_petcd(["compile", "--into", str(tmp_path)]) == 1
+    assert "contains other files" in capsys.readouterr().err
     assert (tmp_path / "thesis.txt").exists()
 
 

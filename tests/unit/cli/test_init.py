@@ -12,9 +12,9 @@ import pytest
 import yaml
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
+from petcd_commands import run_init as run
 
 from petcd.cli.etcd import banner
-from petcd.cli.init import run
 from petcd.cluster_files import folder as folder_module
 from petcd.cluster_files.members import members_from
 from petcd.server.config.settings import load_config
@@ -284,11 +284,11 @@ def test_the_list_says_for_whom_and_until_when(
         (["--member=m=a:5,n=a:6"], "another member uses a:6, or the port next to it"),
         (["--client=a/b"], "a name has 1 to 64 letters"),
         (["--days=0"], "--days must be from 1 to 3650"),
-        (["--renew", "--new-ca"], "--renew and --new-ca are steps of their own"),
-        (["--renew", "--client=a"], "--client does not go with --renew"),
-        (["--all"], "--all goes with --renew"),
+        (["--renew", "--new-ca"], "--renew cannot be combined with --new-ca"),
+        (["--renew", "--client=a"], "--client cannot be combined with --renew"),
+        (["--all"], "--all requires --renew"),
         (["--renew"], "without --renew it would be"),
-        (["a", "b"], "expected one folder, not a b"),
+        (["a", "b"], "expected one directory, got a b"),
         (["--bits=1"], "unknown flag: --bits"),
     ],
     ids=lambda value: " ".join(value) if isinstance(value, list) else "",
@@ -336,8 +336,6 @@ def test_hosts_are_read_with_and_without_ports() -> None:
 
 
 def test_help_and_the_other_commands_do_not_wait_for_cryptography() -> None:
-    probe = "import sys; from petcd.cli.init import run; run(['--help']); print(*sys.modules)"
-    done = subprocess.run(
-        [sys.executable, "-c", probe], capture_output=True, text=True, check=True, timeout=60
-    )
-    assert "petcd init --renew" in done.stdout and "cryptography" not in done.stdout.split()
+    command = [sys.executable, "-X", "importtime", "-m", "petcd.cli.petcd", "init", "--help"]
+    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
+    assert "petcd init --renew" in done.stdout and "cryptography" not in done.stderr.split()

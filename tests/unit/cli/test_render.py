@@ -4,9 +4,9 @@ import shlex
 import subprocess
 
 import pytest
+from petcd_commands import run_petcd
 
-from petcd.cli.petcd import run as run_petcd
-from petcd.cli.render import places, run
+from petcd.cli.render import places
 from petcd.cluster_files.addresses import Place
 from petcd.cluster_files.systemd_files import environment_file, unit
 from petcd.server.config.flag_table import FLAGS
@@ -89,7 +89,7 @@ def test_files_are_written_where_asked_one_environment_for_each_member(tmp_path,
     members = {f"out/{word.partition('=')[0]}/etcd.conf" for word in ARTICLE}
     assert written == {"out/etcd.service", "out/etcd.sysusers", *members}
     assert len(capsys.readouterr().out.splitlines()) == len(written)
-    assert run([str(tmp_path / "one")]) == 0
+    assert run_petcd(["render", str(tmp_path / "one")]) == 0
     assert (tmp_path / "one" / "etcd.conf").exists()
 
 
@@ -102,17 +102,11 @@ def test_files_are_written_where_asked_one_environment_for_each_member(tmp_path,
 )
 def test_a_wrong_call_writes_nothing(words, tmp_path, monkeypatch, capsys):
     monkeypatch.chdir(tmp_path)
-    assert run(words) == 2
-    assert capsys.readouterr().err.startswith("petcd: ")
+    assert run_petcd(["render", *words]) == 2
+    assert capsys.readouterr().err.startswith("Error: ")
     assert not list(tmp_path.iterdir())
 
 
 def test_a_directory_that_cannot_be_made_is_told(capsys):
-    assert run(["/proc/nowhere"]) == 1
+    assert run_petcd(["render", "/proc/nowhere"]) == 1
     assert "/proc/nowhere" in capsys.readouterr().err
-
-
-def test_petcd_explains_itself(capsys):
-    assert run_petcd([]) == 0
-    assert "petcd render" in capsys.readouterr().out
-    assert run_petcd(["dance"]) == 2

@@ -1,23 +1,30 @@
 """`petcd console`: the page and the way to a cluster elsewhere, for those who have the key."""
 
 import asyncio
+import io
 import json
 import socket
 from http.client import HTTPConnection
 from urllib.parse import urlsplit
 
+from petcd_commands import run_petcd
+
 import petcd
 from petcd.cli import console
-from petcd.cli.flags import HELP, FlagSet
+from petcd.cli.ctl.console import Console
+from petcd.cli.flags import FlagSet
+from petcd.cli.keys.program import PetcdSession
+from petcd.cli.keys.table import ROOT
 from petcd.console import forwarding
 
 WHOLE = {"range_end": "AA==", "separator": "Lw==", "text": "YQ=="}
 
 
 def console_of(*words: str):
-    flags = FlagSet([*console.FLAGS, HELP])
+    flags = FlagSet([*ROOT.flags, *console.CONSOLE.flags])
     flags.parse(words)
-    return console.console_of(flags)
+    streams = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
+    return console.console_of(PetcdSession(flags, ROOT.flags, {}, streams))
 
 
 def ask(address: str, path: str, body: object = None, **headers: str) -> tuple[int, dict]:
@@ -165,10 +172,10 @@ def test_read_only_it_refuses_changes_whatever_the_page_does(petcd_server: petcd
 def test_what_cannot_be_used_is_said_in_a_line(capsys) -> None:
     for words, why in (
         (["--endpoints", "x:y"], "'y' is no port"),
-        (["--endpoints", "unix:/tmp/x"], "write members as HOST:PORT"),
+        (["--endpoints", "unix:/tmp/x"], "needs HOST:PORT"),
         (["--listen-addr", "nonsense"], "missing port"),
-        (["more"], "unknown argument 'more'"),
+        (["more"], "unexpected argument 'more'"),
     ):
-        assert console.run(words) == 2
+        assert run_petcd(["console", *words]) == 2
         error = capsys.readouterr().err
         assert why in error and error.count("\n") == 1

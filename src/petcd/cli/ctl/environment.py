@@ -56,6 +56,27 @@ def apply(
             log("warn", CALLER, "unrecognized environment variable", shown)
 
 
+def apply_as_defaults(
+    flags: FlagSet, inherited: Sequence[Flag], env: Mapping[str, str], known: Sequence[str]
+) -> list[str]:
+    """Set each inherited flag from its variable, unless the command line has set the flag.
+
+    Returns warnings for invalid values, and for variables that are not listed in `known` and
+    belong to no inherited flag.
+    """
+    warnings = []
+    for flag in inherited:
+        variable = variable_of(flag.name)
+        if env.get(variable) and flag.name not in flags.given:
+            try:
+                flags.set(flag, env[variable])
+            except ValueError as error:
+                warnings.append(f"ignoring invalid {variable}: {error}")
+    recognized = {API_VARIABLE, *known, *[variable_of(flag.name) for flag in inherited]}
+    unknown = [name for name in env if name.startswith(PREFIX) and name not in recognized]
+    return warnings + [f"ignoring unrecognized environment variable {name}" for name in unknown]
+
+
 def _refuse(variable: str, log: Log) -> None:
     message = (
         "conflicting environment variable is shadowed by corresponding command-line flag "

@@ -20,7 +20,7 @@ from petcd.client.blocking.credentials import Credentials
 from petcd.client.blocking.io import Io
 from petcd.client.endpoint import Endpoint, parse_endpoint
 from petcd.client.errors import ClientError
-from petcd.client.log import Log, log_line
+from petcd.client.log import Log, log_line, silent
 from petcd.wire.codec import DecodeError, Message
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
@@ -63,6 +63,14 @@ class Session:
 
         return write
 
+    def channel_log(self, logger: str) -> Log:
+        """Return the log for a channel's failed attempts. An empty `logger` discards them."""
+        return self.log(logger) if logger else silent
+
+    def read_variables(self, known_variables: Sequence[str]) -> None:
+        """Set the inherited flags from their `ETCDCTL_*` variables. Raises Ended on a conflict."""
+        environment.apply(self.flags, self.inherited, self.env, self.log(), known_variables)
+
     def warn(self, message: str) -> None:
         """Print `Warning: <message>` to stderr."""
         self.console.error_line(f"Warning: {message}")
@@ -73,7 +81,7 @@ class Session:
             return
         self._is_prepared = True
         flags = self.flags
-        environment.apply(flags, self.inherited, self.env, self.log(), known_variables)
+        self.read_variables(known_variables)
         if flags.boolean("debug"):
             self._show_flags()
         self._endpoints = self._discovered() if flags.string("discovery-srv") else []
@@ -82,7 +90,8 @@ class Session:
         for name in ("cert", "key", "cacert"):
             if name in flags.given and not flags.string(name):
                 raise CommandError(BAD_ARGUMENTS, f"empty string is passed to --{name} option")
-        self._credentials = self._read_credentials()
+        if "user" in flags.flags:
+            self._credentials = self._read_credentials()
         if "write-out" in flags.flags:
             format_, is_hex = flags.string("write-out"), flags.boolean("hex")
             self._printer = load_printer(format_, self.console, is_hex)
@@ -183,7 +192,7 @@ class Session:
             ),
             credentials=self._credentials,
             dial_timeout_s=self.flags.seconds("dial-timeout"),
-            log=self.log(logger) if logger else lambda *_: None,
+            log=self.channel_log(logger),
         )
         try:
             channel.log_in()
@@ -209,11 +218,11 @@ class Session:
         return (
             any(flags.string(name) for name in ("cert", "key", "cacert"))
             or not flags.boolean("insecure-transport")
-            or bool(self._server_name())
+            or bool(self.server_name())
             or self.endpoint_texts[0].startswith(("https://", "unixs:"))
         )
 
-    def _server_name(self) -> str:
+    def server_name(self) -> str:
         """Certificates of members that DNS names are for the domain, unless that is not asked."""
         flags = self.flags
         return "" if flags.boolean("insecure-discovery") else flags.string("discovery-srv")
@@ -232,7 +241,7 @@ class Session:
                 cert_file=flags.string("cert"),
                 key_file=flags.string("key"),
                 verify=not flags.boolean("insecure-skip-tls-verify"),
-                server_name=self._server_name(),
+                server_name=self.server_name(),
             )
         except TlsError as error:
             raise CommandError(BAD_ARGUMENTS, str(error)) from None

@@ -1,29 +1,120 @@
-"""Runs the commands for keys, found and run as etcdctl's are."""
+"""Finds and runs the subcommands of `petcd`.
+
+The subcommands share etcdctl's flag syntax, help layout and `ETCDCTL_*` variables. They differ
+from etcdctl, which must behave like etcd's, in three ways:
+
+* An unknown subcommand is an error at every level.
+* A flag overrides its environment variable. etcdctl rejects the combination.
+* A failure prints only `Error: <message>`, without the help text or JSON log lines.
+"""
 
 from __future__ import annotations
 
 import signal
+import sys
 from collections.abc import Mapping, Sequence
 from typing import Final, NoReturn
 
+from petcd.cli.commands import Entry, Found, Group, UnknownCommand, UsageError, find_strictly
+from petcd.cli.ctl import environment
 from petcd.cli.ctl.console import Console
-from petcd.cli.etcdctl import program, run_command
+from petcd.cli.ctl.exits import ERROR, SUCCESS, CommandError, Ended
+from petcd.cli.ctl.session import Session
+from petcd.cli.ctl.table import GLOBAL_FLAGS
+from petcd.cli.etcdctl import execute, program
+from petcd.cli.flags import HELP, FlagError, FlagSet
+from petcd.cli.keys.table import ROOT
+from petcd.client.log import Log, silent
+from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
 INTERRUPTED: Final = 130
-"""What shells see of programs that Ctrl-C has ended."""
+"""The exit code that shells report after Ctrl-C."""
+
+
+class PetcdSession(Session):
+    """A session in which flags override variables and failed attempts are not logged."""
+
+    def channel_log(self, logger: str) -> Log:
+        """Return a log that discards everything. The command's error reports the final failure."""
+        return silent
+
+    def read_variables(self, known_variables: Sequence[str]) -> None:
+        """Fill in the connection flags that the command line did not set."""
+        known = [*known_variables, *(environment.variable_of(flag.name) for flag in GLOBAL_FLAGS)]
+        for warning in environment.apply_as_defaults(self.flags, self.inherited, self.env, known):
+            self.warn(warning)
 
 
 def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """One command line; the exit code."""
-    from petcd.cli.keys.table import ROOT
+    """Run `petcd WORDS` and return the exit code."""
+    if words and words[0] in ("--version", "-version"):
+        words = ["version"]
+    try:
+        _run(words, env, console)
+    except CommandError as error:
+        console.error_line(f"Error: {error}")
+        return error.code
+    except Ended as end:
+        return end.code
+    return SUCCESS
 
-    return run_command(ROOT, words, env, console)
+
+def _run(words: Sequence[str], env: Mapping[str, str], console: Console) -> None:
+    found = _find(words)
+    target = found.target
+    command = target.load() if isinstance(target, Entry) else None
+    own = found.groups[-1].flags if command is None else command.flags
+    flags = FlagSet([*found.inherited(), *own, HELP])
+    try:
+        flags.parse(found.words)
+    except FlagError as error:
+        group_code = UsageError.EXIT_CODE if target is ROOT else ERROR
+        code = group_code if command is None else command.flag_error_code
+        raise _with_hint(code, error, found.command_line()) from None
+    if command is None and flags.args:  # an empty argument, or a command name after "--"
+        problem = UsageError(f"expected a command, got {flags.args[0]!r}")
+        raise _with_hint(UsageError.EXIT_CODE, problem, found.command_line())
+    if command is None or flags.boolean("help"):
+        _show_help(found, console)
+    elif target is ROOT.child("help"):
+        _show_help(_find(flags.args), console)
+    else:
+        try:
+            execute(command, PetcdSession(flags, found.inherited(), env, console))
+        except UsageError as error:
+            raise _with_hint(UsageError.EXIT_CODE, error, found.command_line()) from None
 
 
-def _run_tidily(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """Ctrl-C and SIGTERM end it as errors do: unfinished files go."""
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, signal.default_int_handler)
+def _find(words: Sequence[str]) -> Found:
+    try:
+        return find_strictly(ROOT, words)
+    except UnknownCommand as error:
+        raise CommandError(UsageError.EXIT_CODE, str(error)) from None
+
+
+def _with_hint(code: int, error: Exception, command_line: str) -> CommandError:
+    return CommandError(code, f"{error}; see '{command_line} --help'")
+
+
+def _show_help(found: Found, console: Console) -> None:
+    from petcd.cli.help_text import Edition, help_of
+
+    command = None if isinstance(found.target, Group) else found.target.load()
+    edition = Edition(f"{PETCD_VERSION} (etcd {ETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0])
+    console.write(help_of(found, command, edition).encode() + b"\n")
+
+
+def _run_with_cleanup(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
+    """Turn SIGINT and SIGTERM into exceptions, so that commands delete their partial files.
+
+    SIGTERM gives exit code 130 for commands that connect to a cluster, and 143 for the others.
+    """
+    entry = ROOT.child(words[0]) if words else None
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    if isinstance(entry, Entry) and entry.inherits == ():
+        signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
+    else:
+        signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         return run(words, env, console)
     except KeyboardInterrupt:
@@ -31,5 +122,5 @@ def _run_tidily(words: Sequence[str], env: Mapping[str, str], console: Console) 
 
 
 def main() -> NoReturn:
-    """The program."""
-    program(_run_tidily)
+    """Run the command line in `sys.argv` and exit."""
+    program(_run_with_cleanup)

@@ -1,61 +1,97 @@
-"""The commands of `petcd` for keys and recipes, and the flags that all of them share: etcdctl's."""
+"""The command table of `petcd`, and the connection flags that its subcommands share with etcdctl.
+
+To add a subcommand, add an `Entry` here and a `Command` in the module that the entry names.
+"""
 
 from __future__ import annotations
 
 from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.table import GLOBAL_FLAGS
 
-_HERE = "petcd.cli.keys."
+_KEYS = "petcd.cli.keys."
 _QUEUE = "petcd.cli.recipes.queue:"
 _TOPIC = "petcd.cli.recipes.topic:"
-_OF_OUTPUT = ("write-out", "hex")
-"""Flags that choose between formats, which these commands have not."""
+_BUILTIN = "petcd.cli.petcd_builtins:"
+_OUTPUT_FLAGS = ("write-out", "hex")
+"""etcdctl's output format flags, which the subcommands of `petcd` do not have."""
+_CONSOLE_FLAGS = (
+    *("endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery", "dial-timeout"),
+    *("cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify", "debug"),
+)
+"""The console takes no credentials because users log in on its page."""
+
+ALIASES = {"server": "petcd.cli.etcd", "ctl": "petcd.cli.etcdctl", "utl": "petcd.cli.etcdutl"}
+"""Subcommands that run one of etcd's programs, each with the module that has its `main`."""
+
+
+def _local(name: str, summary: str, where: str) -> Entry:
+    """Return the entry of a subcommand that takes no connection flags."""
+    return Entry(name, summary, where, inherits=())
+
 
 ROOT = Group(
     "petcd",
-    "Look at the keys of a cluster, save and compare them; hand out jobs and messages.",
+    "Run etcd, and manage clusters and their keys.",
     (
-        Entry("tree", "Show keys as a tree, with numbers", _HERE + "tree:TREE"),
-        Entry("dump", "Save keys as lines of JSON", _HERE + "dump:DUMP"),
-        Entry("load", "Write the keys of a dump", _HERE + "load:LOAD"),
-        Entry("diff", "Compare two clusters, dumps or snapshots", _HERE + "diff:DIFF"),
+        _local("server", "Start a member, proxy or gateway (alias for etcd)", _BUILTIN + "SERVER"),
+        _local("ctl", "Send requests to a cluster (alias for etcdctl)", _BUILTIN + "CTL"),
+        _local("utl", "Work on data files offline (alias for etcdutl)", _BUILTIN + "UTL"),
+        _local("init", "Generate TLS certificates and member configuration", "petcd.cli.init:INIT"),
+        _local("render", "Generate systemd files for members", "petcd.cli.render:RENDER"),
+        _local("compile", "Compile the request hot path with mypyc", "petcd.cli.compile:COMPILE"),
+        Entry(
+            "console",
+            "Serve a web console for a cluster",
+            "petcd.cli.console:CONSOLE",
+            inherits=_CONSOLE_FLAGS,
+        ),
+        Entry("tree", "Show keys as a tree, with key counts", _KEYS + "tree:TREE"),
+        Entry("dump", "Export keys as JSON Lines", _KEYS + "dump:DUMP"),
+        Entry("load", "Import keys from a dump or from etcdctl's JSON output", _KEYS + "load:LOAD"),
+        Entry("diff", "Compare two clusters, dumps or snapshots", _KEYS + "diff:DIFF"),
         Group(
             "config",
-            "Write files of other programs from keys",
+            "Generate configuration files from keys",
             (
                 Entry(
                     "render",
-                    "Write them from templates, as confd does",
+                    "Render configuration files from confd templates",
                     "petcd.cli.config_render:RENDER",
                 ),
             ),
         ),
         Group(
             "queue",
-            "Hand out jobs to workers",
+            "Distribute jobs to workers",
             (
-                Entry("push", "Add jobs", _QUEUE + "PUSH"),
-                Entry("pull", "Have a job done by a command", _QUEUE + "PULL"),
-                Entry("list", "Show the jobs", _QUEUE + "LIST"),
-                Entry("revive", "Give dead jobs out again", _QUEUE + "REVIVE"),
+                Entry("push", "Add jobs to a queue", _QUEUE + "PUSH"),
+                Entry("pull", "Take a job from a queue and process it", _QUEUE + "PULL"),
+                Entry("list", "List the jobs in a queue", _QUEUE + "LIST"),
+                Entry("revive", "Requeue the dead-letter jobs of a queue", _QUEUE + "REVIVE"),
             ),
         ),
         Group(
             "topic",
-            "Tell many programs what happens",
+            "Publish and subscribe to messages",
             (
-                Entry("publish", "Add messages", _TOPIC + "PUBLISH"),
-                Entry("subscribe", "Print messages as they come", _TOPIC + "SUBSCRIBE"),
-                Entry("pull", "Share the messages among workers", _TOPIC + "PULL"),
+                Entry("publish", "Publish messages to a topic", _TOPIC + "PUBLISH"),
+                Entry("subscribe", "Print a topic's messages as they arrive", _TOPIC + "SUBSCRIBE"),
+                Entry("pull", "Process a topic's messages in a consumer group", _TOPIC + "PULL"),
             ),
         ),
         Entry(
             "register",
-            "Register services while they are well",
+            "Register a service while its health check passes",
             "petcd.cli.recipes.register:REGISTER",
         ),
-        Entry("dns", "Answer for services as a name server", "petcd.cli.dns:DNS"),
-        Entry("completion", "Complete these in a shell", _HERE + "completion:COMPLETION"),
+        Entry("dns", "Serve DNS records for registered services", "petcd.cli.dns:DNS"),
+        Entry("completion", "Print a shell completion script", _KEYS + "completion:COMPLETION"),
+        _local("version", "Print the version of petcd", _BUILTIN + "VERSION"),
+        _local("help", "Show the help of a command", _BUILTIN + "HELP"),
     ),
-    [flag for flag in GLOBAL_FLAGS if flag.name not in _OF_OUTPUT],
+    [flag for flag in GLOBAL_FLAGS if flag.name not in _OUTPUT_FLAGS],
+    """
+The options below apply to the commands that connect to a cluster. Each option can also be set with
+etcdctl's environment variable, such as ETCDCTL_ENDPOINTS for --endpoints. A flag overrides its
+variable.""",
 )

@@ -1,0 +1,56 @@
+"""`petcd version`, and the help texts of the subcommands that are dispatched elsewhere.
+
+`keys.program` implements `petcd help`, and `petcd.main` starts the three aliases.
+"""
+
+from __future__ import annotations
+
+import sys
+
+from petcd.cli.commands import Command, UsageError
+from petcd.cli.ctl.session import Session
+from petcd.version import ETCD_VERSION, PETCD_VERSION
+
+
+def version(session: Session) -> None:
+    """Print the versions of petcd, etcd and Python, and whether petcd is compiled."""
+    from petcd.cli.compiling.hot_modules import are_compiled
+
+    if session.args:
+        raise UsageError(f"unexpected argument {session.args[0]!r}")
+    session.console.line(f"petcd {PETCD_VERSION} (etcd {ETCD_VERSION})")
+    modules = "compiled" if are_compiled() else "not compiled"
+    session.console.line(f"Python {sys.version.split()[0]}, {modules}")
+
+
+def _misplaced(session: Session) -> None:
+    raise UsageError("the name of this command must be the first argument")
+
+
+def _alias(name: str, program: str, example: str, purpose: str) -> Command:
+    description = f"""
+Runs {program} with the given arguments. The flags, output and exit codes are those of {program};
+`petcd {name} --help` lists the flags."""
+    examples = ((f"% {name} {example}", purpose),)
+    return Command(f"{name} [{program} arguments]", _misplaced, description, examples)
+
+
+SERVER = _alias("server", "etcd", "--data-dir ./data", "start a single-member cluster")
+CTL = _alias("ctl", "etcdctl", "get --prefix /app/", "read the keys with a prefix")
+UTL = _alias("utl", "etcdutl", "snapshot status backup.db", "inspect a snapshot")
+VERSION = Command(
+    "version",
+    version,
+    """
+Prints the version of petcd, the etcd version that it is compatible with, the Python version, and
+whether the request hot path is compiled.""",
+    (("% version", "equivalent to petcd --version"),),
+    flag_error_code=UsageError.EXIT_CODE,
+)
+HELP = Command(
+    "help [command]",
+    _misplaced,
+    "\nShows the help of a command, or lists all commands.",
+    (("% help queue push", "equivalent to petcd queue push --help"),),
+    flag_error_code=UsageError.EXIT_CODE,
+)
