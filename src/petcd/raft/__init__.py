@@ -1,83 +1,88 @@
-"""Raft: the algorithm, and nothing else. Messages in; work to do out. No IO, no clock, no chance.
+"""The Raft consensus algorithm as a deterministic state machine, with no I/O and no clock.
 
-A caller owns the network, the disk, the clock and the state machine, and drives one `RawNode`:
+The caller provides the network, the disk, the clock, the randomness and the application state
+machine, and drives one `RawNode`:
 
-    tick(), step(message), propose(...), read_index(...)      whenever there is cause
-    while node.has_ready(): carry out node.ready(), then node.advance()
+    tick(), step(message), propose(...), read_index(...)      as events occur
+    while node.has_ready(): process node.ready(), then node.advance()
 
-The vocabulary, the messages and the log lines are those of etcd's raft library, so that members
-can share a group with etcd's and its published traces test ours.
+The terms, messages and log lines are those of etcd's raft library. As a result, petcd and etcd
+members can form one Raft group, and etcd's published traces can test this implementation.
 
-## The contract, in steps
+## Processing a Ready
 
 For each `Ready`, in this order:
 
-1. Make durable, in this order: `snapshot` if there is one, `entries`, `hard_state` if there is
-   one. Entry i replaces whatever the log held at i and behind. `must_sync` False means that only
-   the commit index moved: then the write may wait for the next one. Afterwards the entries must be
-   readable through the `Storage` handed in (append them to the `MemoryStorage`).
-2. Send `messages` (after step 1: they promise what it made durable). Exception: a leader may send
-   APP messages while it still writes (dissertation section 10.2.1), since our own acknowledgement
-   counts only from `advance()` on. Sending may fail silently. After a failed send call
-   `report_unreachable`; after a SNAP message always `report_snapshot`.
+1. Persist `snapshot` (if any), then `entries`, then `hard_state` (if any). Entry i replaces all
+   existing entries from index i onward. If `must_sync` is False, only the commit index changed,
+   and the write may be deferred until the next write. Afterwards the entries must be readable
+   through the node's `Storage` (append them to the `MemoryStorage`).
+2. Send `messages`. This comes after step 1 because messages acknowledge what step 1 persisted.
+   Exception: a leader may send APP messages while it is still writing (dissertation section
+   10.2.1), because its own acknowledgement counts only after `advance()`. Messages may be lost.
+   Call `report_unreachable` after a failed send, and `report_snapshot` after every SNAP message.
 3. Apply `snapshot`, then `committed_entries` in order. For an entry of type CONF_CHANGE or
-   CONF_CHANGE_V2 call `apply_conf_change(decode_conf_change(entry))`, unless the application
-   refuses the change for reasons that are equal on every member. Skip empty entries, and entries
-   at or before a snapshot that was installed since they were handed out.
-4. Answer `read_states` whose index is applied; keep the others until it is.
-5. Call `advance()`. Only step 1 must have happened; applying may still be under way, as long as
-   it keeps the order. Then ask `has_ready()` again: a lone voter commits in advance().
+   CONF_CHANGE_V2, call `apply_conf_change(decode_conf_change(entry))`, unless the application
+   rejects the change; every member must reach the same decision. Skip empty entries, and entries
+   that are covered by a snapshot installed after the Ready was returned.
+4. Serve the `read_states` whose index has been applied. Hold the rest until their index is.
+5. Call `advance()`. Only step 1 must be complete; entries may still be being applied, in order.
+   Then call `has_ready()` again, because a single voter commits entries during `advance()`.
 
-What must be durable before what:
+Durability requirements:
 
-* a vote or term before any message of that term leaves;
-* entries before the APP_RESP that acknowledges them, and before they count as our own;
-* entries before their commit is relied upon after a restart. The commit index itself is a hint:
-  losing it costs nothing but time;
-* a snapshot before the entries behind it.
+* Persist the term and the vote before sending any message of that term.
+* Persist entries before sending the APP_RESP that acknowledges them, and before the leader counts
+  its own copy toward the quorum.
+* Persist entries before relying on their commit after a restart. The commit index itself is only a
+  hint: losing it merely delays the node.
+* Persist a snapshot before the entries that follow it.
 
-A failed write ends the process. There is no way to tell raft that step 1 did not happen.
+If a write fails, the process must exit. There is no way to tell Raft that step 1 failed.
 
-After a restart give the last durable snapshot, entries and hard state to the storage, and the last
-applied index to `Config.applied`. Never start a known id with less than it had made durable: it
-might vote twice. An id stands for one node forever.
+After a restart, load the last durable snapshot, entries and hard state into the storage, and set
+`Config.applied` to the last applied index. Never restart a node ID with less state than it had
+persisted, because the node might vote twice in one term. Never reuse an ID for another node.
 
 ## Asynchronous storage writes
 
-With `Config.async_storage_writes` the caller ignores all of a Ready but `messages` and
-`read_states`, and never calls `advance()`. Work for the disk and for the state machine comes as
-messages to LOCAL_APPEND_THREAD and LOCAL_APPLY_THREAD, each to be handled in order, reliably:
+With `Config.async_storage_writes`, the caller uses only `messages` and `read_states` from a Ready
+and never calls `advance()`. Disk writes and apply work arrive as messages addressed to
+LOCAL_APPEND_THREAD and LOCAL_APPLY_THREAD. Each target must process its messages reliably and in
+order:
 
-* STORAGE_APPEND: make durable `snapshot`, `entries`, and (if not all zero) the hard state in
-  `term`, `vote`, `commit`; then deliver `responses`, to ourselves by `step`, to others by network.
-  Without responses it need not be durable yet.
-* STORAGE_APPLY: apply `entries`; then deliver `responses`.
+* STORAGE_APPEND: persist `snapshot`, `entries` and the hard state in `term`, `vote` and `commit`
+  (unless all three are zero). Then deliver `responses`: to this node through `step`, and to other
+  nodes over the network. A message without responses does not have to be synced yet.
+* STORAGE_APPLY: apply `entries`, then deliver `responses`.
 
-Other messages may be sent at once. Entries are applied only once they are in our own stable log.
+All other messages may be sent immediately. Entries are applied only after they are in this node's
+stable log.
 
-## Reads
+## Linearizable reads
 
-`read_index(context)` answers by a `ReadState`, or not at all: requests are dropped while there is
-no leader, lost with messages, and forgotten with the leadership. Ask again after a time-out, each
-time with a context never used before; an answer to an old context must not serve a new request.
+`read_index(context)` results in a `ReadState` or in nothing: a request is dropped if there is no
+leader, if a message is lost, or if the leader changes. Retry after a timeout, with a new unique
+context each time. A response to an old context must not be used to serve a new request.
 
-## What this room does not do
+## Out of scope
 
-It does not store, send, time or apply anything. It does not deduplicate proposals, nor tell which
-of them were committed: put ids into the payloads. It does not know addresses.
+This package does not store, send or apply anything, and it does not measure time or know network
+addresses. It does not deduplicate proposals or report which proposals were committed; put request
+IDs into the payloads for that.
 
 Sources: Ongaro and Ousterhout, "In Search of an Understandable Consensus Algorithm" (extended
-version: "Raft section n" in comments); Ongaro's dissertation ("dissertation section n").
+version, cited as "Raft section n"), and Ongaro's dissertation (cited as "dissertation section n").
 
-The rooms within, each importing only what stands above it:
+Modules, in layers. A module imports only modules that are listed before it:
 
-    kinds types errors logger quoting sizes changes    values and their text and bytes
-    quorum inflights progress tracker changer          who decides, and how far everybody is
-    storage unstable log                               the log
-    config read_only core                              the state of a node
-    replication reads membership election              what it can do
-    leader follower candidate storage_acks step        what it does with what happens
-    start ready status rawnode describe                how it meets its caller
+    kinds types errors logger quoting sizes changes    value types, their text and encoding
+    quorum inflights progress tracker changer          quorums and replication progress
+    storage unstable log                               the Raft log
+    config read_only core                              node state
+    replication reads membership election              node operations
+    leader follower candidate storage_acks step        message handlers
+    start ready status rawnode describe                the caller's interface
 """
 
 from petcd.raft.changes import decode_conf_change, encode_conf_change

@@ -1,4 +1,4 @@
-"""What a candidate or pre-candidate does with messages: it counts votes until someone leads.
+"""Message handling for candidates and pre-candidates, which count votes until a leader emerges.
 
 Source: Raft section 5.2, dissertation section 9.6 (pre-vote).
 """
@@ -19,8 +19,8 @@ from petcd.raft.types import Message
 def step(r: Raft, m: Message) -> None:
     """Handle a message of the current term. May raise `ProposalDropped`.
 
-    Only answers to the running campaign count: as a candidate, late answers to the pre-vote that
-    came before are ignored.
+    Only responses to the current campaign count: a candidate ignores late responses to its
+    pre-vote.
     """
     kind = m.type
     pre = r.state == StateType.PRE_CANDIDATE

@@ -1,14 +1,14 @@
-"""From one configuration to the next: simple changes, and in and out of joint consensus.
+"""Computes the next configuration: simple changes, and entering or leaving joint consensus.
 
     simple        (1 2 3)            + v4          -> (1 2 3 4)          at most one voter differs
     enter joint   (1 2 3)            + v4 r1 l2    -> (3 4)&&(1 2 3)     2 waits in learners_next
     leave joint   (3 4)&&(1 2 3)                   -> (3 4) learners=(2)
 
-A node that is still a voter of the outgoing half cannot be a learner yet; it is remembered in
-`learners_next`. Nothing is changed in place: each operation copies, checks the invariants of
-`tracker` before and after, and either returns the new configuration or raises `ConfChangeRefused`.
+A voter in the outgoing configuration cannot become a learner yet, so it is recorded in
+`learners_next`. Nothing is modified in place: each operation works on a copy, checks the invariants
+listed in `tracker` before and after, and either returns the new configuration or raises
+`ConfChangeRefused`. The leader, not this module, decides when a change may be proposed.
 
-Which change may be proposed when is the leader's business, not decided here.
 Source: Raft section 6, dissertation sections 4.1 to 4.3.
 """
 
@@ -26,7 +26,7 @@ Configuration = tuple[GroupConfig, dict[int, Progress]]
 
 
 class Changer:
-    """Computes the successors of `tracker`'s configuration. `last_index` is the log's end now."""
+    """Derives new configurations from the one in `tracker`. `last_index` is the last log index."""
 
     __slots__ = ("last_index", "tracker")
 
@@ -35,7 +35,7 @@ class Changer:
         self.last_index = last_index
 
     def simple(self, changes: Iterable[ConfChangeSingle]) -> Configuration:
-        """Change at most one voter, and any number of learners, at once."""
+        """Change at most one voter and any number of learners, without joint consensus."""
         config, progress = self._copy()
         if config.voters.is_joint():
             raise ConfChangeRefused("can't apply simple config change in joint config")
@@ -46,7 +46,7 @@ class Changer:
         return _checked(config, progress)
 
     def enter_joint(self, auto_leave: bool, changes: Iterable[ConfChangeSingle]) -> Configuration:
-        """Turn C_old into C_new,old: the changes apply to the incoming half."""
+        """Move from C_old to C_old,new. The changes apply to the incoming configuration."""
         config, progress = self._copy()
         if config.voters.is_joint():
             raise ConfChangeRefused("config is already joint")
@@ -58,7 +58,7 @@ class Changer:
         return _checked(config, progress)
 
     def leave_joint(self) -> Configuration:
-        """Turn C_new,old into C_new; learners that waited become learners."""
+        """Move from C_old,new to C_new. The nodes in `learners_next` become learners."""
         config, progress = self._copy()
         if not config.voters.is_joint():
             raise ConfChangeRefused("can't leave a non-joint config")
@@ -126,8 +126,11 @@ class Changer:
             config.learners.add(node)
 
     def _new_progress(self, is_learner: bool) -> Progress:
-        """A node is probed at the log's end first, and counts as active: else a leader that
-        checks its quorum might step down before the newcomer could say a word."""
+        """Create the progress of a newly added node, which is first probed at the end of the log.
+
+        The node starts out as recently active. Otherwise CheckQuorum could make the leader step
+        down before the new node had a chance to respond.
+        """
         next_index = max(self.last_index, 1)
         return Progress(0, next_index, self.tracker.new_inflights(), is_learner, True)
 
@@ -143,7 +146,7 @@ def _remove(config: GroupConfig, progress: dict[int, Progress], node: int) -> No
 
 
 def _checked(config: GroupConfig, progress: dict[int, Progress]) -> Configuration:
-    """The arguments, if they keep the invariants; an empty configuration is allowed."""
+    """Check the invariants and return the arguments. An empty configuration is allowed."""
     voters = config.voters
     for group in (voters.ids(), config.learners, config.learners_next):
         for one in group:
@@ -170,12 +173,12 @@ def _checked(config: GroupConfig, progress: dict[int, Progress]) -> Configuratio
 
 
 def restore(changer: Changer, state: ConfState) -> Configuration:
-    """Rebuild the configuration that `state` describes; `changer` must start out empty.
+    """Rebuild the configuration that `state` describes. `changer` must start out empty.
 
-    The outgoing voters (if any) are added one by one, then the joint configuration is entered by
-    removing them and adding voters, learners and learners to be. The steps are the ordinary ones,
-    so a restored configuration satisfies the same invariants. The tracker of `changer` is used as
-    scratch space.
+    Any outgoing voters are added one by one. The joint configuration is then entered by removing
+    them and adding the voters, the learners and `learners_next`. These are ordinary changes, so a
+    restored configuration satisfies the usual invariants. The changer's tracker is used as scratch
+    space.
     """
     incoming = [ConfChangeSingle(ConfChangeType.REMOVE_NODE, i) for i in state.voters_outgoing]
     incoming += [ConfChangeSingle(ConfChangeType.ADD_NODE, i) for i in state.voters]

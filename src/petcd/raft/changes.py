@@ -1,15 +1,16 @@
-"""Configuration changes as bytes: what a log entry of type CONF_CHANGE or CONF_CHANGE_V2 carries.
+"""Encoding of configuration changes, the payload of CONF_CHANGE and CONF_CHANGE_V2 entries.
 
-The algorithm itself must read these (a leader refuses a change while another is pending), so this
-room has a codec of its own for the two messages, and for nothing else. The format is protobuf 2:
+Raft itself must decode these entries, because a leader rejects a change while another is pending.
+This package therefore has its own codec for just these messages. The format is proto2:
 
     ConfChange         1 id, 2 type, 3 node_id, 4 context
     ConfChangeSingle   1 type, 2 node_id
     ConfChangeV2       1 transition, 2 changes (repeated), 3 context
 
-Written as etcd writes it: numbers always, even zero, but for an id of zero (which etcd itself never
-gives); an empty context not at all; no bytes for the change that raft proposes to leave a joint
-configuration. Unknown fields are skipped. Anything malformed is `ConfChangeDamaged`.
+The encoding matches etcd's. Numeric fields are written even if they are zero, except for an `id` of
+zero, which etcd never assigns. An empty context is omitted. The change that Raft proposes to leave
+a joint configuration has an empty payload. The decoder skips unknown fields and raises
+`ConfChangeDamaged` for malformed input.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _VARINT_BYTES_MAX: Final = 10
 
 
 def encode_conf_change(change: ConfChange | ConfChangeV2 | None) -> tuple[int, bytes]:
-    """The entry type and data for a change; `None` is the empty one that leaves a joint config."""
+    """Return the entry type and payload for a change. `None` means "leave the joint config"."""
     if change is None:
         return EntryType.CONF_CHANGE_V2, b""
     if isinstance(change, ConfChange):
@@ -40,7 +41,7 @@ def encode_conf_change(change: ConfChange | ConfChangeV2 | None) -> tuple[int, b
 
 
 def decode_conf_change(entry: Entry) -> ConfChange | ConfChangeV2 | None:
-    """The change that an entry carries, or None for an ordinary entry."""
+    """Decode the configuration change in an entry, or return None for a normal entry."""
     if entry.type == EntryType.CONF_CHANGE:
         return decode_v1(entry.data)
     if entry.type == EntryType.CONF_CHANGE_V2:
@@ -49,7 +50,7 @@ def decode_conf_change(entry: Entry) -> ConfChange | ConfChangeV2 | None:
 
 
 def decode_v1(data: bytes) -> ConfChange:
-    """A ConfChange from its bytes; raises `ConfChangeDamaged`."""
+    """Decode a ConfChange. Raises `ConfChangeDamaged` if `data` is malformed."""
     change = ConfChange()
     for number, value in _fields(data):
         if number == 1:
@@ -64,7 +65,7 @@ def decode_v1(data: bytes) -> ConfChange:
 
 
 def decode_v2(data: bytes) -> ConfChangeV2:
-    """A ConfChangeV2 from its bytes; raises `ConfChangeDamaged`."""
+    """Decode a ConfChangeV2. Raises `ConfChangeDamaged` if `data` is malformed."""
     change = ConfChangeV2()
     for number, value in _fields(data):
         if number == 1:
@@ -134,7 +135,7 @@ def _read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
-    """(field number, value) of each varint and length-delimited field; the others are skipped."""
+    """Return (number, value) for each varint or length-delimited field; skip fixed-width fields."""
     fields: list[tuple[int, int | bytes]] = []
     at = 0
     while at < len(data):

@@ -1,4 +1,4 @@
-"""Settings of one raft node."""
+"""Settings of a Raft node."""
 
 from __future__ import annotations
 
@@ -10,34 +10,43 @@ from petcd.raft.storage import Storage
 
 
 class Config:
-    """Settings of one raft node. A wrong one raises `ValueError` when the node is made.
+    """Settings of a Raft node. Invalid settings raise `ValueError` when the node is created.
 
-    id: our own id, never 0, never reused for another node.
-    election_tick: ticks without word from a leader before we campaign; the real timeout is drawn
-        from [election_tick, 2 * election_tick). Must exceed heartbeat_tick; ten times it is usual.
-    heartbeat_tick: ticks between a leader's heartbeats.
-    storage: the stable log, read only by raft.
-    random: random(n) gives an int in [0, n); the only source of chance.
-    applied: last applied index when restarting; entries up to it are not handed out again.
-    async_storage_writes: storage work comes as messages (see `petcd.raft`), not by advance().
-    max_size_per_msg: bytes of entries in one append; 0 means one entry each. etcd: 512 KiB.
-    max_committed_size_per_ready: bytes handed out for applying and not reported back;
-        0 means as max_size_per_msg. One entry is always allowed.
-    max_uncommitted_size: bytes of uncommitted proposals before more are dropped; 0: no limit.
-    max_inflight_msgs: appends under way to one follower. etcd: 512.
-    max_inflight_bytes: their payload bytes; 0: no limit, else at least max_size_per_msg.
-    check_quorum: a leader that lost its quorum for an election timeout steps down, and a follower
-        that hears its leader ignores candidates.
-    pre_vote: ask before raising the term (dissertation section 9.6).
-    read_only_option: SAFE, or LEASE_BASED, which needs check_quorum and clocks that do not jump.
-    disable_proposal_forwarding: followers drop proposals.
-    disable_conf_change_validation: skip the best-effort check of proposed changes; an invalid
-        change that is committed then ends the process.
-    step_down_on_removal: a leader that removed or demoted itself becomes a follower at once. If
-        its last messages are lost, the others may not learn that the change is committed, and
-        then need the vote of a node whose log is longer than theirs: no leader, for ever. With
-        the option off it leads on, without taking proposals, until its application stops it,
-        which should be after a few heartbeats or a transfer.
+    Args:
+        id: This node's ID. It must not be 0 and must never be reused for another node.
+        election_tick: Ticks without a message from a leader before this node campaigns. The actual
+            timeout is random in [election_tick, 2 * election_tick). Must be greater than
+            `heartbeat_tick`; ten times `heartbeat_tick` is typical.
+        heartbeat_tick: Ticks between a leader's heartbeats.
+        storage: The stable log. Raft only reads from it.
+        random: `random(n)` returns an int in [0, n). This is the only source of randomness.
+        applied: The last applied index, on restart. Entries up to it are not returned again.
+        async_storage_writes: Deliver storage work as messages instead of using `advance()`.
+            The `petcd.raft` docstring describes the protocol.
+        max_size_per_msg: Maximum bytes of entries in one append. 0 means one entry per append.
+            etcd uses 512 KiB.
+        max_committed_size_per_ready: Maximum bytes of entries that are being applied at a time.
+            0 means `max_size_per_msg`. One entry is always allowed.
+        max_uncommitted_size: Bytes of uncommitted proposals above which new proposals are
+            dropped. 0 means no limit.
+        max_inflight_msgs: Maximum appends in flight to one follower. etcd uses 512.
+        max_inflight_bytes: Maximum payload bytes in flight to one follower. 0 means no limit;
+            any other value must be at least `max_size_per_msg`.
+        check_quorum: A leader steps down if it has not heard from a quorum for an election
+            timeout, and a follower ignores vote requests while it hears from its leader.
+        pre_vote: Run a pre-vote before incrementing the term (dissertation section 9.6).
+        read_only_option: SAFE or LEASE_BASED. LEASE_BASED requires `check_quorum` and clocks
+            that do not jump.
+        logger: Receives Raft's log lines. By default they are discarded.
+        disable_proposal_forwarding: Followers drop proposals instead of forwarding them.
+        disable_conf_change_validation: Skip the best-effort check of proposed configuration
+            changes. If an invalid change is then committed, the process exits.
+        step_down_on_removal: A leader that removes or demotes itself becomes a follower
+            immediately. If its last messages are lost, the other nodes may never learn that the
+            change was committed. They then need the vote of a node whose log is longer than
+            theirs, and can never elect a leader. With this option off, the node remains leader
+            but accepts no proposals until the application stops it, which the application should
+            do after a few heartbeats or a leadership transfer.
     """
 
     def __init__(
@@ -71,7 +80,7 @@ class Config:
         self.applied = applied
         self.async_storage_writes = async_storage_writes
         self.max_size_per_msg = max_size_per_msg
-        # Never 0: that would mean that nothing may be applied, ever.
+        # Never 0, because no entry could ever be applied under that limit.
         self.max_committed_size_per_ready = max_committed_size_per_ready or max_size_per_msg or 1
         self.max_uncommitted_size = max_uncommitted_size or NO_LIMIT
         self.max_inflight_msgs = max_inflight_msgs
@@ -85,7 +94,7 @@ class Config:
         self.step_down_on_removal = step_down_on_removal
 
     def validate(self) -> None:
-        """Raise `ValueError` with the reason if these settings cannot work."""
+        """Raise `ValueError` with the reason if the settings are invalid."""
         if self.id == 0:
             raise ValueError("cannot use none as id")
         if self.id in (LOCAL_APPEND_THREAD, LOCAL_APPLY_THREAD):

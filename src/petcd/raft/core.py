@@ -1,12 +1,16 @@
-"""The state of one raft node and its role transitions.
+"""The state of a Raft node and its role transitions.
 
-`Raft` holds everything a node knows; the modules above hold what it does with it:
+`Raft` holds all of a node's state. These modules operate on it:
 
-    step         terms, votes, dispatch by role; ticks
-    leader  candidate  follower        one module per role
-    membership   configurations        election   campaigns
-    reads        linearizable reads    replication  what a leader sends
-    storage_acks what happens when writes are done
+    step                          terms, votes, ticks, dispatch by role
+    leader, candidate, follower   message handling for each role
+    membership                    configuration changes
+    election                      campaigns
+    reads                         linearizable reads
+    replication                   messages that a leader sends
+    storage_acks                  completed storage writes
+
+Role transitions:
 
                     times out                 wins
       follower ------------> candidate ---------------> leader
@@ -15,12 +19,13 @@
           +----------------------------+------------------+ or loses its quorum
 
 Invariants:
-* `term` never falls; `vote` changes from one id to another only when the term rises.
-* a message that promises something (APP_RESP, VOTE_RESP, PRE_VOTE_RESP) waits in
-  `msgs_after_append` until everything it rests upon is durable; the others may leave at once.
-* a leader is never its own message target, except for acknowledgements of its own disk.
 
-Nothing here reads a clock, a file or a socket; chance comes from `random`.
+* `term` never decreases. `vote` changes from one ID to another only when the term increases.
+* A response that depends on durable state (APP_RESP, VOTE_RESP, PRE_VOTE_RESP) waits in
+  `msgs_after_append` until that state is persisted. Other messages may be sent immediately.
+* A leader sends no messages to itself, except to acknowledge its own disk writes.
+
+This module uses no clock, file or socket. Randomness comes from `Config.random`.
 """
 
 from __future__ import annotations
@@ -48,7 +53,7 @@ _PROMISES: Final = (_APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
 
 
 class Raft:
-    """One node. Read its fields freely; change them through the modules named above."""
+    """The state of one node. Fields may be read freely, but only this package modifies them."""
 
     __slots__ = (
         "check_quorum",
@@ -96,21 +101,21 @@ class Raft:
         self.read_only = ReadOnly(config.read_only_option)
 
         self.msgs: list[Message] = []
-        """To other nodes, may leave at once."""
+        """Messages to other nodes that may be sent immediately."""
         self.msgs_after_append: list[Message] = []
-        """To other nodes or to ourselves, once all unstable state is durable."""
+        """Messages to any node, including this one, held until all unstable state is durable."""
         self.read_states: list[ReadState] = []
         self.pending_reads: list[ReadRequest] = []
-        """Reads that wait for the first commit of our term."""
+        """Reads that are waiting for the first commit in the current term."""
 
         self.lead_transferee = NONE
         self.pending_conf_index = 0
-        """No configuration change may be proposed until the log is applied up to here."""
+        """No configuration change may be proposed until the log is applied up to this index."""
         self.uncommitted_size = 0
-        """Payload bytes of our uncommitted proposals; an estimate that never exceeds the truth."""
+        """Payload bytes of this leader's uncommitted proposals. May be an underestimate."""
 
         self.election_elapsed = 0
-        """Ticks since we last heard a leader, or since the leader last checked its quorum."""
+        """Ticks since the last message from a leader or, on a leader, the last quorum check."""
         self.heartbeat_elapsed = 0
         self.election_timeout = config.election_tick
         self.heartbeat_timeout = config.heartbeat_tick
@@ -125,34 +130,35 @@ class Raft:
         self.disable_conf_change_validation = config.disable_conf_change_validation
         self.step_down_on_removal = config.step_down_on_removal
 
-    # ---- state that leaves the node ----
+    # ---- exported state --------------------------------------------------------------------------
 
     def soft_state(self) -> SoftState:
-        """Leader and role."""
+        """Return the current leader and this node's role."""
         return SoftState(self.lead, self.state)
 
     def hard_state(self) -> HardState:
-        """Term, vote and commit index."""
+        """Return the term, vote and commit index."""
         return HardState(self.term, self.vote, self.log.committed)
 
     def promotable(self) -> bool:
-        """May this node campaign? It must be a voter, and not be waiting for a snapshot."""
+        """Return whether this node may campaign: it is a voter and has no pending snapshot."""
         progress = self.tracker.progress.get(self.id)
         return (
             progress is not None and not progress.is_learner and self.log.unstable.snapshot is None
         )
 
     def committed_in_term(self) -> bool:
-        """Has this leader committed an entry of its own term? (dissertation section 6.4)"""
+        """Return whether an entry of the current term is committed (dissertation section 6.4)."""
         return self.log.maybe_term(self.log.committed) == self.term
 
     # ---- messages ----
 
     def send(self, message: Message) -> None:
-        """Queue a message; its `term` and `from_` are filled in unless its type brings them.
+        """Queue a message, filling in `from_` if it is unset and `term` if the type requires it.
 
-        Promises wait until the state they rest upon is durable (dissertation section 3.8). That
-        holds for refusals too: they are rare, and no shortcut is worth a proof.
+        Append and vote responses are held until the state they depend on is durable (dissertation
+        section 3.8). Rejections are held too: they are rare, so sending them early is not worth a
+        safety proof.
         """
         kind = message.type
         if message.from_ == NONE:
@@ -176,14 +182,14 @@ class Raft:
         self.msgs.append(message)
 
     def append_entries(self, entries: list[Entry]) -> None:
-        """Append entries of our own term; our disk's acknowledgement counts us in later."""
+        """Append entries of the current term. They count toward the quorum once persisted."""
         last = self.log.append(entries)
         self.msgs_after_append.append(Message(_APP_RESP, self.id, self.id, self.term, 0, last))
 
     # ---- roles ----
 
     def become_follower(self, term: int, lead: int) -> None:
-        """Follow `lead` (0: not known yet) in `term`."""
+        """Become a follower of `lead` in `term`. `lead` is 0 if the leader is unknown."""
         self._reset(term)
         self.lead = lead
         self.state = StateType.FOLLOWER
@@ -191,7 +197,7 @@ class Raft:
             self.logger.info(f"{self.id:x} became follower at term {self.term}")
 
     def become_candidate(self) -> None:
-        """Enter a new term and vote for ourselves."""
+        """Start a new term as a candidate and vote for this node."""
         self._refuse_from(StateType.LEADER, "candidate")
         self._reset(self.term + 1)
         self.vote = self.id
@@ -200,7 +206,7 @@ class Raft:
             self.logger.info(f"{self.id:x} became candidate at term {self.term}")
 
     def become_pre_candidate(self) -> None:
-        """Ask around before raising the term: neither term nor vote change."""
+        """Become a pre-candidate. Neither the term nor the vote changes."""
         self._refuse_from(StateType.LEADER, "pre-candidate")
         self.tracker.clear_votes()
         self.lead = NONE
@@ -209,10 +215,10 @@ class Raft:
             self.logger.info(f"{self.id:x} became pre-candidate at term {self.term}")
 
     def become_leader(self) -> None:
-        """Lead the current term, beginning with an empty entry (Raft section 8).
+        """Become the leader of the current term and append an empty entry (Raft section 8).
 
-        A configuration change may be pending anywhere in the log; rather than look for it, no
-        further one is allowed until all of the present log is applied.
+        The log may contain a pending configuration change. Instead of scanning for one, the leader
+        allows no new change until the whole existing log is applied.
         """
         self._refuse_from(StateType.FOLLOWER, "leader")
         self._reset(self.term)
@@ -232,8 +238,11 @@ class Raft:
             broken(f"invalid transition [{STATE_NAMES[state][5:].lower()} -> {to}]")
 
     def _reset(self, term: int) -> None:
-        """What every change of role begins with. Reads that wait are dropped: their callers ask
-        again, and no answer may outlive the leadership it was asked under."""
+        """Reset the state that belongs to a role, at the start of a role change.
+
+        Waiting reads are dropped and their callers retry. A read must never be confirmed after the
+        leadership under which it was requested has ended.
+        """
         if self.term != term:
             self.term = term
             self.vote = NONE
@@ -254,11 +263,11 @@ class Raft:
     # ---- time ----
 
     def reset_randomized_election_timeout(self) -> None:
-        """Draw the next election timeout from [election_timeout, 2 * election_timeout)."""
+        """Pick a random election timeout in [election_timeout, 2 * election_timeout)."""
         self.randomized_election_timeout = self.election_timeout + self.random(
             self.election_timeout
         )
 
     def past_election_timeout(self) -> bool:
-        """Is it time to campaign?"""
+        """Return whether the randomized election timeout has elapsed."""
         return self.election_elapsed >= self.randomized_election_timeout

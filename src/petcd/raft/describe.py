@@ -1,6 +1,6 @@
-"""States, entries, messages and Readies as text, in the notation of etcd's raft traces.
+"""Formats states, entries, messages and Readies in the notation of etcd's Raft traces.
 
-1->2 MsgApp Term:1 Log:1/10 Commit:10 Entries:[1/11 EntryNormal "put"]
+Example: `1->2 MsgApp Term:1 Log:1/10 Commit:10 Entries:[1/11 EntryNormal "put"]`
 """
 
 from __future__ import annotations
@@ -40,18 +40,18 @@ _CHANGE_LETTERS: Final = {
 
 
 def describe_hard_state(state: HardState) -> str:
-    """`Term:1 Vote:1 Commit:2`; no vote, no word of it."""
+    """Format as `Term:1 Vote:1 Commit:2`. `Vote` is omitted if there is no vote."""
     vote = f" Vote:{state.vote}" if state.vote else ""
     return f"Term:{state.term}{vote} Commit:{state.commit}"
 
 
 def describe_soft_state(state: SoftState) -> str:
-    """`Lead:1 State:StateLeader`."""
+    """Format as `Lead:1 State:StateLeader`."""
     return f"Lead:{state.lead} State:{STATE_NAMES[state.state]}"
 
 
 def describe_conf_state(state: ConfState) -> str:
-    """`Voters:[1 2] VotersOutgoing:[] Learners:[] LearnersNext:[] AutoLeave:false`."""
+    """Format as `Voters:[1 2] VotersOutgoing:[] Learners:[] LearnersNext:[] AutoLeave:false`."""
     return (
         f"Voters:{_ids(state.voters)} VotersOutgoing:{_ids(state.voters_outgoing)} "
         f"Learners:{_ids(state.learners)} LearnersNext:{_ids(state.learners_next)} "
@@ -64,14 +64,14 @@ def _ids(ids: list[int]) -> str:
 
 
 def describe_snapshot(snapshot: Snapshot) -> str:
-    """Position and configuration; the data is left out."""
+    """Format a snapshot's index, term and configuration, without its data."""
     meta = snapshot.metadata
     conf = describe_conf_state(meta.conf_state)
     return f"Index:{meta.index} Term:{meta.term} ConfState:{conf}"
 
 
 def describe_entry(entry: Entry) -> str:
-    """`1/11 EntryNormal "put"`: term, index, type, and data or configuration change."""
+    """Format as `1/11 EntryNormal "put"`: term, index, type, and data or configuration change."""
     if entry.type == EntryType.NORMAL:
         text = quote_bytes(entry.data)
     else:
@@ -89,17 +89,17 @@ def _describe_conf_change(entry: Entry) -> str:
 
 
 def describe_changes(changes: list[ConfChangeSingle]) -> str:
-    """`v1 l2 r3 u4`: voter, learner, removal, update."""
+    """Format as `v1 l2 r3 u4`: add voter, add learner, remove, update."""
     return " ".join([f"{_CHANGE_LETTERS[each.type]}{each.node_id}" for each in changes])
 
 
 def describe_entries(entries: list[Entry]) -> str:
-    """One line per entry."""
+    """Format entries, one per line."""
     return "".join([f"{describe_entry(entry)}\n" for entry in entries])
 
 
 def describe_target(node: int) -> str:
-    """An id in hexadecimal, or the name of what has none."""
+    """Format a node ID in hexadecimal, or a reserved ID by its name."""
     if node == NONE:
         return "None"
     if node == LOCAL_APPEND_THREAD:
@@ -110,7 +110,7 @@ def describe_target(node: int) -> str:
 
 
 def describe_message(m: Message, indent: str = "") -> str:
-    """One line, or several if the message carries entries, a snapshot or responses."""
+    """Format a message on one line, or on several if it has entries, a snapshot or responses."""
     text = (
         f"{indent}{describe_target(m.from_)}->{describe_target(m.to)} "
         f"{MESSAGE_TYPE_NAMES[m.type]} Term:{m.term} Log:{m.log_term}/{m.index}"
@@ -135,7 +135,7 @@ def describe_message(m: Message, indent: str = "") -> str:
 
 
 def describe_ready(ready: Ready) -> str:
-    """All parts of a Ready that are set, a line or a block each."""
+    """Format each non-empty field of a Ready as a line or a block."""
     parts: list[str] = []
     if ready.soft_state is not None:
         parts.append(f"{describe_soft_state(ready.soft_state)}\n")

@@ -1,11 +1,13 @@
-"""Campaigns: asking for votes.
+"""Campaigns: requesting, counting and granting votes.
 
-    PRE_ELECTION   would we win? nothing changes anywhere (dissertation section 9.6)
-    ELECTION       a new term, our own vote, and everybody else asked (Raft section 5.2)
-    TRANSFER       the same without a pre-vote, because the old leader told us to go; voters
-                   answer even while they still hear that leader (dissertation section 3.10)
+    PRE_ELECTION   checks whether the node would win, without changing any term or vote
+                   (dissertation section 9.6)
+    ELECTION       starts a new term and requests a vote from every voter (Raft section 5.2)
+    TRANSFER       an election without a pre-vote, requested by the old leader; voters respond
+                   even if they still hear from that leader (dissertation section 3.10)
 
-Our own vote counts like any other, when it is durable: it comes back as a message to ourselves.
+A candidate's own vote counts only once it is durable, so the candidate sends the vote to itself as
+a message.
 """
 
 from __future__ import annotations
@@ -20,14 +22,14 @@ from petcd.raft.types import Message
 PRE_ELECTION: Final = b"CampaignPreElection"
 ELECTION: Final = b"CampaignElection"
 TRANSFER: Final = b"CampaignTransfer"
-"""Also the context by which voters recognise a transfer."""
+"""Also the message context by which voters recognize a leadership transfer."""
 
 
 def start_election(r: Raft, kind: bytes) -> None:
-    """Campaign, if this node may.
+    """Start a campaign if this node is allowed to.
 
-    It may not with a committed but unapplied configuration change: its own configuration could be
-    too old by more than one step, and then two leaders might be elected.
+    A node must not campaign while it has a committed but unapplied configuration change. Its
+    configuration could be more than one change out of date, which could let two leaders be elected.
     """
     if r.state == StateType.LEADER:
         if r.logger.level <= DEBUG:
@@ -50,7 +52,7 @@ def start_election(r: Raft, kind: bytes) -> None:
 
 
 def campaign(r: Raft, kind: bytes) -> None:
-    """Become (pre-)candidate and ask every voter. The caller has checked that this is right."""
+    """Become a candidate or pre-candidate and request votes. The caller checks eligibility."""
     if kind == PRE_ELECTION:
         r.become_pre_candidate()
         request, response = MessageType.PRE_VOTE, MessageType.PRE_VOTE_RESP
@@ -74,7 +76,7 @@ def campaign(r: Raft, kind: bytes) -> None:
 
 
 def poll(r: Raft, voter: int, kind: int, granted: bool) -> int:
-    """Count a vote; returns the `VoteResult` so far."""
+    """Record a vote and return the `VoteResult` so far."""
     name = MESSAGE_TYPE_NAMES[kind]
     if r.logger.level <= INFO:
         word = "" if granted else " rejection"
@@ -87,15 +89,18 @@ def poll(r: Raft, voter: int, kind: int, granted: bool) -> int:
 
 
 def answer_vote_request(r: Raft, m: Message) -> None:
-    """Grant or refuse a VOTE or PRE_VOTE whose term is ours, or, for PRE_VOTE, above it.
+    """Grant or reject a VOTE of the current term, or a PRE_VOTE of the current or a higher term.
 
-    Learners answer too. A learner may have been promoted without knowing it yet; if the leader
-    that promoted it is gone, its vote may be needed to elect the node that could tell it.
-    A granted pre-vote carries the term asked for, since the candidate compares it with the term it
-    wants; a refusal carries ours, so that a candidate that is behind learns of it.
+    Learners respond too. A learner may have been promoted without knowing it. If the leader that
+    promoted it has failed, the learner's vote may be needed to elect the next leader, from which it
+    learns of the promotion.
+
+    A granted pre-vote carries the requested term, because the candidate compares it with the term
+    it is campaigning for. A rejection carries this node's term, so that a candidate with an older
+    term learns the current one.
     """
     can_vote = (
-        r.vote == m.from_  # a repetition of the vote we cast already
+        r.vote == m.from_  # a repeat of the vote already cast
         or (r.vote == 0 and r.lead == 0)
         or (m.type == MessageType.PRE_VOTE and m.term > r.term)
     )
@@ -114,7 +119,7 @@ def answer_vote_request(r: Raft, m: Message) -> None:
 
 
 def describe_vote(r: Raft, m: Message, verb: str) -> str:
-    """The log line about a vote request: what we hold, what we did, what was asked."""
+    """Build the log line for a vote request: this node's state, the decision and the request."""
     word = "for" if verb == "cast" else "from"
     return (
         f"{r.id:x} [logterm: {r.log.last_term()}, index: {r.log.last_index()}, "

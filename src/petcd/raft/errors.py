@@ -1,8 +1,8 @@
-"""Errors of the raft room: few and named.
+"""Exceptions of the raft package.
 
-Two kinds only. `RaftError` is an operating outcome that a caller must expect (a dropped proposal, a
-log position that is compacted). `InvariantBroken` is our own mistake or a damaged log: nobody
-catches it, the process dies rather than writes wrong data.
+There are two kinds. A `RaftError` is an expected outcome that the caller must handle, such as a
+dropped proposal or a compacted index. `InvariantBroken` indicates a bug or a corrupt log. It is
+never caught, so the process exits instead of writing wrong data.
 """
 
 from __future__ import annotations
@@ -11,18 +11,22 @@ from typing import NoReturn
 
 
 class RaftError(Exception):
-    """Base of every expected outcome below; `str()` gives the text etcd's library uses."""
+    """Base class of expected errors. `str()` returns the text that etcd's raft library uses."""
 
 
 class ProposalDropped(RaftError):
-    """The proposal was not taken: no leader, forwarding off, a transfer runs, log too long."""
+    """The proposal was dropped.
+
+    There is no leader, forwarding is disabled, a leadership transfer is in progress, or too many
+    bytes are uncommitted.
+    """
 
     def __init__(self) -> None:
         super().__init__("raft proposal dropped")
 
 
 class StepLocalMessage(RaftError):
-    """A message type that only this process may create arrived as if from the network."""
+    """A message of a local-only type was received from another node."""
 
     def __init__(self) -> None:
         super().__init__("raft: cannot step raft local message")
@@ -37,45 +41,45 @@ class StepPeerNotFound(RaftError):
 
 
 class Compacted(RaftError):
-    """The log position lies before the first entry that the log still holds."""
+    """The requested index precedes the first entry that the log still holds."""
 
     def __init__(self) -> None:
         super().__init__("requested index is unavailable due to compaction")
 
 
 class Unavailable(RaftError):
-    """The log position lies behind the last entry."""
+    """The requested index is past the last entry of the log."""
 
     def __init__(self) -> None:
         super().__init__("requested entry at index is unavailable")
 
 
 class SnapshotOutOfDate(RaftError):
-    """A snapshot at or before the one already held was offered."""
+    """The snapshot is not newer than the existing snapshot."""
 
     def __init__(self) -> None:
         super().__init__("requested index is older than the existing snapshot")
 
 
 class SnapshotTemporarilyUnavailable(RaftError):
-    """Storage needs time to prepare a snapshot; raft asks again later."""
+    """The storage needs time to prepare a snapshot. Raft retries later."""
 
     def __init__(self) -> None:
         super().__init__("snapshot is temporarily unavailable")
 
 
 class ConfChangeRefused(RaftError):
-    """A configuration change that would break an invariant of configurations."""
+    """The configuration change would violate a configuration invariant."""
 
 
 class ConfChangeDamaged(RaftError):
-    """The bytes of a configuration change entry do not parse."""
+    """The payload of a configuration change entry cannot be decoded."""
 
 
 class InvariantBroken(AssertionError):
-    """Our own mistake or a corrupted log. Never caught: the process ends."""
+    """A bug or a corrupt log. Never caught, so the process exits."""
 
 
 def broken(text: str) -> NoReturn:
-    """Stop here: `text` names the violated invariant and its values."""
+    """Raise `InvariantBroken`. `text` names the violated invariant and the values involved."""
     raise InvariantBroken(text)

@@ -1,6 +1,6 @@
-"""What a follower does with messages: it follows its leader's log and forwards requests to it.
+"""Message handling for followers, which replicate the leader's log and forward requests to it.
 
-Source: Raft section 5.3 and 7; the hint in a refusal is dissertation section 3.5's, sharpened.
+Source: Raft sections 5.3 and 7. The rejection hint refines the one in dissertation section 3.5.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def step(r: Raft, m: Message) -> None:
                 f"{r.id:x} [term {r.term}] received MsgTimeoutNow from {m.from_:x} "
                 "and starts an election to get leadership."
             )
-        start_election(r, TRANSFER)  # no pre-vote: we are not back from a partition
+        start_election(r, TRANSFER)  # no pre-vote: this node is not recovering from a partition
     elif kind == MessageType.FORGET_LEADER:
         _forget_leader(r)
 
@@ -50,15 +50,15 @@ def _hear_leader(r: Raft, m: Message) -> None:
     r.lead = m.from_
 
 
-# ---- from the leader (candidates use these too, once they follow) ----
+# ---- messages from the leader (also used by a candidate that has just stepped down) --------------
 
 
 def handle_append(r: Raft, m: Message) -> None:
-    """Append what the leader sends, or refuse with a hint where the logs may agree.
+    """Append the leader's entries, or reject them with a hint of where the logs may match.
 
-    The hint is the last position at or before the append's with a term not above the append's:
-    the leader's log before that position has no higher term, so everything of ours in between
-    differs from it and need not be probed.
+    The hint is the last index at or before `m.index` whose term is at most `m.log_term`. The
+    leader's log has no higher term up to `m.index`, so this node's entries between the hint and
+    `m.index` cannot match and need not be probed.
     """
     log = r.log
     if m.index < log.committed:
@@ -87,13 +87,13 @@ def handle_append(r: Raft, m: Message) -> None:
 
 
 def handle_heartbeat(r: Raft, m: Message) -> None:
-    """Learn the commit index and answer with the context unread."""
+    """Update the commit index and respond, echoing the heartbeat's context."""
     r.log.commit_to(m.commit)
     r.send(Message(MessageType.HEARTBEAT_RESP, m.from_, context=m.context))
 
 
 def handle_snapshot(r: Raft, m: Message) -> None:
-    """Install a snapshot, or tell how far our log is committed if it brings nothing."""
+    """Restore a snapshot and acknowledge it. If it is ignored, respond with the commit index."""
     snapshot = Snapshot() if m.snapshot is None else m.snapshot
     restored = restore_snapshot(r, snapshot)
     if r.logger.level <= INFO:
@@ -106,7 +106,7 @@ def handle_snapshot(r: Raft, m: Message) -> None:
     r.send(Message(MessageType.APP_RESP, m.from_, index=index))
 
 
-# ---- to the leader ----
+# ---- messages to the leader ----------------------------------------------------------------------
 
 
 def _forward_proposal(r: Raft, m: Message) -> None:
@@ -124,7 +124,7 @@ def _forward_proposal(r: Raft, m: Message) -> None:
 
 
 def _forward(r: Raft, m: Message, what: str) -> None:
-    """Pass a request on to the leader under the name of whoever asked."""
+    """Forward a request to the leader, keeping the original sender's ID."""
     if r.lead == NONE:
         if r.logger.level <= INFO:
             r.logger.info(f"{r.id:x} no leader at term {r.term}; dropping {what}")
@@ -144,8 +144,10 @@ def _take_read_state(r: Raft, m: Message) -> None:
 
 
 def _forget_leader(r: Raft) -> None:
-    """Forget the leader, so as to grant votes at once. Not under lease-based reads: the leader
-    relies on our silence towards candidates."""
+    """Forget the current leader, so that this node can grant votes immediately.
+
+    Ignored with lease-based reads, because the leader's lease relies on followers not voting.
+    """
     if r.read_only.option == ReadOnlyOption.LEASE_BASED:
         if r.logger.level <= ERROR:
             r.logger.error("ignoring MsgForgetLeader due to ReadOnlyLeaseBased")

@@ -1,8 +1,8 @@
-"""The window of appends that were sent to one node and not yet acknowledged.
+"""The window of appends that were sent to one node and are not yet acknowledged.
 
-Each append is remembered by the index of its last entry and the bytes of its payloads. The window
-is full at `max_count` appends, or once the bytes reach `max_bytes`; the byte limit is soft, since
-one append may be larger than all of it. Indexes only ever rise.
+Each append is recorded as the index of its last entry and its payload size. The window is full at
+`max_count` appends or `max_bytes` bytes. The byte limit is soft, because a single append may exceed
+it. Indexes must be added in increasing order.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from petcd.raft.kinds import NO_LIMIT
 
 
 class Inflights:
-    """Bounded queue of (last index, bytes) of appends under way."""
+    """A bounded queue of (last index, payload bytes) for appends in flight."""
 
     __slots__ = ("_queue", "count", "max_bytes", "max_count", "size_bytes")
 
@@ -26,7 +26,7 @@ class Inflights:
         self._queue: deque[tuple[int, int]] = deque()
 
     def add(self, index: int, size_bytes: int) -> None:
-        """An append ending at `index` leaves. The window must not be full."""
+        """Record a sent append whose last entry is `index`. The window must not be full."""
         if self.is_full():
             broken("cannot add into a Full inflights")
         self._queue.append((index, size_bytes))
@@ -34,21 +34,21 @@ class Inflights:
         self.size_bytes += size_bytes
 
     def free_to(self, index: int) -> None:
-        """Everything up to and including `index` arrived."""
+        """Free all appends up to and including `index`."""
         queue = self._queue
         while queue and queue[0][0] <= index:
             self.size_bytes -= queue.popleft()[1]
             self.count -= 1
 
     def clear(self) -> None:
-        """Forget all appends under way."""
+        """Free all appends in flight."""
         if self.count:
             self._queue.clear()
             self.count = 0
             self.size_bytes = 0
 
     def copy(self) -> Inflights:
-        """An independent copy."""
+        """Return an independent copy."""
         other = Inflights(self.max_count, self.max_bytes)
         other._queue = self._queue.copy()
         other.count = self.count
@@ -56,5 +56,5 @@ class Inflights:
         return other
 
     def is_full(self) -> bool:
-        """True when no further append may be sent."""
+        """Return whether the window is full, so that no more entries may be sent."""
         return self.count >= self.max_count or self.size_bytes >= self.max_bytes

@@ -1,7 +1,7 @@
-"""Named numbers of raft: kinds of entries, messages, roles and configuration changes.
+"""Raft constants: entry types, message types, roles and configuration change types.
 
-The values are those of etcd's raftpb. They are plain ints, since comparing them is most of what a
-step does; the name tables beside them serve log lines and traces.
+The values match etcd's raftpb. They are plain ints instead of enums because most of the work in
+`step` is comparing them. The name tables are used in log lines and traces.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 NONE: Final = 0
-"""Placeholder id: no leader, no vote, no transferee."""
+"""Placeholder ID for no leader, no vote or no transferee."""
 
 LOCAL_APPEND_THREAD: Final = (1 << 64) - 1
 """Target of `STORAGE_APPEND` messages (asynchronous storage writes)."""
@@ -18,11 +18,11 @@ LOCAL_APPLY_THREAD: Final = (1 << 64) - 2
 """Target of `STORAGE_APPLY` messages (asynchronous storage writes)."""
 
 NO_LIMIT: Final = (1 << 64) - 1
-"""A byte limit that never binds; sizes are not even computed under it."""
+"""A byte limit that means "unlimited". Sizes are not computed under this limit."""
 
 
 class EntryType:
-    """Kinds of log entries (wire values)."""
+    """Log entry types (wire values)."""
 
     NORMAL: Final = 0
     CONF_CHANGE: Final = 1
@@ -33,7 +33,7 @@ ENTRY_TYPE_NAMES: Final = ("EntryNormal", "EntryConfChange", "EntryConfChangeV2"
 
 
 class MessageType:
-    """Kinds of messages (wire values). Those named STORAGE_*, HUP, BEAT, ... never leave a node."""
+    """Message types (wire values). Local types such as HUP, BEAT and STORAGE_* stay in the node."""
 
     HUP: Final = 0
     BEAT: Final = 1
@@ -102,7 +102,7 @@ STATE_NAMES: Final = ("StateFollower", "StateCandidate", "StateLeader", "StatePr
 
 
 class ConfChangeType:
-    """What one configuration change does to a node (wire values)."""
+    """The operation that a configuration change performs on a node (wire values)."""
 
     ADD_NODE: Final = 0
     REMOVE_NODE: Final = 1
@@ -119,10 +119,11 @@ CONF_CHANGE_TYPE_NAMES: Final = (
 
 
 class ConfChangeTransition:
-    """Whether joint consensus is used, and who leaves it (wire values).
+    """Whether a change uses joint consensus, and how the joint configuration ends (wire values).
 
-    AUTO: the simple protocol for one change, else as JOINT_IMPLICIT. JOINT_IMPLICIT: joint, raft
-    leaves by itself. JOINT_EXPLICIT: joint until the application proposes an empty change.
+    * AUTO: use the simple protocol for a single change, and JOINT_IMPLICIT otherwise.
+    * JOINT_IMPLICIT: use joint consensus. Raft leaves the joint configuration automatically.
+    * JOINT_EXPLICIT: use joint consensus until the application proposes an empty change.
     """
 
     AUTO: Final = 0
@@ -138,17 +139,18 @@ CONF_CHANGE_TRANSITION_NAMES: Final = (
 
 
 class SnapshotStatus:
-    """What `report_snapshot` tells about a snapshot that was sent."""
+    """The outcome of sending a snapshot, as passed to `report_snapshot`."""
 
     FINISH: Final = 1
     FAILURE: Final = 2
 
 
 class ReadOnlyOption:
-    """How a linearizable read is confirmed.
+    """How the leader confirms a linearizable read.
 
-    SAFE asks a quorum. LEASE_BASED trusts the leader's lease: no message, but wrong reads under
-    unbounded clock drift; it needs check_quorum.
+    SAFE confirms leadership with a quorum. LEASE_BASED relies on the leader's lease instead and
+    requires `check_quorum`. It needs no messages, but reads can be stale if clock drift is
+    unbounded.
     """
 
     SAFE: Final = 0

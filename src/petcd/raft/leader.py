@@ -1,7 +1,7 @@
-"""What a leader does with messages: proposals, acknowledgements, reads, transfers.
+"""Message handling for leaders: proposals, acknowledgements, reads and leadership transfer.
 
-Source: Raft sections 5.3, 5.4.2 and 8; dissertation sections 3.10 (transfer), 6.2 (check of the
-quorum), 6.4 (reads) and 10.2.1 (its disk runs beside the followers').
+Source: Raft sections 5.3, 5.4.2 and 8; dissertation sections 3.10 (leadership transfer), 6.2
+(CheckQuorum), 6.4 (reads) and 10.2.1 (the leader writes to disk in parallel with its followers).
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def step(r: Raft, m: Message) -> None:
 
 
 def _step_about_peer(r: Raft, m: Message) -> None:
-    """Messages that concern the progress of the node `m.from_`."""
+    """Handle a message that concerns the progress of node `m.from_`."""
     progress = r.tracker.progress.get(m.from_)
     if progress is None:
         if r.logger.level <= DEBUG:
@@ -89,11 +89,11 @@ def _step_about_peer(r: Raft, m: Message) -> None:
 
 
 def propose(r: Raft, entries: list[Entry]) -> None:
-    """Append proposed entries (type and data count) and send them out.
+    """Append proposed entries and replicate them. Only their type and data are used.
 
-    Raises `ProposalDropped` while leadership is being handed over, after our own removal, and
-    when too much is uncommitted. A configuration change that must not be proposed now becomes
-    an empty entry.
+    Raises `ProposalDropped` during a leadership transfer, after this node was removed, or if too
+    many bytes are uncommitted. A configuration change that is not allowed at this point is replaced
+    by an empty entry.
     """
     if not entries:
         broken(f"{r.id:x} stepped empty MsgProp")
@@ -114,7 +114,7 @@ def propose(r: Raft, entries: list[Entry]) -> None:
 
 
 def propose_data(r: Raft, payloads: list[bytes]) -> None:
-    """The same for ordinary payloads only: the fast path."""
+    """Append and replicate normal payloads. This is the fast path of `propose`."""
     if not payloads:
         broken(f"{r.id:x} stepped empty MsgProp")
     _check_open(r)
@@ -139,10 +139,10 @@ def _check_open(r: Raft) -> None:
 
 
 def _append_own(r: Raft, entries: list[Entry]) -> None:
-    """Append and broadcast, within the limit of uncommitted bytes.
+    """Append and broadcast entries, subject to the limit on uncommitted bytes.
 
-    Empty payloads are never refused (a new leader's first entry, the end of a joint
-    configuration), nor is anything while nothing else is uncommitted.
+    Empty payloads (a new leader's first entry, leaving a joint configuration) are always accepted.
+    So is a proposal of any size while nothing else is uncommitted.
     """
     if r.max_uncommitted_size < NO_LIMIT:
         size = sum([len(entry.data) for entry in entries])
@@ -159,8 +159,11 @@ def _append_own(r: Raft, entries: list[Entry]) -> None:
 
 
 def _admit_conf_change(r: Raft, entry: Entry, index: int) -> bool:
-    """May this change be proposed as entry `index`? The check is a best effort: the leader's
-    configuration is that of its applied log. Raises `ConfChangeDamaged`."""
+    """Return whether a configuration change may be proposed as entry `index`.
+
+    The check is best-effort, because the leader's configuration reflects only applied entries.
+    Raises `ConfChangeDamaged` if the entry cannot be decoded.
+    """
     change = decode_conf_change(entry)
     if change is None:
         return True
@@ -197,11 +200,14 @@ def _describe_change(change: ConfChangeV2) -> str:
     return text
 
 
-# ---- answers ----
+# ---- responses -----------------------------------------------------------------------------------
 
 
 def handle_acknowledgement(r: Raft, node: int, index: int, progress: Progress) -> None:
-    """`node` holds our log up to `index`, durably. It may be ourselves: our own disk."""
+    """Record that `node` has persisted the leader's log up to `index`.
+
+    `node` is the leader itself when its own disk write has completed.
+    """
     if not progress.acknowledge(index):
         return
     log = r.log
@@ -222,7 +228,7 @@ def handle_acknowledgement(r: Raft, node: int, index: int, progress: Progress) -
         send_append(r, node)
     if node == r.id:
         return
-    # The window may have room for several size-limited appends now.
+    # The inflight window may now have space for several size-limited appends.
     while maybe_send_append(r, node, False):
         pass
     if node == r.lead_transferee and progress.match == log.last_index():
@@ -232,16 +238,17 @@ def handle_acknowledgement(r: Raft, node: int, index: int, progress: Progress) -
 
 
 def _handle_rejection(r: Raft, m: Message, progress: Progress) -> None:
-    """`m.from_` lacks the entry before our append.
+    """Handle a rejected append: `m.from_` does not have the entry that precedes the append.
 
-    Its hint is the last position at which both logs may agree, as far as it can tell: its term
-    there is at most that of our append. We can often tell more. Terms only rise along a log, so
-    wherever our term is above the hint's term both logs must differ; the next probe goes to the
-    last position where ours is not above it. At most one probe is needed per term:
+    The follower's hint is the last index at which, as far as the follower can tell, the logs may
+    match: its term there is at most the append's `log_term`. The leader can often go back further.
+    Terms never decrease along a log, so the logs must differ wherever the leader's term is higher
+    than the hint's term. The next probe goes to the last index where it is not. At most one probe
+    is needed per term:
 
         index       1 2 3 4 5 6 7 8 9
-        leader      1 3 3 3 5 5 5 5 5      append behind 9 refused, hint (6, term 2)
-        follower    1 1 1 1 2 2            next probe behind 1, not behind 6
+        leader      1 3 3 3 5 5 5 5 5      append after 9 is rejected with hint (6, term 2)
+        follower    1 1 1 1 2 2            the next probe is after 1, not after 6
     """
     if r.logger.level <= DEBUG:
         r.logger.debug(
@@ -260,8 +267,11 @@ def _handle_rejection(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
-    """A sign of life. A follower that is behind, or being probed, gets an append (perhaps an
-    empty one), so that lost messages never stall it."""
+    """Mark the follower as active and count its response toward waiting reads.
+
+    A follower that is lagging or being probed is sent an append, possibly an empty one, so that
+    lost messages never stall replication.
+    """
     progress.heard_heartbeat()
     if progress.match < r.log.last_index() or progress.state == _PROBE:
         send_append(r, m.from_)
@@ -269,8 +279,11 @@ def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def _handle_snapshot_status(r: Raft, m: Message, progress: Progress) -> None:
-    """The caller reports how sending a snapshot went. Either way nothing is sent now: after
-    success the follower speaks next, after failure one heartbeat interval passes first."""
+    """Handle the caller's report on a sent snapshot.
+
+    Replication stays paused in both cases: after a success until the follower responds, and after a
+    failure for one heartbeat interval.
+    """
     if progress.state != ProgressState.SNAPSHOT:
         return
     if m.reject:
@@ -288,7 +301,7 @@ def _handle_snapshot_status(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def check_quorum(r: Raft) -> None:
-    """Step down if a quorum was silent since the last check (dissertation section 6.2)."""
+    """Step down unless a quorum was active since the last check (dissertation section 6.2)."""
     if not r.tracker.quorum_active():
         if r.logger.level <= WARNING:
             r.logger.warning(f"{r.id:x} stepped down to follower since quorum is not active")
@@ -298,11 +311,11 @@ def check_quorum(r: Raft) -> None:
             progress.recent_active = False
 
 
-# ---- handing over ----
+# ---- leadership transfer -------------------------------------------------------------------------
 
 
 def _start_transfer(r: Raft, to: int, progress: Progress) -> None:
-    """Hand leadership to `to`: bring its log up to ours, then tell it to campaign."""
+    """Transfer leadership to `to`: bring its log up to date, then tell it to campaign."""
     if progress.is_learner:
         if r.logger.level <= DEBUG:
             r.logger.debug(f"{r.id:x} is learner. Ignored transferring leadership")

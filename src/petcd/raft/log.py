@@ -1,18 +1,19 @@
-"""The replicated log as raft sees it: stable storage and the unstable end as one sequence.
+"""The Raft log: stable storage and the unstable tail, presented as one sequence.
 
     first_index ............................................... last_index
         applied <= applying <= committed <= last_index
         [ ---------- storage ---------- ][ -------- unstable -------- ]
 
-* committed: known to be on a quorum. It never falls.
-* applying: handed to the application; applied: reported back by it.
-* a term lookup may also ask for first_index - 1, the position a snapshot replaced.
+* `committed` is the highest index known to be stored on a quorum. It never decreases.
+* `applying` is the highest index passed to the application.
+* `applied` is the highest index that the application has reported as applied.
+* The term of `first_index - 1`, the last entry covered by the snapshot, can also be looked up.
 
-The bytes handed out for applying but not yet reported back are limited (`max_applying_size`); at
-the limit, no further entries are handed out. Only the log decides what matches and what conflicts;
-who may append, and what counts as committed, is decided above it.
+`max_applying_size` limits the bytes that were passed to the application but not yet reported as
+applied. At the limit, no more entries are returned for applying. This module decides which entries
+match and which conflict. Its callers decide who may append and what is committed.
 
-Source: Raft section 5.3; dissertation section 3.5 and 10.2.1.
+Source: Raft section 5.3; dissertation sections 3.5 and 10.2.1.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from petcd.raft.unstable import Unstable
 
 
 class RaftLog:
-    """See the module."""
+    """A node's log entries, with its committed, applying and applied indexes."""
 
     __slots__ = (
         "applied",
@@ -65,14 +66,14 @@ class RaftLog:
     # ---- reading ----
 
     def first_index(self) -> int:
-        """Index of the first entry still held."""
+        """Return the index of the first entry that has not been compacted."""
         snapshot = self.unstable.snapshot
         if snapshot is not None:
             return snapshot.metadata.index + 1
         return self.storage.first_index()
 
     def last_index(self) -> int:
-        """Index of the last entry (or of the snapshot, if nothing follows it)."""
+        """Return the index of the last entry, or of the snapshot if no entry follows it."""
         unstable = self.unstable
         return unstable.offset + len(unstable.entries) - 1
 
@@ -104,16 +105,16 @@ class RaftLog:
         return max(self.maybe_term(index), 0)
 
     def match_term(self, index: int, term: int) -> bool:
-        """Does the log hold an entry (index, term)?"""
+        """Return whether the log has an entry with this index and term."""
         return self.maybe_term(index) == term
 
     def is_up_to_date(self, index: int, term: int) -> bool:
-        """Is a log that ends with (index, term) at least as up to date as ours? (Raft 5.4.1)"""
+        """Return whether a log ending in (index, term) is at least as up to date (Raft 5.4.1)."""
         last_term = self.last_term()
         return term > last_term or (term == last_term and index >= self.last_index())
 
     def entries(self, lo: int, max_size: int) -> list[Entry]:
-        """Entries from lo to the end, at most `max_size` bytes; raises `Compacted`."""
+        """Return the entries from `lo` on, up to `max_size` bytes. May raise `Compacted`."""
         last = self.last_index()
         return self.slice(lo, last + 1, max_size) if lo <= last else []
 
@@ -122,7 +123,10 @@ class RaftLog:
         return self.entries(self.first_index(), NO_LIMIT)
 
     def slice(self, lo: int, hi: int, max_size: int) -> list[Entry]:
-        """Entries lo to hi - 1, at most `max_size` bytes but at least one; raises `Compacted`."""
+        """Return entries [lo, hi), up to `max_size` bytes but at least one entry.
+
+        Raises `Compacted` if `lo` has been compacted.
+        """
         unstable = self.unstable
         if lo > hi:
             broken(f"invalid slice {lo} > {hi}")
@@ -141,7 +145,7 @@ class RaftLog:
         return self._extend(entries, hi, max_size)
 
     def _extend(self, entries: list[Entry], hi: int, max_size: int) -> list[Entry]:
-        """Stable `entries` reach up to the unstable ones: add as many as the limit allows."""
+        """Extend `entries`, which end where the unstable tail starts, up to the size limit."""
         unstable = self.unstable.slice(self.unstable.offset, hi)
         if max_size >= NO_LIMIT:
             return entries + unstable
@@ -154,7 +158,7 @@ class RaftLog:
         return entries + more
 
     def has_conf_change(self, lo: int, hi: int) -> bool:
-        """Is there a configuration change among entries lo to hi - 1? Reads page by page."""
+        """Return whether entries [lo, hi) contain a configuration change. Scans in pages."""
         while lo < hi:
             page = self.slice(lo, hi, self.max_applying_size)
             if not page:
@@ -173,7 +177,10 @@ class RaftLog:
     # ---- appending ----
 
     def append(self, entries: list[Entry]) -> int:
-        """Append, replacing what follows the first new index; returns the last index."""
+        """Append entries, replacing existing ones from their first index on.
+
+        Returns the new last index.
+        """
         if entries:
             if entries[0].index <= self.committed:
                 broken(
@@ -183,11 +190,11 @@ class RaftLog:
         return self.last_index()
 
     def maybe_append(self, index: int, term: int, entries: list[Entry], committed: int) -> int:
-        """Append what a leader sent behind (index, term), and learn its commit index.
+        """Append a leader's entries after (index, term) and update the commit index.
 
-        Returns the last index that now equals the leader's log, or -1 if ours does not hold
-        (index, term). Entries we hold already are left alone, so a delayed message never cuts
-        the log short.
+        Returns the last index that is now known to match the leader's log, or -1 if this log has no
+        entry (index, term). Entries that are already present are kept, so a delayed message never
+        truncates the log.
         """
         if not self.match_term(index, term):
             return -1
@@ -203,7 +210,7 @@ class RaftLog:
         return last_new
 
     def _find_conflict(self, entries: list[Entry]) -> int:
-        """Index of the first of `entries` that we lack or hold with another term; 0 if none."""
+        """Return the index of the first entry that is missing or has a different term, or 0."""
         last = self.last_index()
         for entry in entries:
             if entry.index > last:
@@ -218,10 +225,11 @@ class RaftLog:
         return 0
 
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """The largest (index', term') of our log with index' <= index and term' <= term.
+        """Return this log's last (index', term') with index' <= index and term' <= term.
 
-        A best guess where another log, known only by its entry (index, term), agrees with ours.
-        term' is 0 where our term is not known; that index then counts as a possible match.
+        This is the best guess of where this log matches another log of which only the entry (index,
+        term) is known. If the term at an index is unknown, that index counts as a possible match
+        and term' is 0.
         """
         while index > 0:
             ours = self.maybe_term(index)
@@ -233,7 +241,7 @@ class RaftLog:
         return 0, 0
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Replace the log by a snapshot."""
+        """Replace the log with a snapshot."""
         if self.logger.level <= INFO:
             meta = snapshot.metadata
             self.logger.info(
@@ -245,7 +253,7 @@ class RaftLog:
     # ---- committing and applying ----
 
     def commit_to(self, index: int) -> None:
-        """The log is committed up to `index` at least."""
+        """Advance the commit index to `index`. A lower index is ignored."""
         if self.committed < index:
             if self.last_index() < index:
                 broken(
@@ -255,20 +263,20 @@ class RaftLog:
             self.committed = index
 
     def maybe_commit(self, index: int, term: int) -> bool:
-        """Commit up to `index` if that is news and the entry there is of `term` (Raft 5.4.2)."""
+        """Advance the commit index to `index` if that entry's term is `term` (Raft 5.4.2)."""
         if index > self.committed and term != 0 and self.match_term(index, term):
             self.commit_to(index)
             return True
         return False
 
     def max_appliable_index(self, allow_unstable: bool) -> int:
-        """The last committed index that may be handed out for applying."""
+        """Return the highest committed index that may be passed to the application."""
         if allow_unstable or self.committed < self.unstable.offset:
             return self.committed
         return self.unstable.offset - 1
 
     def has_next_committed(self, allow_unstable: bool) -> bool:
-        """Are there entries to apply? Never beside a snapshot: that must be applied first."""
+        """Return whether there are entries to apply. A pending snapshot must be applied first."""
         return (
             self.committed > self.applying
             and not self.applying_paused
@@ -277,7 +285,7 @@ class RaftLog:
         )
 
     def next_committed(self, allow_unstable: bool) -> list[Entry]:
-        """The entries to apply next, within the size limit."""
+        """Return the next entries to apply, within the size limit."""
         if not self.has_next_committed(allow_unstable):
             return []
         room = self.max_applying_size
@@ -291,9 +299,9 @@ class RaftLog:
         return self.slice(self.applying + 1, self.max_appliable_index(allow_unstable) + 1, room)
 
     def accept_applying(self, index: int, size: int, allow_unstable: bool) -> None:
-        """Entries up to `index`, `size` bytes of them, were handed out for applying.
+        """Record that entries up to `index`, totalling `size` bytes, are being applied.
 
-        Handing out pauses at the size limit, or if the limit has cut this batch short.
+        Applying pauses when the size limit is reached or when the limit shortened this batch.
         """
         if self.committed < index:
             broken(
@@ -308,7 +316,7 @@ class RaftLog:
         )
 
     def applied_to(self, index: int, size: int) -> None:
-        """The application has applied everything up to `index`, `size` bytes of it just now."""
+        """Record that the log is applied up to `index`, which frees `size` bytes of the limit."""
         if self.committed < index or index < self.applied:
             broken(
                 f"applied({index}) is out of range "
@@ -321,5 +329,5 @@ class RaftLog:
         self.applying_paused = self.applying_size >= self.max_applying_size
 
     def applying_bytes(self, entries: list[Entry]) -> int:
-        """What `entries` count against the limit (0 when there is none)."""
+        """Return the bytes that `entries` count against the limit, or 0 if there is no limit."""
         return 0 if self.max_applying_size >= NO_LIMIT else entries_size(entries)

@@ -1,8 +1,8 @@
-"""The logger that raft writes to, handed in by the caller.
+"""The logger interface that the caller provides to Raft.
 
-Every call site asks `logger.level` first, so that a line which nobody wants costs one comparison
-and is never formatted. The texts equal those of etcd's raft library, word for word: its
-interaction traces are a test of ours, and operators know them.
+Every call site checks `logger.level` first, so a disabled log line costs one comparison and is
+never formatted. The messages match etcd's raft library word for word, because the tests compare
+them with etcd's interaction traces and operators already know them.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ SILENT: Final = 5
 
 
 class Logger(Protocol):
-    """Receives finished lines. `level` is the lowest level that is wanted (0 = all, 5 = none)."""
+    """Receives formatted log lines. `level` is the lowest enabled level (0 = all, 5 = none)."""
 
     level: int
 
@@ -31,7 +31,7 @@ class Logger(Protocol):
 
 
 class SilentLogger:
-    """Wants nothing; the default."""
+    """The default logger, which discards everything."""
 
     def __init__(self) -> None:
         self.level: int = SILENT

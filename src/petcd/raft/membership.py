@@ -1,8 +1,8 @@
-"""Configurations taking effect: by an applied change, or by a snapshot.
+"""Activates a configuration, from an applied change or from a snapshot.
 
-A configuration takes effect on a node when its entry is applied there, not when it is appended as
-in the dissertation (section 4.1). That is as safe as long as no change is proposed while an
-earlier one is unapplied, which the leader sees to.
+A configuration takes effect on a node when its entry is applied. In the dissertation (section 4.1),
+it takes effect when the entry is appended. Both are safe provided that no change is proposed while
+an earlier change is unapplied, which the leader enforces.
 """
 
 from __future__ import annotations
@@ -19,13 +19,14 @@ from petcd.raft.types import ConfChangeV2, ConfState, Snapshot
 
 
 def apply_conf_change(r: Raft, change: ConfChangeV2) -> ConfState:
-    """Apply a committed change; returns the configuration that results.
+    """Apply a committed configuration change and return the resulting configuration.
 
-    One that cannot be applied breaks the node: the members have diverged, or it was never
-    validated. The application may reject a change for good reasons of its own, before this.
+    An invalid change raises `InvariantBroken`: either the members have diverged or the change was
+    never validated. The application may reject a change by its own rules before it calls this
+    function.
 
-    While a snapshot waits to be installed, the change is older than the snapshot, whose
-    configuration is active already: then nothing is changed.
+    If a snapshot is waiting to be installed, the change is ignored. It is older than the snapshot,
+    whose configuration is already active.
     """
     if r.log.unstable.snapshot is not None:
         return r.tracker.config.conf_state()
@@ -43,7 +44,7 @@ def apply_conf_change(r: Raft, change: ConfChangeV2) -> ConfState:
 
 
 def switch_to(r: Raft, configuration: Configuration) -> ConfState:
-    """Make a configuration the active one and react to it."""
+    """Activate a configuration and update this node's role and replication accordingly."""
     r.tracker.install(*configuration)
     if r.logger.level <= INFO:
         r.logger.info(f"{r.id:x} switched to configuration {r.tracker.config}")
@@ -60,7 +61,11 @@ def switch_to(r: Raft, configuration: Configuration) -> ConfState:
 
 
 def _settle_as_leader(r: Raft) -> None:
-    """A smaller quorum may commit more, and confirm more reads; a newcomer is probed at once."""
+    """Update a leader after a configuration change.
+
+    A smaller quorum may commit more entries and confirm more reads. A new node is probed
+    immediately. A leadership transfer to a node that is no longer a voter is aborted.
+    """
     if maybe_commit(r):
         broadcast_append(r)
     else:
@@ -71,7 +76,7 @@ def _settle_as_leader(r: Raft) -> None:
 
 
 def load_conf_state(r: Raft, state: ConfState) -> None:
-    """Start over with the configuration of a snapshot."""
+    """Replace the active configuration with the one from a snapshot."""
     scratch = Tracker(r.tracker.max_inflight, r.tracker.max_inflight_bytes)
     configuration = restore(Changer(scratch, r.log.last_index()), state)
     result = switch_to(r, configuration)
@@ -80,7 +85,7 @@ def load_conf_state(r: Raft, state: ConfState) -> None:
 
 
 def restore_snapshot(r: Raft, snapshot: Snapshot) -> bool:
-    """Replace log and configuration by a snapshot. False if it is ignored, and why is logged."""
+    """Replace the log and configuration with a snapshot. Return False if it is ignored."""
     meta = snapshot.metadata
     log = r.log
     if meta.index <= log.committed:
@@ -121,7 +126,7 @@ def restore_snapshot(r: Raft, snapshot: Snapshot) -> bool:
 
 
 def _prototext(conf: ConfState) -> str:
-    """The configuration in protobuf text form, on one line."""
+    """Format the configuration in protobuf text format, on one line."""
     fields = (
         ("voters", conf.voters),
         ("learners", conf.learners),

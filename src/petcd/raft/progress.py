@@ -1,20 +1,22 @@
-"""What a leader knows about one node, and how fast it may send to it.
+"""The leader's view of one node's replication progress, and flow control for that node.
 
-    PROBE      the end of the node's log is not known: one append at a time, then wait
-    REPLICATE  the logs agree: appends are pipelined, `next` runs ahead of `match`
-    SNAPSHOT   the entries the node needs are compacted: one snapshot is under way, nothing else
+    PROBE      the end of the node's log is unknown: send one append, then wait for a response
+    REPLICATE  the logs match: appends are pipelined, and `next` runs ahead of `match`
+    SNAPSHOT   the entries that the node needs are compacted: only a snapshot is in flight
 
         PROBE --ack--> REPLICATE --reject, unreachable--> PROBE
         PROBE, REPLICATE --entries compacted--> SNAPSHOT
-        SNAPSHOT --ack that reaches our log--> REPLICATE
+        SNAPSHOT --ack that reaches the leader's log--> REPLICATE
         SNAPSHOT --reported as sent or failed--> PROBE
 
-All transitions are methods of `Progress`; the leader decides when, never how. Invariants:
-* `0 <= match < next`; entries in (match, next) are in flight.
-* in SNAPSHOT `next == pending_snapshot + 1`.
-* `inflights` is used in REPLICATE only, and emptied by every change of state.
+All transitions are methods of `Progress`; the leader only decides when to call them. Invariants:
 
-It sends nothing and knows no log. Source: Raft section 5.3, dissertation section 10.2.1.
+* `0 <= match < next`. The entries in (match, next) are in flight.
+* In SNAPSHOT, `next == pending_snapshot + 1`.
+* `inflights` is used only in REPLICATE and is cleared on every state change.
+
+This module sends no messages and has no access to the log. Source: Raft section 5.3, dissertation
+section 10.2.1.
 """
 
 from __future__ import annotations
@@ -26,7 +28,7 @@ from petcd.raft.inflights import Inflights
 
 
 class ProgressState:
-    """How the leader treats a node."""
+    """How the leader replicates to a node."""
 
     PROBE: Final = 0
     REPLICATE: Final = 1
@@ -41,7 +43,7 @@ _SNAPSHOT: Final = 2
 
 
 class Progress:
-    """The leader's view of one node. See the module for the states."""
+    """The leader's view of one node: its match index, next index and `ProgressState`."""
 
     __slots__ = (
         "flow_paused",
@@ -64,23 +66,23 @@ class Progress:
         recent_active: bool = False,
     ) -> None:
         self.match = match
-        """Highest index known to be equal on the node."""
+        """Highest index at which the node's log is known to match the leader's."""
         self.next = next
         """Index of the next entry to send."""
         self.inflights = inflights
         self.is_learner = is_learner
         self.recent_active = recent_active
-        """Heard from since the last check of the quorum; always true for the leader itself."""
+        """Whether the node responded since the last quorum check. Always true for the leader."""
         self.state: int = _PROBE
         self.pending_snapshot = 0
-        """Index of the snapshot under way, 0 if none."""
+        """Index of the snapshot in flight, or 0 if there is none."""
         self.sent_commit = 0
-        """Highest commit index in flight to the node; falls back when appends are lost."""
+        """Highest commit index in flight to the node. Decreases when appends are lost."""
         self.flow_paused = False
-        """No append may be sent until the node is heard from."""
+        """Whether appends are paused until the node responds."""
 
     def restart(self, match: int, next: int) -> None:
-        """Forget everything but the place in the configuration: a new term begins."""
+        """Reset everything except `is_learner`, for a new term or role."""
         self.match = match
         self.next = next
         self.recent_active = False
@@ -88,7 +90,7 @@ class Progress:
         self._enter(_PROBE)
 
     def copy(self) -> Progress:
-        """An independent copy that shares the inflights (for configuration changes)."""
+        """Return a copy that shares `inflights` with the original, for configuration changes."""
         other = Progress(self.match, self.next, self.inflights, self.is_learner, self.recent_active)
         other.state = self.state
         other.pending_snapshot = self.pending_snapshot
@@ -103,7 +105,7 @@ class Progress:
         self.inflights.clear()
 
     def become_probe(self) -> None:
-        """Ask again where the node's log ends: behind `match`, or behind a sent snapshot."""
+        """Enter PROBE. Probing starts after `match`, or after the snapshot that was sent."""
         base = self.match
         if self.state == _SNAPSHOT and self.pending_snapshot > base:
             base = self.pending_snapshot
@@ -112,39 +114,40 @@ class Progress:
         self.sent_commit = min(self.sent_commit, base)
 
     def become_replicate(self) -> None:
-        """Pipeline appends from behind `match`."""
+        """Enter REPLICATE and pipeline appends from `match + 1`."""
         self._enter(_REPLICATE)
         self.next = self.match + 1
 
     def become_snapshot(self, index: int) -> None:
-        """A snapshot at `index` is under way."""
+        """Enter SNAPSHOT, with a snapshot at `index` in flight."""
         self._enter(_SNAPSHOT)
         self.pending_snapshot = index
         self.next = index + 1
         self.sent_commit = index
 
     def sent_entries(self, count: int, size_bytes: int) -> None:
-        """An append of `count` entries, `size_bytes` of payload together, leaves now."""
+        """Record that an append with `count` entries and `size_bytes` of payload was sent."""
         if self.state == _REPLICATE:
             if count:
                 self.next += count
                 self.inflights.add(self.next - 1, size_bytes)
             self.flow_paused = self.inflights.is_full()
         elif self.state == _PROBE:
-            # An empty append is no probe of its own: it may be followed by one with entries.
+            # An empty append does not count as a probe, so an append with entries may follow it.
             if count:
                 self.flow_paused = True
         else:
             broken(f"sending append in unhandled state {PROGRESS_STATE_NAMES[self.state]}")
 
     def can_bump_commit(self, commit: int) -> bool:
-        """Would telling this commit index move the node's, beyond what was told already?"""
+        """Return whether sending `commit` could advance the node's commit index any further."""
         return commit > self.sent_commit and self.sent_commit < self.next - 1
 
     def acknowledge(self, index: int) -> bool:
-        """The node holds our log up to `index`. False if that tells nothing new.
+        """Record that the node's log matches up to `index`. Return False if the ack is stale.
 
-        A repeated acknowledgement still counts in PROBE: it shows that the node is back.
+        A repeated acknowledgement still counts in PROBE, because it shows that the node is
+        reachable again.
         """
         if index > self.match:
             self.match = index
@@ -155,14 +158,15 @@ class Progress:
         return index == self.match and self.state == _PROBE
 
     def can_leave_snapshot(self, first_index: int) -> bool:
-        """True if a node that waited for a snapshot can now be served from the log.
+        """Return whether a node in SNAPSHOT can now catch up from the log.
 
-        `pending_snapshot` does not matter: the node may have had another snapshot from elsewhere.
+        `pending_snapshot` is irrelevant, because the node may have obtained a different snapshot
+        elsewhere.
         """
         return self.state == _SNAPSHOT and self.match + 1 >= first_index
 
     def resume_after(self, index: int, first_index: int) -> None:
-        """Move on after an acknowledgement of `index`; our log begins at `first_index`."""
+        """Resume replication after an ack of `index`. The leader's log starts at `first_index`."""
         if self.state == _PROBE:
             self.become_replicate()
         elif self.can_leave_snapshot(first_index):
@@ -172,10 +176,11 @@ class Progress:
             self.inflights.free_to(index)
 
     def reject(self, rejected: int, hint: int) -> bool:
-        """The node refused an append behind `rejected`; both logs may agree at `hint`.
+        """Record that the node rejected the append after index `rejected`.
 
-        False if the refusal is stale (messages are reordered or doubled). In REPLICATE the caller
-        turns to PROBE after logging; here `next` only falls back to what is certain.
+        `hint` is an index at which the logs may match. Returns False if the rejection is stale,
+        which happens when messages are reordered or duplicated. In REPLICATE, this method only
+        resets `next` to `match + 1`; the caller switches to PROBE after logging.
         """
         if self.state == _REPLICATE:
             if rejected <= self.match:
@@ -190,30 +195,30 @@ class Progress:
         return True
 
     def heard_heartbeat(self) -> None:
-        """The node answered a heartbeat: one more append may try its luck."""
+        """Record a heartbeat response, which allows another append to be sent."""
         self.recent_active = True
         self.flow_paused = False
 
     def snapshot_sent(self) -> None:
-        """The snapshot went out: probe behind it once the node is heard from."""
+        """Record that the snapshot was sent. The next probe starts after the snapshot."""
         self.become_probe()
 
     def snapshot_failed(self) -> None:
-        """The snapshot was lost: probe behind `match` again, not behind the snapshot."""
+        """Record that the snapshot was lost. The next probe starts after `match`."""
         self.pending_snapshot = 0
         self.become_probe()
 
     def wait_for_contact(self) -> None:
-        """Send no append before the node is heard from."""
+        """Pause appends until the node responds."""
         self.flow_paused = True
 
     def unreachable(self) -> None:
-        """Appends in flight are most likely lost."""
+        """Record that the node is unreachable, so the appends in flight are probably lost."""
         if self.state == _REPLICATE:
             self.become_probe()
 
     def is_paused(self) -> bool:
-        """True while no append may be sent."""
+        """Return whether appends to this node are paused."""
         return self.flow_paused or self.state == _SNAPSHOT
 
     def __str__(self) -> str:
@@ -234,5 +239,5 @@ class Progress:
 
 
 def describe_progress(progress: dict[int, Progress]) -> str:
-    """One line per node, ascending ids (in decimal)."""
+    """Format one line per node, sorted by ID. IDs are in decimal."""
     return "".join([f"{one}: {progress[one]}\n" for one in sorted(progress)])

@@ -1,13 +1,13 @@
-"""Quorum arithmetic: who decides, and what is decided.
+"""Quorum arithmetic: the committed index and the result of a vote.
 
-A majority of n voters is n // 2 + 1 of them. A joint configuration (dissertation section 4.3) has
-two groups of voters and needs a majority of each. An empty group agrees to everything, so that a
-half-empty joint configuration behaves like its other half.
+A majority of n voters is n // 2 + 1. A joint configuration (dissertation section 4.3) has two sets
+of voters and needs a majority of each. An empty set agrees to everything, so a joint configuration
+with one empty set behaves like the other set alone.
 
     voters 1 2 3 4 5, acknowledged indexes 7 3 9 9 -      -> sorted 0 3 7 9 9 -> committed 7
                                                                         ^ n - (n // 2 + 1)
 
-Pure functions; nothing here knows of logs or messages.
+The functions are pure and do not depend on the log or on messages.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 INDEX_MAX: Final = (1 << 64) - 1
-"""The committed index of an empty group: no limit."""
+"""The committed index of an empty set of voters, which imposes no limit."""
 
 
 class VoteResult:
@@ -39,7 +39,7 @@ def majority_committed(voters: Collection[int], acked: Mapping[int, int]) -> int
 
 
 def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> int:
-    """Whether the `votes` of this group are won, lost, or not decided yet."""
+    """Return the `VoteResult` for one set of voters: won, lost or pending."""
     if not voters:
         return VoteResult.WON
     granted = 0
@@ -57,7 +57,7 @@ def majority_vote(voters: Collection[int], votes: Mapping[int, bool]) -> int:
 
 
 class JointVoters:
-    """The voters of a configuration: `incoming`, and while it is joint also `outgoing`."""
+    """The voters of a configuration: `incoming` and, during joint consensus, `outgoing`."""
 
     __slots__ = ("incoming", "outgoing")
 
@@ -66,15 +66,15 @@ class JointVoters:
         self.outgoing: set[int] = set() if outgoing is None else outgoing
 
     def ids(self) -> set[int]:
-        """Every voter of either half."""
+        """Return the IDs of all incoming and outgoing voters."""
         return self.incoming | self.outgoing
 
     def is_joint(self) -> bool:
-        """True while two majorities must agree."""
+        """Return whether this is a joint configuration, which needs two majorities."""
         return bool(self.outgoing)
 
     def is_singleton(self) -> bool:
-        """True when one voter alone decides."""
+        """Return whether there is exactly one voter and the configuration is not joint."""
         return len(self.incoming) == 1 and not self.outgoing
 
     def copy(self) -> JointVoters:
@@ -82,13 +82,13 @@ class JointVoters:
         return JointVoters(set(self.incoming), set(self.outgoing))
 
     def committed_index(self, acked: Mapping[int, int]) -> int:
-        """The largest index acknowledged by a majority of each half."""
+        """Return the largest index acknowledged by a majority of both sets of voters."""
         return min(
             majority_committed(self.incoming, acked), majority_committed(self.outgoing, acked)
         )
 
     def vote_result(self, votes: Mapping[int, bool]) -> int:
-        """Won when both halves are won, lost when either is lost, pending otherwise."""
+        """Return WON if both sets of voters are won, LOST if either is lost, else PENDING."""
         first = majority_vote(self.incoming, votes)
         second = majority_vote(self.outgoing, votes)
         if first == second:
@@ -104,5 +104,5 @@ class JointVoters:
 
 
 def format_ids(ids: Collection[int]) -> str:
-    """Ids in hexadecimal, ascending, in round brackets: `(1 2 a)`."""
+    """Format IDs in ascending order, in hexadecimal and in parentheses: `(1 2 a)`."""
     return f"({' '.join([f'{one:x}' for one in sorted(ids)])})"

@@ -1,4 +1,4 @@
-"""Bytes as a quoted, printable string, in Go's notation (`%q`), which the log lines use."""
+"""Quotes bytes like Go's `%q`, for Raft's log lines."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _ESCAPES: Final = {
 
 
 def quote_bytes(data: bytes) -> str:
-    """`data` as UTF-8 in double quotes; what is not UTF-8 or not printable is escaped."""
+    """Return `data` in double quotes, escaping invalid UTF-8 and unprintable characters."""
     parts: list[str] = []
     for char in data.decode("utf-8", "surrogateescape"):
         code = ord(char)

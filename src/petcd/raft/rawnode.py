@@ -1,6 +1,7 @@
-"""`RawNode`: the one object a caller holds. See `petcd.raft` for the contract.
+"""`RawNode`, the caller's interface to Raft. The `petcd.raft` docstring explains how to drive it.
 
-It turns calls into steps and the state of `Raft` into Readies. Not thread-safe: one caller.
+`RawNode` converts method calls into messages for `step`, and changes of the `Raft` state into
+`Ready` objects. It is not thread-safe.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ _RESPONSE_TYPES: Final = frozenset(
 
 
 class RawNode:
-    """One raft node. Raises `ValueError` if the settings are wrong."""
+    """A Raft node. Raises `ValueError` if the settings are invalid."""
 
     __slots__ = (
         "_apply_index",
@@ -94,7 +95,7 @@ class RawNode:
         self._last_term = r.term
         self._last_vote = r.vote
         self._last_commit = r.log.committed
-        # What advance() will do, noted by ready().
+        # Work for the next advance(), recorded by ready().
         self._self_messages: list[Message] = []
         self._stable_term = 0
         self._stable_index = 0
@@ -104,21 +105,27 @@ class RawNode:
         self._apply_payload = 0
 
     def bootstrap(self, peers: list[Peer]) -> None:
-        """Found a group on an empty storage; raises `ValueError`. See `start.bootstrap`."""
+        """Bootstrap a new group with `peers` as its voters.
+
+        Raises `ValueError` if there are no peers or the storage is not empty.
+        """
         bootstrap(self.raft, peers)
         self._last_term = self._last_vote = self._last_commit = 0
 
     # ---- input ----
 
     def tick(self) -> None:
-        """One tick of the logical clock passed."""
+        """Advance the logical clock by one tick."""
         tick(self.raft)
 
     def step(self, message: Message) -> None:
-        """A message arrived from another node, or a response from a storage thread.
+        """Process a message from another node or a response from a storage thread.
 
-        Raises `StepLocalMessage` for types that never travel, `StepPeerNotFound` for a response
-        of a stranger, `ProposalDropped` or `ConfChangeDamaged` for a forwarded proposal.
+        Raises:
+            StepLocalMessage: Another node sent a local-only message type.
+            StepPeerNotFound: A response came from a node that is not in the configuration.
+            ProposalDropped: A forwarded proposal was dropped.
+            ConfChangeDamaged: A forwarded configuration change cannot be decoded.
         """
         kind = message.type
         if message.from_ < LOCAL_APPLY_THREAD:
@@ -129,15 +136,15 @@ class RawNode:
         step(self.raft, message)
 
     def campaign(self) -> None:
-        """Start an election, if this node may."""
+        """Start an election, if this node is eligible."""
         step(self.raft, Message(MessageType.HUP))
 
     def propose(self, data: bytes) -> None:
-        """Propose one payload; raises `ProposalDropped`. No error is no promise of a commit."""
+        """Propose one payload. May raise `ProposalDropped`; success does not guarantee a commit."""
         self.propose_batch([data])
 
     def propose_batch(self, payloads: list[bytes]) -> None:
-        """Propose payloads as consecutive entries, all or none; raises `ProposalDropped`."""
+        """Propose payloads as consecutive entries, all or none. May raise `ProposalDropped`."""
         r = self.raft
         if r.state == _LEADER:
             leader.propose_data(r, payloads)
@@ -146,23 +153,26 @@ class RawNode:
         step(r, Message(MessageType.PROP, from_=r.id, entries=entries))
 
     def propose_conf_change(self, change: ConfChange | ConfChangeV2) -> None:
-        """Propose a configuration change; raises `ProposalDropped`.
+        """Propose a configuration change. May raise `ProposalDropped`.
 
-        A change that may not be proposed now is replaced by an empty entry, without an error.
+        A change that is not allowed at this point is silently replaced by an empty entry.
         """
         kind, data = encode_conf_change(change)
         step(self.raft, Message(MessageType.PROP, entries=[Entry(kind, data=data)]))
 
     def apply_conf_change(self, change: ConfChange | ConfChangeV2) -> ConfState:
-        """A committed change is being applied; returns the resulting configuration.
+        """Apply a committed configuration change and return the resulting configuration.
 
-        Must be called for every committed change, unless the application rejects it.
+        The application must call this for every committed change that it does not reject.
         """
         return apply_conf_change(self.raft, change.as_v2())
 
     def read_index(self, context: bytes) -> None:
-        """Ask for a linearizable read. The answer is a `ReadState` with this context in a later
-        Ready, or never: after a time-out ask again, with a new context."""
+        """Request a read index for a linearizable read.
+
+        The result is a `ReadState` with this context in a later Ready. The request may be lost;
+        after a timeout, retry with a new context.
+        """
         r = self.raft
         if r.state == _LEADER:
             reads.request(r, 0, context)
@@ -170,26 +180,26 @@ class RawNode:
         step(r, Message(MessageType.READ_INDEX, entries=[Entry(data=context)]))
 
     def transfer_leader(self, transferee: int) -> None:
-        """Try to make `transferee` the leader."""
+        """Try to transfer leadership to `transferee`."""
         step(self.raft, Message(MessageType.TRANSFER_LEADER, from_=transferee))
 
     def forget_leader(self) -> None:
-        """Follow nobody until a leader is heard again, so as to vote at once."""
+        """Forget the current leader until it is heard from, so this node can vote immediately."""
         step(self.raft, Message(MessageType.FORGET_LEADER))
 
     def report_unreachable(self, node: int) -> None:
-        """The last message to `node` could not be sent."""
+        """Report that the last message to `node` could not be sent."""
         step(self.raft, Message(MessageType.UNREACHABLE, from_=node))
 
     def report_snapshot(self, node: int, status: int) -> None:
-        """Sending a snapshot to `node` ended: `SnapshotStatus.FINISH` or `FAILURE`."""
+        """Report the result of sending a snapshot: `SnapshotStatus.FINISH` or `FAILURE`."""
         rejected = status == SnapshotStatus.FAILURE
         step(self.raft, Message(MessageType.SNAP_STATUS, from_=node, reject=rejected))
 
     # ---- output ----
 
     def has_ready(self) -> bool:
-        """Is there work in a Ready?"""
+        """Return whether `ready()` would return any work."""
         r = self.raft
         log = r.log
         unstable = log.unstable
@@ -208,8 +218,10 @@ class RawNode:
         )
 
     def ready(self) -> Ready:
-        """Take the outstanding work. It must be carried out; without asynchronous storage
-        writes, `advance` must follow before the next call."""
+        """Return the outstanding work, which the caller must then process.
+
+        Unless storage writes are asynchronous, call `advance` before calling `ready` again.
+        """
         r = self.raft
         log = r.log
         unstable = log.unstable
@@ -228,7 +240,8 @@ class RawNode:
         if r.read_states:
             ready.read_states = r.read_states
             r.read_states = []
-        # Otherwise all of them are applied before the next Ready, and their sum decides nothing.
+        # Only asynchronous writes need the size. Otherwise the batch is applied before the next
+        # Ready.
         size = log.applying_bytes(committed) if committed and self._async else 0
         if self._async:
             self._order_storage_work(ready)
@@ -260,7 +273,10 @@ class RawNode:
             ready.messages.append(storage_apply_message(r, ready.committed_entries))
 
     def _note_for_advance(self, ready: Ready) -> None:
-        """Promises to others go out with this Ready; those to ourselves wait for advance()."""
+        """Record the work for advance(), and add the responses for other nodes to this Ready.
+
+        Responses addressed to this node wait for advance().
+        """
         r = self.raft
         if (
             self._self_messages
@@ -287,9 +303,9 @@ class RawNode:
                 self._apply_payload = payloads_size(committed)
 
     def advance(self) -> None:
-        """The last Ready is carried out: written, and applied (or about to be, in order).
+        """Report that the last Ready is persisted, and is applied or queued to be applied in order.
 
-        Not with asynchronous storage writes: there the responses take its place.
+        Must not be called with asynchronous storage writes, where the storage responses replace it.
         """
         if self._async:
             broken("Advance must not be called when using AsyncStorageWrites")
@@ -310,5 +326,5 @@ class RawNode:
             apply_done(r, index, 0, self._apply_payload)
 
     def status(self) -> Status:
-        """A copy of what is worth showing; the progress of the others only on a leader."""
+        """Return a copy of the node's state. Only a leader includes the progress of each node."""
         return make_status(self.raft)

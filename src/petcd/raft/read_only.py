@@ -1,14 +1,15 @@
-"""Linearizable reads that wait until a quorum has confirmed the leader.
+"""The queue of linearizable reads that are waiting for a quorum to confirm the leader.
 
-Every read gets the next position, 1, 2, 3, ...; a heartbeat carries the position of the newest
-read, and its answer confirms all reads up to there. So each read is confirmed by heartbeats sent
-after it arrived, never by older ones, and any number of reads share a round:
+Reads are numbered 1, 2, 3 and so on. A heartbeat carries the position of the newest read, and the
+response confirms all reads up to that position. A read is therefore confirmed only by heartbeats
+that were sent after it arrived, and any number of reads can share one round of heartbeats:
 
     confirmed ]  [ waiting ...................... ]
               ^ `confirmed` reads in all         ^ confirmed + len(waiting): the heartbeat's context
 
-Positions mean something only to this leader in this term: with every change of role a new
-`ReadOnly` begins, and answers from an earlier term are refused by their term.
+Positions are meaningful only to one leader in one term. Every role change creates a new `ReadOnly`,
+and responses from an earlier term are dropped by the term check.
+
 Source: dissertation section 6.4.
 """
 
@@ -18,7 +19,7 @@ from petcd.raft.quorum import JointVoters
 
 
 class ReadRequest:
-    """A read asked for by node `from_` (0 or our own id: by ourselves), with its context."""
+    """A read request and its context. `from_` is 0 or this node's ID for a local read."""
 
     __slots__ = ("context", "from_", "index")
 
@@ -26,11 +27,11 @@ class ReadRequest:
         self.from_ = from_
         self.context = context
         self.index = 0
-        """Commit index when the leader took up the read."""
+        """The commit index at the time the leader queued the read."""
 
 
 class ReadOnly:
-    """The reads of one leadership that wait for confirmation."""
+    """The reads that are waiting for confirmation during one term of leadership."""
 
     __slots__ = ("_acks", "_confirmed", "_waiting", "option")
 
@@ -41,22 +42,22 @@ class ReadOnly:
         self._confirmed = 0
 
     def add(self, request: ReadRequest, commit: int) -> None:
-        """Queue a read that sees at least everything up to `commit`."""
+        """Queue a read that must observe all entries up to `commit`."""
         request.index = commit
         self._waiting.append(request)
 
     def waiting_count(self) -> int:
-        """How many reads wait."""
+        """Return the number of waiting reads."""
         return len(self._waiting)
 
     def heartbeat_context(self) -> bytes:
-        """What a heartbeat must carry to confirm all waiting reads; empty if there is none."""
+        """Return the heartbeat context that confirms all waiting reads, or b"" if none wait."""
         if not self._waiting:
             return b""
         return (self._confirmed + len(self._waiting)).to_bytes(8, "little")
 
     def acknowledge(self, node: int, context: bytes) -> None:
-        """`node` answered a heartbeat with this context; a malformed one tells nothing."""
+        """Record a heartbeat response from `node`. A malformed context is ignored."""
         if len(context) == 8:
             position = int.from_bytes(context, "little")
             if position > self._acks.get(node, 0):

@@ -1,12 +1,14 @@
-"""Linearizable reads at the leader: which index must be applied before a read may be served.
+"""The leader's side of ReadIndex: finds the index that must be applied before a read is served.
 
-    1. The leader must have committed an entry of its own term; until then reads wait. Before that
-       it cannot know what its predecessors committed.
-    2. The read's index is the commit index at that moment.
-    3. A quorum must confirm, by heartbeats sent after the read arrived, that there is no newer
-       leader (SAFE); or the leader trusts its lease (LEASE_BASED); or it is the only voter.
+    1. The leader must have committed an entry of its own term, because until then it does not
+       know what earlier leaders committed. Reads wait for that commit.
+    2. The read index is the commit index at that moment.
+    3. With SAFE, a quorum must respond to heartbeats sent after the read arrived, which confirms
+       that there is no newer leader. LEASE_BASED relies on the leader's lease instead. A leader
+       that is the only voter needs no confirmation.
 
-With the leadership, all waiting reads are gone; whoever asked asks again, with a new context.
+Waiting reads are dropped when the node loses leadership. The caller retries with a new context.
+
 Source: dissertation section 6.4 (and 6.4.1 for leases).
 """
 
@@ -20,7 +22,7 @@ from petcd.raft.types import Entry, Message, ReadState
 
 
 def request(r: Raft, from_: int, context: bytes) -> None:
-    """A read with this context arrives at the leader from node `from_` (0: from ourselves)."""
+    """Handle a read request from node `from_`, which is 0 for a local request."""
     if not r.committed_in_term():
         r.pending_reads.append(ReadRequest(from_, context))
     elif _is_alone(r):
@@ -30,7 +32,7 @@ def request(r: Raft, from_: int, context: bytes) -> None:
 
 
 def release_pending(r: Raft) -> None:
-    """The leader has committed in its term: take up the reads that waited for it."""
+    """Process the reads that were waiting for the leader's first commit in its term."""
     if not r.pending_reads or not r.committed_in_term():
         return
     pending = r.pending_reads
@@ -43,21 +45,24 @@ def release_pending(r: Raft) -> None:
 
 
 def acknowledge(r: Raft, node: int, context: bytes) -> None:
-    """`node` answered a heartbeat that carried `context`: answer the reads this confirms."""
+    """Record a heartbeat response from `node` and respond to the reads that it confirms."""
     if r.read_only.option == ReadOnlyOption.SAFE and context:
         r.read_only.acknowledge(node, context)
         answer_confirmed(r)
 
 
 def answer_confirmed(r: Raft) -> None:
-    """Answer the waiting reads that the active configuration's quorum has confirmed."""
+    """Respond to the waiting reads that a quorum of the active configuration has confirmed."""
     for each in r.read_only.take_confirmed(r.tracker.config.voters):
         _answer(r, each.from_, each.context, each.index)
 
 
 def _is_alone(r: Raft) -> bool:
-    """Are we the only voter? A leader that has removed itself is not, even if one voter is left:
-    that one may have been elected meanwhile."""
+    """Return whether this node is the only voter.
+
+    False for a leader that has removed itself, even if only one voter remains: that voter may have
+    been elected in the meantime.
+    """
     return r.tracker.is_singleton and r.id in r.tracker.config.voters.incoming
 
 

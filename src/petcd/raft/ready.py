@@ -1,6 +1,6 @@
-"""Work that a node hands to its caller, and the messages to its storage threads.
+"""`Ready`, the work that a node returns to its caller, and the messages to storage threads.
 
-See `petcd.raft` for the order in which the parts of a Ready must be carried out.
+The `petcd.raft` docstring gives the order in which the parts of a Ready must be processed.
 """
 
 from __future__ import annotations
@@ -11,16 +11,18 @@ from petcd.raft.types import Entry, HardState, Message, ReadState, Snapshot, Sof
 
 
 class Ready:
-    """Work to do. Every list belongs to the caller; entries and messages are not to be changed.
+    """A batch of work. The caller owns the lists but must not modify entries or messages.
 
-    soft_state: leader and role, if they changed. Not to be stored.
-    hard_state: term, vote and commit, if they changed. Write before sending.
-    read_states: reads that may be served once their index is applied.
-    entries: write before sending; they replace whatever the log holds from the first one on.
-    snapshot: install before anything else is applied, or None.
-    committed_entries: apply in this order.
-    messages: send when hard_state, entries and snapshot are durable.
-    must_sync: the write must reach the disk now (False: only the commit index moved).
+    Attributes:
+        soft_state: The leader and role, if they changed. Not persisted.
+        hard_state: The term, vote and commit index, if they changed. Persist before sending.
+        read_states: Reads that may be served once their index is applied.
+        entries: Entries to persist before sending. They replace all existing entries from their
+            first index on.
+        snapshot: A snapshot to install before anything else is applied, or None.
+        committed_entries: Entries to apply, in order.
+        messages: Messages to send once `hard_state`, `entries` and `snapshot` are durable.
+        must_sync: Whether the write must be synced now. False if only the commit index changed.
     """
 
     __slots__ = (
@@ -46,12 +48,14 @@ class Ready:
 
 
 def storage_append_message(r: Raft, ready: Ready) -> Message | None:
-    """The order to write this Ready's hard state, entries and snapshot, or None if there is no
-    such work and nobody waits for earlier writes.
+    """Build the STORAGE_APPEND message for this Ready's hard state, entries and snapshot.
 
-    Its responses are the promises that rest upon the write, and last our own acknowledgement:
-    last, because acknowledgements are cheaper to handle while the entries are still unstable.
-    Hard state travels in `term`, `vote`, `commit`; all 0 if it did not change.
+    Returns None if there is nothing to write and no response is waiting for an earlier write.
+
+    The message's `responses` are the responses that depend on the write, followed by this node's
+    own STORAGE_APPEND_RESP. That one comes last because append acknowledgements are cheaper to
+    handle while the entries are still unstable. The hard state is carried in `term`, `vote` and
+    `commit`, which are all 0 if it did not change.
     """
     responses = r.msgs_after_append
     if not (
@@ -70,11 +74,11 @@ def storage_append_message(r: Raft, ready: Ready) -> Message | None:
 
 
 def _storage_append_response(r: Raft, snapshot: Snapshot | None) -> Message:
-    """Tells us later that everything up to the present end of the log is stable.
+    """Build the response that later marks the log as stable up to its current last index.
 
-    It names the log's end even if this write carries no entries: an earlier response may have
-    been refused for its term (see `storage_acks.append_done`), and somebody must vouch for those
-    entries. Its term is ours, for the same reason.
+    The response names the last index even if this write has no entries. An earlier response may
+    have been ignored because of its term (see `storage_acks.append_done`), and its entries must
+    still be marked as stable. For that reason the response also carries the current term.
     """
     m = Message(MessageType.STORAGE_APPEND_RESP, r.id, LOCAL_APPEND_THREAD, r.term)
     if r.log.unstable.entries:
@@ -85,7 +89,7 @@ def _storage_append_response(r: Raft, snapshot: Snapshot | None) -> Message:
 
 
 def storage_apply_message(r: Raft, entries: list[Entry]) -> Message:
-    """The order to apply committed entries; its one response says that it is done."""
+    """Build the STORAGE_APPLY message for committed entries, with its completion response."""
     response = Message(MessageType.STORAGE_APPLY_RESP, r.id, LOCAL_APPLY_THREAD, entries=entries)
     return Message(
         MessageType.STORAGE_APPLY,

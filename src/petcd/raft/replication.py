@@ -1,9 +1,10 @@
-"""What a leader sends: appends, snapshots, heartbeats.
+"""The messages that a leader sends: appends, snapshots and heartbeats.
 
-An append carries the entries from the receiver's `next` on, up to a size limit, and the position
-before them; the receiver takes it only if its log holds that position. If the entries are
-compacted, the receiver gets a snapshot instead. Source: Raft sections 5.3 and 7, dissertation
-section 10.2.1 (pipelining).
+An append carries the entries from the follower's `next` index on, up to a size limit, plus the
+index and term of the preceding entry. The follower accepts the append only if its log contains that
+preceding entry. If the entries have been compacted, the leader sends a snapshot instead.
+
+Source: Raft sections 5.3 and 7, dissertation section 10.2.1 (pipelining).
 """
 
 from __future__ import annotations
@@ -24,15 +25,16 @@ _REPLICATE: Final = ProgressState.REPLICATE
 
 
 def send_append(r: Raft, to: int) -> bool:
-    """Send an append to `to`, even an empty one, unless it is paused. True if something left."""
+    """Send an append, even an empty one, unless `to` is paused. Return whether anything was sent.
+    """
     return maybe_send_append(r, to, True)
 
 
 def maybe_send_append(r: Raft, to: int, send_if_empty: bool) -> bool:
-    """Send what `to` may get next. An empty append only tells the commit index.
+    """Send the next entries or a snapshot to `to`. An empty append carries only the commit index.
 
-    A follower whose window is full gets empty appends only. It needs those: had all appends in
-    flight been lost, nothing else would ever free the window again.
+    A follower whose inflight window is full is sent only empty appends. They are necessary: if all
+    appends in flight were lost, nothing else would ever free the window.
     """
     progress = r.tracker.progress[to]
     if progress.is_paused():
@@ -103,9 +105,9 @@ def send_pending_appends(r: Raft) -> None:
 
 
 def broadcast_heartbeat(r: Raft) -> None:
-    """Send a heartbeat to every other node; it confirms the reads that wait.
+    """Send a heartbeat to every other node. The responses confirm the waiting reads.
 
-    The commit index told to a node is capped at what its log is known to share with ours.
+    The commit index in each heartbeat is capped at that node's match index.
     """
     context = r.read_only.heartbeat_context()
     committed = r.log.committed
@@ -118,10 +120,11 @@ def broadcast_heartbeat(r: Raft) -> None:
 
 
 def maybe_commit(r: Raft) -> bool:
-    """Commit what a quorum has acknowledged, if it is of our term. True if that moved."""
+    """Commit the quorum's index if it is in the current term. Return whether the commit advanced.
+    """
     return r.log.maybe_commit(r.tracker.committed(), r.term)
 
 
 def send_timeout_now(r: Raft, to: int) -> None:
-    """Tell `to` to campaign at once (dissertation section 3.10)."""
+    """Tell `to` to campaign immediately (dissertation section 3.10)."""
     r.send(Message(MessageType.TIMEOUT_NOW, to))

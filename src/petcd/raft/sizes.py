@@ -1,7 +1,7 @@
-"""How large entries are: on the wire (for message and apply limits) and in payload.
+"""Entry sizes: the encoded size (for the message and apply limits) and the payload size.
 
-Sizes are computed only where a limit binds; under `NO_LIMIT` nothing is summed. A cheap upper
-bound (payload plus the largest possible overhead) settles most of the rest.
+Sizes are computed only when there is a limit; nothing is summed under `NO_LIMIT`. A cheap upper
+bound (payload plus the maximum overhead) avoids the exact computation in most other cases.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from petcd.raft.kinds import NO_LIMIT
 from petcd.raft.types import Entry
 
 _OVERHEAD_BYTES_MAX: Final = 35
-"""Two bytes of type, eleven each of term, index and data length."""
+"""Two bytes for the type, and eleven each for the term, the index and the data length."""
 
 
 def _varint_size(number: int) -> int:
@@ -20,7 +20,7 @@ def _varint_size(number: int) -> int:
 
 
 def entry_size(entry: Entry) -> int:
-    """Bytes of the entry in its protobuf encoding (type 0 and empty data are not written)."""
+    """Return the size of an entry's protobuf encoding, which omits type 0 and empty data."""
     size = 2 + _varint_size(entry.term) + _varint_size(entry.index)
     if entry.type:
         size += 2
@@ -31,7 +31,7 @@ def entry_size(entry: Entry) -> int:
 
 
 def entries_size(entries: list[Entry]) -> int:
-    """Encoded bytes of all entries together."""
+    """Return the total encoded size of the entries."""
     total = head = 0
     term = high = -1
     for entry in entries:
@@ -39,7 +39,7 @@ def entries_size(entries: list[Entry]) -> int:
         if entry.type or not 0 < length < 16384:
             total += entry_size(entry)
             continue
-        if entry.term != term or entry.index >> 7 != high:  # else they take as many bytes
+        if entry.term != term or entry.index >> 7 != high:  # else the overhead is unchanged
             term, high = entry.term, entry.index >> 7
             head = 4 + _varint_size(term) + _varint_size(entry.index)
         total += head + length + (length > 127)
@@ -47,7 +47,7 @@ def entries_size(entries: list[Entry]) -> int:
 
 
 def payloads_size(entries: list[Entry]) -> int:
-    """Bytes of the payloads alone; an empty entry has none."""
+    """Return the total size of the entries' payloads."""
     return sum([len(entry.data) for entry in entries])
 
 

@@ -1,4 +1,4 @@
-"""Making a node: from what storage holds, or from nothing (bootstrap)."""
+"""Creates a node from existing storage, or bootstraps a new group."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from petcd.raft.types import ConfChange, Entry, HardState
 
 
 class Peer:
-    """A founding member: its id, and a context for whoever applies its ADD_NODE change."""
+    """An initial member: its ID, and the context that its ADD_NODE entry carries."""
 
     __slots__ = ("context", "id")
 
@@ -23,7 +23,7 @@ class Peer:
 
 
 def make_raft(config: Config) -> Raft:
-    """A follower that knows what its storage knows. Raises `ValueError` for wrong settings."""
+    """Create a follower from the state in storage. Raises `ValueError` for invalid settings."""
     config.validate()
     hard, conf = config.storage.initial_state()
     r = Raft(config)
@@ -46,9 +46,12 @@ def make_raft(config: Config) -> Raft:
 
 
 def _load_hard_state(r: Raft, hard: HardState) -> None:
-    """Take over term, vote and commit. A commit index behind the snapshot is merely old: it need
-    not be synced, and what is in a snapshot (or applied) was committed. One beyond the log is
-    not: entries were lost that others may count on us for."""
+    """Restore the term, vote and commit index.
+
+    A commit index below the snapshot's index is merely stale: the commit index is not always
+    synced, and anything in a snapshot or already applied was committed. A commit index past the end
+    of the log is fatal, because it means that this node lost entries it may have acknowledged.
+    """
     log = r.log
     if hard.commit > log.last_index():
         broken(
@@ -61,11 +64,12 @@ def _load_hard_state(r: Raft, hard: HardState) -> None:
 
 
 def bootstrap(r: Raft, peers: list[Peer]) -> None:
-    """Found a group: the log begins with one committed ADD_NODE per peer, in term 1.
+    """Bootstrap a group: start the log with one committed ADD_NODE entry per peer, in term 1.
 
-    Every founder must be given the same peers in the same order. Raises `ValueError` if there are
-    none or the storage is not empty. The changes take effect at once, and come again as committed
-    entries, so that the application sees them; when those are applied, the node may campaign.
+    Every initial member must be given the same peers in the same order. Raises `ValueError` if
+    there are no peers or the storage is not empty. The changes take effect immediately and are also
+    returned as committed entries, so that the application sees them. The node may campaign once
+    those entries are applied.
     """
     if not peers:
         raise ValueError("must provide at least one peer to Bootstrap")

@@ -1,4 +1,4 @@
-"""A node's state for people and monitors: a copy, safe to keep."""
+"""A copy of a node's state for status reports and metrics. The caller may keep it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from petcd.raft.types import HardState
 
 
 class Status:
-    """What one node knows. `progress` is empty unless it leads."""
+    """The state of one node. `progress` is empty unless the node is the leader."""
 
     __slots__ = (
         "applied",
@@ -45,7 +45,7 @@ class Status:
 
 
 def make_status(r: Raft) -> Status:
-    """The status of `r` now."""
+    """Return the current status of `r`."""
     progress: dict[int, Progress] = {}
     if r.state == StateType.LEADER:
         for one in r.tracker.peer_ids:

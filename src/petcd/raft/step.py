@@ -1,8 +1,8 @@
-"""The two verbs that drive a node: `step` a message, `tick` the clock.
+"""The two functions that drive a node: `step` handles a message and `tick` advances the clock.
 
-A message's term is settled first (Raft section 5.1): a higher one makes us a follower, a lower one
-is refused or ignored. What remains is of our term, or local (term 0), and goes to votes, storage
-or the role.
+A message's term is checked first (Raft section 5.1). A higher term makes this node a follower, and
+a message with a lower term is rejected or ignored. The remaining messages have the current term or
+are local (term 0). They are dispatched to the vote, storage or role handlers.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ _FROM_LEADER: Final = (MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP)
 
 
 def step(r: Raft, m: Message) -> None:
-    """Advance by one message, which the caller does not change afterwards.
+    """Handle one message. The caller must not modify the message afterwards.
 
-    May raise `ProposalDropped` (PROP), or `ConfChangeDamaged` (PROP with a damaged change).
+    A PROP may raise `ProposalDropped`, or `ConfChangeDamaged` if it has a malformed change.
     """
     term = m.term
     if term != r.term and term and not _settle_term(r, m):
@@ -69,7 +69,7 @@ def _apply_resp(r: Raft, m: Message) -> None:
 
 
 def _settle_term(r: Raft, m: Message) -> bool:
-    """Compare a foreign term with ours. True if the message is to be handled."""
+    """Handle a term that differs from this node's. Return whether to process the message."""
     if m.term > r.term:
         return _settle_higher_term(r, m)
     _answer_lower_term(r, m)
@@ -77,11 +77,11 @@ def _settle_term(r: Raft, m: Message) -> bool:
 
 
 def _settle_higher_term(r: Raft, m: Message) -> bool:
-    """Follow the higher term, except where that would only disturb.
+    """Become a follower in the message's higher term, unless that would disrupt the group.
 
-    * Within the minimum election timeout of hearing from a leader, a vote request is ignored,
-      unless that leader asked for it (dissertation section 4.2.3).
-    * A pre-vote names a term nobody is in yet, and so does a pre-vote that was granted.
+    * A vote request is ignored within the minimum election timeout after a message from the leader,
+      unless it is part of a leadership transfer (dissertation section 4.2.3).
+    * A pre-vote request or a granted pre-vote carries a future term, so the term does not change.
     """
     kind = m.type
     if kind in _VOTE_REQUESTS:
@@ -106,12 +106,12 @@ def _settle_higher_term(r: Raft, m: Message) -> bool:
 
 
 def _answer_lower_term(r: Raft, m: Message) -> None:
-    """A message from the past: mostly ignored.
+    """Handle a message with a lower term. Most such messages are ignored.
 
-    With check_quorum or pre_vote, a node of a higher term is not listened to when it asks for
-    votes, so a leader of a lower term would never learn of it and the node would stay stuck; it
-    answers that leader with its term instead. A pre-vote of a lower term is refused aloud, since
-    candidates of both kinds might block each other otherwise.
+    With `check_quorum` or `pre_vote`, the other nodes ignore the vote requests of a node with a
+    higher term. The leader would never learn of that term and the node would be stuck, so the node
+    responds to the leader's appends and heartbeats with its term. A pre-vote with a lower term is
+    rejected explicitly, because candidates and pre-candidates could otherwise deadlock.
     """
     kind = m.type
     if (r.check_quorum or r.pre_vote) and kind in (MessageType.HEARTBEAT, MessageType.APP):
@@ -133,7 +133,7 @@ def _answer_lower_term(r: Raft, m: Message) -> None:
 
 
 def tick(r: Raft) -> None:
-    """One tick of the logical clock."""
+    """Advance the logical clock by one tick."""
     if r.state == _LEADER:
         _tick_leader(r)
         return
@@ -144,7 +144,7 @@ def tick(r: Raft) -> None:
 
 
 def _tick_leader(r: Raft) -> None:
-    """Check the quorum once per election timeout; a transfer that took that long has failed."""
+    """Send heartbeats. Once per election timeout, check the quorum and abort any transfer."""
     r.heartbeat_elapsed += 1
     r.election_elapsed += 1
     if r.election_elapsed >= r.election_timeout:

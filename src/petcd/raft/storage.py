@@ -1,15 +1,15 @@
-"""What raft asks of the stable log, and an in-memory log that answers.
+"""The `Storage` interface to the stable log, and its in-memory implementation.
 
-`Storage` is read-only: raft reads entries back through it, the caller writes to it (step 1 of the
-contract in `petcd.raft`). The position before the first entry keeps its term, so that an append
-behind a compacted log can still be matched:
+Raft only reads through `Storage`; the caller writes to it (step 1 of processing a Ready, in
+`petcd.raft`). The term of the index before the first entry is retained, so that an append that
+follows a compacted entry can still be matched:
 
         snapshot        first_index                       last_index
     ------- s ] [ s+1 ....................................... n ]
 
-`MemoryStorage` is both the log of the tests and, refilled from the WAL at start, the log of a
-running member: entries behind the last snapshot stay in memory, where slow followers are served
-from. It is not a place of safety: nothing here is durable.
+`MemoryStorage` is used both in tests and in a running member, which fills it from the WAL at
+startup. Entries after the last snapshot stay in memory, from where slow followers catch up. Nothing
+in `MemoryStorage` is durable.
 """
 
 from __future__ import annotations
@@ -23,21 +23,25 @@ from petcd.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMeta
 
 
 class Storage(Protocol):
-    """The stable log as raft reads it."""
+    """Read-only access to the stable log."""
 
     def initial_state(self) -> tuple[HardState, ConfState]:
         """The stored hard state (empty if none) and the configuration of the last snapshot."""
         ...
 
     def entries(self, lo: int, hi: int, max_size: int) -> list[Entry]:
-        """Entries lo to hi - 1, at most `max_size` bytes of them but at least one.
+        """Return entries [lo, hi), up to `max_size` bytes but at least one entry.
 
-        The list belongs to the caller, the entries do not. Raises `Compacted`, `Unavailable`.
+        The caller owns the list but must not modify the entries. May raise `Compacted` or
+        `Unavailable`.
         """
         ...
 
     def term(self, index: int) -> int:
-        """The term of an entry in [first_index - 1, last_index]; `Compacted`, `Unavailable`."""
+        """Return the term at an index in [first_index - 1, last_index].
+
+        Raises `Compacted` for a lower index and `Unavailable` for a higher one.
+        """
         ...
 
     def first_index(self) -> int:
@@ -45,16 +49,16 @@ class Storage(Protocol):
         ...
 
     def last_index(self) -> int:
-        """Index of the last entry, or of the snapshot if there is none behind it."""
+        """Index of the last entry, or of the snapshot if no entry follows it."""
         ...
 
     def snapshot(self) -> Snapshot:
-        """The latest snapshot; raises `SnapshotTemporarilyUnavailable` if it takes time."""
+        """Return the latest snapshot, or raise `SnapshotTemporarilyUnavailable` if not ready."""
         ...
 
 
 class MemoryStorage:
-    """A log in memory. `_entries[i]` has index `_offset + 1 + i`."""
+    """An in-memory log. `_entries[i]` has index `_offset + 1 + i`."""
 
     def __init__(self) -> None:
         self._hard_state = HardState()
@@ -64,7 +68,7 @@ class MemoryStorage:
         self._offset_term = 0
 
     def initial_state(self) -> tuple[HardState, ConfState]:
-        """See `Storage`."""
+        """Return the stored hard state and the configuration of the last snapshot."""
         return self._hard_state, self._snapshot.metadata.conf_state
 
     def set_hard_state(self, state: HardState) -> None:
@@ -72,7 +76,7 @@ class MemoryStorage:
         self._hard_state = state
 
     def entries(self, lo: int, hi: int, max_size: int = NO_LIMIT) -> list[Entry]:
-        """See `Storage`."""
+        """Return entries [lo, hi), up to `max_size` bytes but at least one entry."""
         offset = self._offset
         if lo <= offset:
             raise Compacted
@@ -83,7 +87,7 @@ class MemoryStorage:
         return limit_size(self._entries[lo - offset - 1 : hi - offset - 1], max_size)
 
     def term(self, index: int) -> int:
-        """See `Storage`."""
+        """Return the term at `index`. Raises `Compacted` or `Unavailable` if out of range."""
         at = index - self._offset
         if at <= 0:
             if at < 0:
@@ -94,19 +98,19 @@ class MemoryStorage:
         return self._entries[at - 1].term
 
     def first_index(self) -> int:
-        """See `Storage`."""
+        """Return the index of the first entry that has not been compacted."""
         return self._offset + 1
 
     def last_index(self) -> int:
-        """See `Storage`."""
+        """Return the index of the last entry, or of the snapshot if no entry follows it."""
         return self._offset + len(self._entries)
 
     def snapshot(self) -> Snapshot:
-        """See `Storage`."""
+        """Return the latest snapshot."""
         return self._snapshot
 
     def apply_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace everything by `snapshot`; raises `SnapshotOutOfDate` if ours is as new."""
+        """Replace the log with `snapshot`. Raises `SnapshotOutOfDate` unless it is newer."""
         held = self._snapshot.metadata.index
         if held != 0 and held >= snapshot.metadata.index:
             raise SnapshotOutOfDate
@@ -116,10 +120,10 @@ class MemoryStorage:
         self._offset_term = snapshot.metadata.term
 
     def create_snapshot(self, index: int, conf_state: ConfState | None, data: bytes) -> Snapshot:
-        """Make (and keep) the snapshot at `index`; entries stay until `compact`.
+        """Create, store and return a snapshot at `index`. The entries remain until `compact`.
 
-        `conf_state` None keeps the configuration of the previous snapshot. Raises
-        `SnapshotOutOfDate`.
+        If `conf_state` is None, the previous snapshot's configuration is used. Raises
+        `SnapshotOutOfDate` unless `index` is past the previous snapshot.
         """
         if index <= self._snapshot.metadata.index:
             raise SnapshotOutOfDate
@@ -130,9 +134,9 @@ class MemoryStorage:
         return self._snapshot
 
     def compact(self, index: int) -> None:
-        """Drop the entries up to and including `index`; raises `Compacted` if they are gone.
+        """Discard the entries up to and including `index`, which must have been applied.
 
-        The caller must not compact beyond what is applied.
+        Raises `Compacted` if they were already discarded.
         """
         if index <= self._offset:
             raise Compacted
@@ -143,9 +147,9 @@ class MemoryStorage:
         self._offset = index
 
     def append(self, entries: list[Entry]) -> None:
-        """Append; whatever the log held at and behind the first index is replaced.
+        """Append entries, replacing existing ones from their first index on.
 
-        Entries before the log's first index are compacted already and skipped. A gap is a bug.
+        Entries before the log's first index are already compacted and are skipped. A gap is a bug.
         """
         if not entries:
             return

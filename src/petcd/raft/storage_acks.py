@@ -1,7 +1,7 @@
-"""What happens when a storage write is done: the log's unstable end shrinks, applying goes on.
+"""Handles completed storage work: shrinks the unstable log and advances the applied index.
 
-Both ways of working end here: `advance()` after a Ready, and the STORAGE_*_RESP messages of
-asynchronous storage writes.
+Both `advance()` and the STORAGE_*_RESP messages of asynchronous storage writes call these
+functions.
 """
 
 from __future__ import annotations
@@ -15,13 +15,13 @@ from petcd.raft.types import Entry, Snapshot
 
 
 def append_done(r: Raft, term: int, index: int, log_term: int, snapshot: Snapshot | None) -> None:
-    """Everything handed out up to a write is durable; the log then ended with (index, log_term).
+    """Record that a write, and all earlier writes, are durable up to entry (index, log_term).
 
-    `term` is our term when the write was handed out. If the term has changed since, the entries
-    are not trusted to be stable: another write under way might replace them, and if they came
-    back unchanged under a third leader, nothing in (index, log_term) would tell (the ABA problem).
-    A later write of the new term vouches for them. Snapshots hold committed state and are valid
-    under any term.
+    `term` is this node's term when the write was issued. If the term has changed since, the entries
+    are not marked as stable. Another write in flight might replace them, and if a third leader then
+    restored identical entries, (index, log_term) would not reveal it (the ABA problem). A later
+    write in the new term marks them as stable. A snapshot holds committed state, so it is valid in
+    any term.
     """
     if index:
         if term == 0 or term >= r.term:
@@ -38,17 +38,18 @@ def append_done(r: Raft, term: int, index: int, log_term: int, snapshot: Snapsho
 
 
 def apply_done(r: Raft, index: int, size: int, payload_size: int) -> None:
-    """Entries up to `index` are applied: `size` bytes of them, `payload_size` of payload."""
+    """Record that entries up to `index` are applied, with their encoded and payload sizes."""
     applied_to(r, index, size)
     r.uncommitted_size = max(r.uncommitted_size - payload_size, 0)
 
 
 def applied_to(r: Raft, index: int, size: int) -> None:
-    """The log is applied up to `index`. A leader now leaves a joint configuration, if that is
-    its task and the latest change is among what is applied.
+    """Advance the applied index, and leave a joint configuration if that is now due.
 
-    The proposal to leave is empty, so that its size never matters. It is dropped while leadership
-    is handed over; then the next leader, or the next applied entry, proposes it again.
+    A leader proposes to leave the joint configuration if `auto_leave` is set and the latest change
+    has been applied. The proposal is empty, so the size limit never drops it. It is dropped during
+    a leadership transfer; in that case it is proposed again by the next leader or after the next
+    applied entry.
     """
     index = max(index, r.log.applied)
     r.log.applied_to(index, size)

@@ -1,10 +1,11 @@
-"""The active configuration, and the progress of every node in it.
+"""The active configuration and the progress of every node in it.
 
-`GroupConfig` says who votes and who learns; `Tracker` adds a `Progress` for each of them and the
-votes of a running election. Invariants, checked whenever a configuration is made (`changer`):
-* every voter and learner has a `Progress`, and nobody else does;
-* no node is learner and voter at once; `learners_next` are voters of the outgoing half;
-* outside of a joint configuration `learners_next` is empty and `auto_leave` false.
+`GroupConfig` lists the voters and learners. `Tracker` adds a `Progress` for each node and the votes
+of the current election. `changer` checks these invariants whenever it builds a configuration:
+
+* Exactly the voters and learners have a `Progress`.
+* No node is both a learner and a voter. The nodes in `learners_next` are outgoing voters.
+* Outside a joint configuration, `learners_next` is empty and `auto_leave` is false.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from petcd.raft.types import ConfState
 
 
 class GroupConfig:
-    """Voters (possibly joint), learners, learners to be, and whether to leave by ourselves."""
+    """Voters (possibly joint), learners, future learners, and the `auto_leave` flag."""
 
     __slots__ = ("auto_leave", "learners", "learners_next", "voters")
 
@@ -39,7 +40,7 @@ class GroupConfig:
         )
 
     def conf_state(self) -> ConfState:
-        """The same configuration in the form that snapshots carry, ids ascending."""
+        """Return this configuration as the `ConfState` stored in snapshots, with sorted IDs."""
         return ConfState(
             sorted(self.voters.incoming),
             sorted(self.learners),
@@ -60,7 +61,7 @@ class GroupConfig:
 
 
 class Tracker:
-    """A configuration with its nodes' progress, and the votes of a running election."""
+    """A configuration, the progress of its nodes, and the votes of the current election."""
 
     __slots__ = (
         "config",
@@ -76,26 +77,26 @@ class Tracker:
         self.config = GroupConfig()
         self.progress: dict[int, Progress] = {}
         self.peer_ids: list[int] = []
-        """The keys of `progress`, ascending: the order in which nodes are visited."""
+        """The sorted keys of `progress`, which is the order in which nodes are visited."""
         self.is_singleton = False
-        """One voter alone decides (it may have learners)."""
+        """Whether there is only one voter. There may also be learners."""
         self.votes: dict[int, bool] = {}
         self.max_inflight = max_inflight
         self.max_inflight_bytes = max_inflight_bytes
 
     def install(self, config: GroupConfig, progress: dict[int, Progress]) -> None:
-        """Make this configuration the active one."""
+        """Activate a configuration."""
         self.config = config
         self.progress = progress
         self.peer_ids = sorted(progress)
         self.is_singleton = config.voters.is_singleton()
 
     def new_inflights(self) -> Inflights:
-        """An empty window of the configured size."""
+        """Return an empty inflight window with the configured limits."""
         return Inflights(self.max_inflight, self.max_inflight_bytes)
 
     def committed(self) -> int:
-        """The largest index that the voters have acknowledged by (joint) majority."""
+        """Return the largest index that a quorum of voters has acknowledged."""
         voters = self.config.voters
         progress = self.progress
         if voters.outgoing:
@@ -104,22 +105,22 @@ class Tracker:
         return matches[(len(matches) - 1) // 2]
 
     def quorum_active(self) -> bool:
-        """True if a quorum was heard from since activity was last cleared."""
+        """Return whether a quorum has been active since `recent_active` was last cleared."""
         votes = {
             one: each.recent_active for one, each in self.progress.items() if not each.is_learner
         }
         return self.config.voters.vote_result(votes) == VoteResult.WON
 
     def clear_votes(self) -> None:
-        """A new election begins."""
+        """Discard the recorded votes, for a new election."""
         self.votes = {}
 
     def record_vote(self, voter: int, granted: bool) -> None:
-        """Note a vote; the first of each voter counts."""
+        """Record a vote. Only a voter's first vote counts."""
         self.votes.setdefault(voter, granted)
 
     def tally_votes(self) -> tuple[int, int, int]:
-        """(granted, rejected, `VoteResult`); strangers' and learners' votes are not counted."""
+        """Return (granted, rejected, `VoteResult`), ignoring learners and unknown nodes."""
         granted = 0
         rejected = 0
         for one, each in self.progress.items():

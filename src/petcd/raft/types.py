@@ -1,10 +1,10 @@
-"""Plain core types of raft: what goes in, what comes out, what is stored.
+"""Raft's data types: entries, messages, states, snapshots and configuration changes.
 
-No codec lives here: the wire room converts at the edge, so that a change of encoding never reaches
-the algorithm. All objects count as immutable once they are handed over (entries are shared by the
-log, by messages and by storage); nothing in this room copies them to be safe.
+This module has no codec. Messages are converted at the package boundary, so a change of encoding
+never affects the algorithm. Treat all objects as immutable once they are passed in or out: the log,
+messages and storage share entries, and this package makes no defensive copies.
 
-Numbers: ids, terms and indexes are unsigned 64-bit on the wire and plain ints here; 0 is "none".
+IDs, terms and indexes are unsigned 64-bit integers on the wire and plain ints here. 0 means "none".
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ __all__ = [
 
 
 class Entry:
-    """One log entry. `data` is opaque; an empty one is what a new leader appends first."""
+    """A log entry. `data` is opaque. A new leader's first entry has empty data."""
 
     __slots__ = ("data", "index", "term", "type")
 
@@ -89,7 +89,7 @@ class Entry:
 
 
 class HardState:
-    """What must be durable before messages go out: term, vote, and (lazily) the commit index."""
+    """State to persist before sending messages: the term, vote and (lazily) the commit index."""
 
     __slots__ = ("commit", "term", "vote")
 
@@ -114,7 +114,7 @@ class HardState:
 
 
 class SoftState:
-    """What is worth knowing but not storing: the leader's id (0 = none) and our role."""
+    """Volatile state, which is not persisted: the leader's ID (0 = none) and this node's role."""
 
     __slots__ = ("lead", "state")
 
@@ -134,10 +134,11 @@ class SoftState:
 
 
 class ConfState:
-    """A configuration as stored in a snapshot. Joint when `voters_outgoing` is not empty.
+    """A configuration as stored in a snapshot. It is joint if `voters_outgoing` is not empty.
 
-    `learners_next` are voters of the outgoing half that become learners when it is left;
-    `auto_leave` says that raft itself leaves the joint configuration as soon as it may.
+    `learners_next` lists the outgoing voters that become learners when the joint configuration
+    ends. `auto_leave` means that Raft leaves the joint configuration automatically, as soon as it
+    can.
     """
 
     __slots__ = ("auto_leave", "learners", "learners_next", "voters", "voters_outgoing")
@@ -157,7 +158,7 @@ class ConfState:
         self.auto_leave = auto_leave
 
     def is_equivalent(self, other: ConfState) -> bool:
-        """True when both describe the same configuration, in whatever order."""
+        """Return whether both describe the same configuration, ignoring the order of IDs."""
         return (
             sorted(self.voters) == sorted(other.voters)
             and sorted(self.learners) == sorted(other.learners)
@@ -188,7 +189,7 @@ class ConfState:
 
 
 class SnapshotMetadata:
-    """The log position (index, term) that a snapshot replaces, and the configuration there."""
+    """The index and term of the last entry that a snapshot covers, and its configuration."""
 
     __slots__ = ("conf_state", "index", "term")
 
@@ -213,7 +214,7 @@ class SnapshotMetadata:
 
 
 class Snapshot:
-    """The state machine at `metadata.index`. `data` is opaque. Empty when the index is 0."""
+    """The state machine's state at `metadata.index`. `data` is opaque."""
 
     __slots__ = ("data", "metadata")
 
@@ -222,7 +223,7 @@ class Snapshot:
         self.metadata: SnapshotMetadata = SnapshotMetadata() if metadata is None else metadata
 
     def is_empty(self) -> bool:
-        """True for the snapshot of nothing."""
+        """Return whether this is the empty snapshot, whose index is 0."""
         return self.metadata.index == 0
 
     def __eq__(self, other: object) -> bool:
@@ -237,7 +238,7 @@ class Snapshot:
 
 
 class ReadState:
-    """Answer to a read request: what is applied up to `index` may serve the read `context`."""
+    """The result of a read request: read `context` may be served once `index` is applied."""
 
     __slots__ = ("context", "index")
 
@@ -275,15 +276,20 @@ _MESSAGE_FIELDS: Final = (
 
 
 class Message:
-    """One message between nodes, or between a node and its storage threads.
+    """A message between nodes, or between a node and its storage threads.
 
-    `from_` and `to` are ids. `term` is 0 on what is forwarded to the leader (PROP, READ_INDEX).
-    `index` and `log_term` name a log position: the one before `entries` in an APP, the
-    acknowledged (or, with `reject`, the refused) one in an APP_RESP, the sender's last one in a
-    vote request. `commit` is the leader's commit index, capped at what the receiver is known to
-    hold in a HEARTBEAT. `vote` is set in STORAGE_APPEND only. `reject_hint` with `log_term` is
-    the follower's guess where both logs agree. `context` is carried back unread by heartbeats.
-    `responses` are the messages to deliver once a storage write is done.
+    Attributes:
+        from_: The sender's ID.
+        to: The receiver's ID.
+        term: The sender's term, or 0 in messages forwarded to the leader (PROP, READ_INDEX).
+        index: With `log_term`, a log position. In APP, the entry before `entries`. In APP_RESP,
+            the acknowledged entry, or the rejected one if `reject` is set. In a vote request,
+            the sender's last entry.
+        commit: The leader's commit index. In HEARTBEAT, it is capped at the receiver's match index.
+        vote: Set only in STORAGE_APPEND.
+        reject_hint: With `log_term`, the follower's guess of where the logs match.
+        context: Opaque data that a heartbeat response echoes.
+        responses: The messages to deliver once a storage write completes.
     """
 
     __slots__ = _MESSAGE_FIELDS
@@ -328,7 +334,7 @@ class Message:
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        """The fields that are set, in wire order; for test failures."""
+        """Show the fields that are set, in wire order, for test failure output."""
         parts = [f"{self.from_:x}->{self.to:x} {MESSAGE_TYPE_NAMES[self.type]}"]
         for name in ("term", "log_term", "index", "commit", "reject", "reject_hint", "vote"):
             value = getattr(self, name)
@@ -346,7 +352,7 @@ class Message:
 
 
 class ConfChangeSingle:
-    """One operation of a `ConfChangeV2`. A node id of 0 means "cancelled": it is skipped."""
+    """One operation of a `ConfChangeV2`. A node ID of 0 marks it as cancelled; it is skipped."""
 
     __slots__ = ("node_id", "type")
 
@@ -366,9 +372,10 @@ class ConfChangeSingle:
 
 
 class ConfChangeV2:
-    """A configuration change of any number of operations; empty, it leaves a joint configuration.
+    """A configuration change with any number of operations.
 
-    `context` is opaque and reaches whoever applies the entry.
+    An empty change leaves a joint configuration. `context` is opaque and is passed to the
+    application with the entry.
     """
 
     __slots__ = ("changes", "context", "transition")
@@ -384,19 +391,19 @@ class ConfChangeV2:
         self.context = context
 
     def as_v2(self) -> ConfChangeV2:
-        """Itself."""
+        """Return this change, which is already a `ConfChangeV2`."""
         return self
 
     def leaves_joint(self) -> bool:
-        """True for the empty change, whose meaning is "leave the joint configuration"."""
+        """Return whether this is the empty change, which leaves the joint configuration."""
         return self.transition == ConfChangeTransition.AUTO and not self.changes
 
     def uses_joint(self) -> bool:
-        """True when the change goes through joint consensus: asked for, or more than one part."""
+        """Return whether the change requests joint consensus or has more than one operation."""
         return self.transition != ConfChangeTransition.AUTO or len(self.changes) > 1
 
     def leaves_automatically(self) -> bool:
-        """True when raft itself proposes to leave the joint configuration this change enters."""
+        """Return whether Raft automatically leaves the joint configuration that this enters."""
         return self.transition != ConfChangeTransition.JOINT_EXPLICIT
 
     def __eq__(self, other: object) -> bool:
@@ -415,7 +422,7 @@ class ConfChangeV2:
 
 
 class ConfChange:
-    """The older form: exactly one operation. `id` belongs to the application."""
+    """The legacy configuration change, with exactly one operation. The application sets `id`."""
 
     __slots__ = ("context", "id", "node_id", "type")
 
@@ -426,7 +433,7 @@ class ConfChange:
         self.id = id
 
     def as_v2(self) -> ConfChangeV2:
-        """The same operation as a `ConfChangeV2`."""
+        """Convert this change to a `ConfChangeV2`."""
         return ConfChangeV2(0, [ConfChangeSingle(self.type, self.node_id)], self.context)
 
     def __eq__(self, other: object) -> bool:

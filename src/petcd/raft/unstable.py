@@ -1,17 +1,18 @@
-"""The end of the log that is not known to be on stable storage yet.
+"""The tail of the log that is not yet known to be on stable storage.
 
     stable storage            unstable.entries
-    ... ............ ]  [ in progress ......... | not handed out yet ]
+    ... ............ ]  [ in progress ......... | not yet in a Ready ]
                          ^ offset                ^ offset_in_progress
 
-Entries stay here from the moment they are appended until the storage write that carries them is
-acknowledged; until then they are served from here. `offset` may lie before the end of what storage
-holds: then the next write replaces that tail. Invariants:
-* `entries[i].index == offset + i`; `offset <= offset_in_progress <= offset + len(entries)`.
-* the last index of the whole log is `offset + len(entries) - 1`, always.
-* a snapshot, if there is one, has index < offset and precedes the entries.
+Entries are held and served here from the moment they are appended until their storage write is
+acknowledged. `offset` may be lower than the last index in storage, in which case the next write
+replaces the stored tail. Invariants:
 
-It does not know what is committed, and never talks to storage.
+* `entries[i].index == offset + i` and `offset <= offset_in_progress <= offset + len(entries)`.
+* The last index of the whole log is always `offset + len(entries) - 1`.
+* A snapshot, if present, has an index below `offset` and precedes the entries.
+
+This module does not know the commit index and never accesses storage.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from petcd.raft.types import Entry, Snapshot
 
 
 class Unstable:
-    """Entries and a snapshot waiting for storage."""
+    """Entries and a snapshot that are waiting to be persisted."""
 
     __slots__ = (
         "entries",
@@ -42,7 +43,7 @@ class Unstable:
         self.logger = logger
 
     def maybe_term(self, index: int) -> int:
-        """The term of the entry or snapshot at `index`, -1 if it is not here."""
+        """Return the term of the unstable entry or snapshot at `index`, or -1 if there is none."""
         at = index - self.offset
         if at >= 0:
             return self.entries[at].term if at < len(self.entries) else -1
@@ -52,27 +53,28 @@ class Unstable:
         return -1
 
     def has_next_entries(self) -> bool:
-        """Are there entries that were not handed out for writing?"""
+        """Return whether there are entries whose write has not started."""
         return len(self.entries) > self.offset_in_progress - self.offset
 
     def next_entries(self) -> list[Entry]:
-        """The entries that were not handed out for writing yet (a list of the caller's own)."""
+        """Return a new list of the entries whose write has not started."""
         return self.entries[self.offset_in_progress - self.offset :]
 
     def next_snapshot(self) -> Snapshot | None:
-        """The snapshot, unless it was handed out for writing already."""
+        """Return the snapshot, unless its write has already started."""
         return None if self.snapshot_in_progress else self.snapshot
 
     def accept_in_progress(self) -> None:
-        """Everything here was handed out for writing."""
+        """Mark all unstable entries and the snapshot as being written."""
         self.offset_in_progress = self.offset + len(self.entries)
         if self.snapshot is not None:
             self.snapshot_in_progress = True
 
     def stable_to(self, index: int, term: int) -> None:
-        """Entries up to (index, term) are on stable storage and no write under way replaces them.
+        """Drop the entries up to (index, term), which are now on stable storage.
 
-        Ignored when the entry there is another one by now: it was replaced after the write began.
+        The caller guarantees that no write in flight replaces them. The call is ignored if the
+        entry at `index` was replaced after the write began.
         """
         known = self.maybe_term(index)
         if known < 0 or index < self.offset or known != term:
@@ -99,13 +101,13 @@ class Unstable:
         )
 
     def stable_snapshot_to(self, index: int) -> None:
-        """The snapshot at `index` is on stable storage; another one is left alone."""
+        """Drop the snapshot at `index`, which is now on stable storage. Keep any other snapshot."""
         if self.snapshot is not None and self.snapshot.metadata.index == index:
             self.snapshot = None
             self.snapshot_in_progress = False
 
     def restore(self, snapshot: Snapshot) -> None:
-        """Replace the whole log by a snapshot."""
+        """Replace the whole log with a snapshot."""
         self.offset = snapshot.metadata.index + 1
         self.offset_in_progress = self.offset
         self.entries = []
@@ -113,7 +115,7 @@ class Unstable:
         self.snapshot_in_progress = False
 
     def truncate_and_append(self, entries: list[Entry]) -> None:
-        """Append `entries` (never empty); what the log held from the first of them on is gone."""
+        """Append `entries` (never empty), replacing existing ones from their first index on."""
         first = entries[0].index
         keep = first - self.offset
         if keep == len(self.entries):
@@ -135,7 +137,7 @@ class Unstable:
                 self.offset_in_progress = first
 
     def slice(self, lo: int, hi: int) -> list[Entry]:
-        """Entries lo to hi - 1, all of which must be here."""
+        """Return entries [lo, hi), all of which must be unstable."""
         offset = self.offset
         if lo < offset or lo > hi or hi > offset + len(self.entries):
             broken(
