@@ -1,35 +1,40 @@
-"""Compaction: forgetting what no reader at or above the compacted revision C can see.
+"""Compaction: discards the history that no read at or above the compact revision C can see.
 
-For each key the newest revision at or below C is kept, unless it is a tombstone below C; all
-that is older goes, rows and index records alike::
+For each key, the newest revision at or below C is retained, unless it is a tombstone below C. All
+older rows and index records are deleted::
 
     C = 7      2 put   4 put   7 put   9 put          keeps 7, 9
                2 put   5 tombstone                    keeps nothing
                2 put   7 tombstone                    keeps the tombstone, until the next compaction
                3 put   4 tombstone   9 put            keeps 9
 
-From the moment a compaction is applied reads below C are refused; the rows go afterwards, in
-slices.  Two marks in the meta bucket say how far it got: ``scheduledCompactRev`` is written when
-the compaction is applied, ``finishedCompactRev`` when the last row is gone.  They differ after a
-crash in between, and the next start goes on.  A compaction that comes while one is running moves
-the goal.
+Reads below C are rejected as soon as the compaction is applied. The rows are deleted afterwards, in
+time slices. Two keys in the meta bucket record the progress: ``scheduledCompactRev`` is written
+when the compaction is applied, and ``finishedCompactRev`` when the last row is deleted. If the two
+differ after a crash, the compaction resumes at the next start. A new compaction that arrives while
+one is running raises the target revision of the running one.
 
-The work list is the index's two queues, so the cost is that of what is dropped, not of all keys.
-The rows of one key go in ascending order: after a crash no old pair lacks its tombstone.
+The index's two revision queues serve as the work list, so the cost depends on the number of deleted
+rows, not on the number of keys. A key's rows are deleted oldest first, so a crash never leaves an
+old value without its tombstone.
 
-When the compaction before it was finished, a compaction first computes the hash of what lies
-between the two (as etcd's members do, to compare themselves with each other); ``hashes`` keeps
-the last ten.  That reads every row up to C once, and ``hash_compactions=False`` turns it off.
+If the previous compaction has finished, a compaction first hashes the history between the two
+compact revisions. etcd members compute this hash too, to compare their data with each other.
+``hashes`` holds the last ten hashes. Hashing reads every row up to C once;
+``hash_compactions=False`` disables it.
 
-Invariant: trimming never passes ``space.trim_revision()``, so pinned readers are safe; they stop
-a compaction only as long as they live.
+Invariant: trimming never goes past ``space.trim_revision()``, so a reader that has pinned a
+revision is safe. A pin delays a compaction only until the reader releases it.
 
-A slice that fails leaves rows that the index knows no more.  So whoever steps after it gets the
-same error: it must not be lost with a request for a hash, say, that happened to step.
+A failed step leaves rows that are no longer in the index. Every later step therefore raises the
+same error. Otherwise the error could be lost in whichever caller happened to run the step, such as
+a hash request.
 
-Does not do: deciding when (the caller drives ``step``), giving disk space back.
-Source: etcd's server/mvcc/kvstore_compaction.go, key_index.go (3.5.33).  etcd 3.5.15 and older
-also drop a tombstone exactly at C; HashKV leaves it out, so hashes agree with both.
+The caller decides when to call ``step``. Compaction does not return disk space to the file system.
+
+Source: etcd's server/mvcc/kvstore_compaction.go and key_index.go (3.5.33). etcd 3.5.15 and older
+also delete a tombstone exactly at C. HashKV excludes that tombstone, so petcd's hashes match both
+older and newer etcd versions.
 """
 
 from __future__ import annotations
@@ -51,16 +56,16 @@ from petcd.mvcc.revision import (
     row_key,
 )
 
-# Work between two yields: entries of the queues plus rows, 2 to 4 us each.
+# Work per time slice, counted as queue entries plus rows. Each costs 2 to 4 us.
 SLICE_WORK: Final = 400
-# Rows of one key dropped by one entry of a queue; there are as many entries as rows.
+# Maximum rows of one key deleted per queue entry. This is enough because each row has an entry.
 KEY_ROWS_MAX: Final = 64
-# As many hashes as etcd keeps.
+# The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10
 
 
 class Compactor:
-    """Owns the marks, the trimming and the hashes of compactions."""
+    """Runs compactions: records their progress, deletes old rows and computes their hashes."""
 
     __slots__ = (
         "_failure", "_hashes_on", "_hashing", "_space", "finished", "hashes", "rows_dropped",
@@ -71,20 +76,22 @@ class Compactor:
         self._hashes_on = hash_compactions
         self._hashing: Generator[None, None, HashKV] | None = None
         self._failure: Exception | None = None
-        # The last compaction whose rows are gone; running while it is below compact_revision.
+        # The last finished compaction. A compaction is running while this is below
+        # compact_revision.
         self.finished = read_mark(space.backend, FINISHED_COMPACT)
         self.hashes: list[HashKV] = []  # ascending by revision
         self.rows_dropped = 0
 
     @property
     def running(self) -> bool:
-        """Whether rows of an applied compaction are still there."""
+        """Whether an applied compaction still has rows to delete."""
         return self.finished < self._space.compact_revision
 
     def schedule(self, revision: int) -> None:
-        """Apply a compaction: from now on ``revision`` is the oldest readable.
+        """Apply a compaction, making ``revision`` the oldest readable revision.
 
-        Compacted when it is not above the last one, FutureRevision when above the store's.
+        Raises Compacted if ``revision`` is not above the last compact revision, and FutureRevision
+        if it is above the current revision.
         """
         space = self._space
         before = space.compact_revision
@@ -99,10 +106,11 @@ class Compactor:
         space.index.turnover.forget(revision)
 
     def step(self) -> bool:
-        """Do one slice of work; False when there is none left.
+        """Run one time slice of the compaction. Return False if no work is left.
 
-        True may also mean that a reader's pin is in the way just now.  Raises what the backend
-        raises, and goes on raising it: only the next start may try again.
+        A step that is blocked by a reader's pin returns True without making progress. If the
+        backend raises an exception, every later call raises it again; only a restart retries the
+        work.
         """
         if self._failure is not None:
             raise self._failure
@@ -127,7 +135,7 @@ class Compactor:
         return False
 
     def is_trimmed(self, revision: int) -> bool:
-        """Whether nothing is left that a compaction at ``revision`` drops."""
+        """Return whether all rows that a compaction at ``revision`` deletes are gone."""
         index = self._space.index
         return not (
             (index.superseded and index.superseded.first() <= revision)
@@ -155,7 +163,7 @@ class Compactor:
             work += 1 + self._drop(buried.pop(), until)
 
     def _drop(self, key: bytes, until: int) -> int:
-        """Drop some of the key's oldest rows; their number."""
+        """Delete some of the key's oldest rows and return how many were deleted."""
         delete = self._space.backend.delete
         dropped = self._space.index.trim(key, until, KEY_ROWS_MAX)
         for main, sub, is_tombstone in dropped:
@@ -168,7 +176,7 @@ class Compactor:
 
 
 def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, None, HashKV]:
-    """The hash that goes with a compaction: of everything from the one before it on."""
+    """Compute the hash of a compaction at ``revision`` that follows one at ``before``."""
     keeps_any = yield from exists_any_steps(space, revision)
     if not keeps_any:
         low, high = main_bound(revision), main_bound(revision + 1)
@@ -180,7 +188,7 @@ def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, 
 
 
 def exists_any_steps(space: KeySpace, revision: int) -> Generator[None, None, bool]:
-    """Whether any key has a pair at ``revision``."""
+    """Return whether any key exists at ``revision``."""
     for entries in walk(space, b"", b"", revision):
         if entries:
             return True

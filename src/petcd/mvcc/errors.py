@@ -1,19 +1,19 @@
-"""What can be wrong with a request to the store: one exception class per fault, carrying data.
+"""Errors for requests that the store rejects. Each has its own class and carries its details.
 
-No text for users here: the API translates a class and its data into etcd's code and message.
-All of them are decided from the request and replicated state alone, so that every member raises
-the same one for the same log entry; none is raised after something was written.
+The classes have no user-facing text: the API layer translates them into etcd's status codes and
+messages. The errors depend only on the request and the replicated state, so every member raises the
+same error for the same log entry. No error is raised after a write has begun.
 """
 
 from __future__ import annotations
 
 
 class MvccError(Exception):
-    """Base of all refusals by the store."""
+    """Base class of all errors that the store raises to reject a request."""
 
 
 class Compacted(MvccError):
-    """The asked-for revision lies below the compacted one (for a compaction: not above it)."""
+    """The requested revision is below the compact revision (for a compaction: at or below it)."""
 
     def __init__(self, requested: int, compacted: int) -> None:
         super().__init__(requested, compacted)
@@ -22,7 +22,7 @@ class Compacted(MvccError):
 
 
 class FutureRevision(MvccError):
-    """The asked-for revision is above the store's."""
+    """The requested revision is above the store's current revision."""
 
     def __init__(self, requested: int, current: int) -> None:
         super().__init__(requested, current)
@@ -39,7 +39,10 @@ class LeaseNotFound(MvccError):
 
 
 class KeyNotFound(MvccError):
-    """``ignore_value`` or ``ignore_lease`` on a missing key; ``b""``: a txn op without content."""
+    """A put with ``ignore_value`` or ``ignore_lease`` names a key that does not exist.
+
+    Also raised, with the key ``b""``, for an empty operation in a transaction.
+    """
 
     def __init__(self, key: bytes) -> None:
         super().__init__(key)
@@ -47,19 +50,19 @@ class KeyNotFound(MvccError):
 
 
 class EmptyKey(MvccError):
-    """A request, operation or comparison without a key."""
+    """A request, operation or comparison has an empty key."""
 
 
 class ValueProvided(MvccError):
-    """A value together with ``ignore_value``."""
+    """A put has both a value and ``ignore_value``."""
 
 
 class LeaseProvided(MvccError):
-    """A lease together with ``ignore_lease``."""
+    """A put has both a lease and ``ignore_lease``."""
 
 
 class InvalidSortOption(MvccError):
-    """A sort order or target that does not exist."""
+    """A range request has an unknown sort order or sort target."""
 
     def __init__(self, order: int, target: int) -> None:
         super().__init__(order, target)
@@ -68,15 +71,15 @@ class InvalidSortOption(MvccError):
 
 
 class StreamSorted(MvccError):
-    """A range that is to come in pieces, in another order than that of the keys."""
+    """A RangeStream request asks for an order other than ascending by key."""
 
 
 class StreamFiltered(MvccError):
-    """A range that is to come in pieces, of pairs with certain revisions alone."""
+    """A RangeStream request filters by create revision or mod revision."""
 
 
 class TooManyOperations(MvccError):
-    """One of a transaction's lists is longer than allowed."""
+    """A transaction has too many comparisons or too many operations in a branch."""
 
     def __init__(self, operations: int, operations_max: int) -> None:
         super().__init__(operations, operations_max)
@@ -85,7 +88,7 @@ class TooManyOperations(MvccError):
 
 
 class DuplicateKey(MvccError):
-    """A transaction's branch puts ``key`` twice, or puts and deletes it."""
+    """A transaction branch puts ``key`` twice, or both puts and deletes it."""
 
     def __init__(self, key: bytes) -> None:
         super().__init__(key)
@@ -93,7 +96,8 @@ class DuplicateKey(MvccError):
 
 
 class StoreReplaced(MvccError):
-    """A reading in slices was overtaken: the store holds an installed snapshot by now.
+    """A snapshot replaced the store's contents while an incremental read was in progress.
 
-    Not decided by the log, and never the outcome of an entry.
+    Unlike the other errors, this error is local to one member and is never the result of a log
+    entry.
     """

@@ -1,18 +1,20 @@
-"""HashKV: one number that two members, or petcd and etcd, share exactly when their histories agree.
+"""HashKV: a checksum of the key history, used to compare members (petcd or etcd) with each other.
 
-CRC-32C over the name of the key bucket and then, in order, row key and value of every row up to
-the asked-for revision R, as they are on disk.  With C the compacted revision, two things are left
-out, so that a member that has compacted and one that is still at it get the same number:
+The hash is a CRC-32C over the name of the key bucket, followed by the stored key and value of every
+row up to the requested revision R, in order. Let C be the compact revision. Two kinds of rows are
+excluded, so that the hash does not depend on whether a member has finished compacting:
 
-* rows at or below C that a compaction at R would drop, that is whose key was written again up to
-  R, unless no key at all exists at R (then nothing is left out: etcd's rule);
-* a tombstone exactly at C, which older etcd drops and newer keeps.
+* Rows at or below C that a compaction at R would delete, because their key was written again at or
+  before R. If no key at all exists at R, these rows are included, as in etcd.
+* A tombstone exactly at C, which older etcd versions delete and newer versions retain.
 
-A pure function over a view of the key bucket, in slices; it may run on a snapshot in another
-thread.  The view must hold all rows up to R, and the rows that compacting at C drops must be gone.
-It is read twice: first the rows above C for the keys that were written again, then all.
+The hash is a pure function of a view of the key bucket. It is computed in time slices and may run
+on a database snapshot in another thread. The view must contain all rows up to R and none of the
+rows that the compaction at C deletes. It is scanned twice: first the rows above C, to find the
+rewritten keys, and then all rows.
 
-Does not do: the Hash RPC (all buckets).
+The Hash RPC, which covers all buckets, is implemented elsewhere.
+
 Source: etcd's server/mvcc/hash.go (3.5.33).
 """
 
@@ -27,12 +29,12 @@ from petcd.buckets import Rows
 from petcd.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound
 from petcd.wire.hot import decode_kv_key_meta
 
-# Rows between two yields; a row costs up to 2 us.
+# Rows per time slice. A row costs up to 2 us.
 SLICE_ROWS: Final = 500
 
 
 class HashKV:
-    """A hash of the history up to ``revision``, with ``compact_revision`` as it was."""
+    """A hash of the history up to ``revision``, and the compact revision it was computed with."""
 
     __slots__ = ("compact_revision", "hash", "revision")
 
@@ -46,7 +48,7 @@ class HashKV:
 
 
 class HashJob:
-    """What to hash; ``keeps_any``: whether a compaction at ``revision`` would keep any row."""
+    """The parameters of a hash. ``keeps_any``: a compaction at ``revision`` would retain a row."""
 
     __slots__ = ("compact_revision", "keeps_any", "revision")
 
@@ -57,7 +59,7 @@ class HashJob:
 
 
 def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
-    """The CRC-32C of the job's rows; yields after every ``SLICE_ROWS``."""
+    """Compute the CRC-32C of the job's rows, yielding after every ``SLICE_ROWS`` rows."""
     compacted, revision = job.compact_revision, job.revision
     crc: int = google_crc32c.extend(0, KEY_BUCKET)
     middle, high = main_bound(compacted + 1), main_bound(revision + 1)
@@ -84,9 +86,10 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
 
 
 def _rewritten(rows: list[tuple[bytes, bytes]], compacted: int) -> list[bytes]:
-    """Keys of those rows that supersede one at or below ``compacted``.
+    """Return the keys of the rows that may supersede a row at or below ``compacted``.
 
-    A put whose key was created above it cannot; a tombstone (create revision 0) may.
+    A put cannot do so if its key was created after ``compacted``. A tombstone, whose create
+    revision is 0, always may.
     """
     metas = [decode_kv_key_meta(kv) for _, kv in rows]
     return [meta[0] for meta in metas if meta[1] <= compacted]

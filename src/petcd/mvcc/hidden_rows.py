@@ -1,17 +1,18 @@
-"""Rows that readers do not see: what API 2 writes into the store for itself.
+"""Tracks the rows that the v2 API writes for its own bookkeeping, which v3 clients must not see.
 
     revisions   key -> the revisions of its hidden rows, ascending
-    live        sorted list of the keys whose live pair is hidden
+    live        sorted list of the keys whose current value is hidden
 
-The rows stay in the key bucket, in hashes and in snapshots: those must be equal on members that do
-not know of hiding. It is left out of answers alone: ranges, counts, events, previous pairs.
-Comparisons and deletes see everything, since what follows from them is written on every member.
+Hidden rows remain in the key bucket, in hashes and in snapshots, because those must be identical on
+members that do not hide rows. They are omitted only from responses: ranges, counts, events and
+previous values. Comparisons and deletes do see hidden rows, because their effects must be the same
+on every member.
 
-Invariants: a hidden row is a put, or the tombstone right behind a hidden put; a put that is not
-announced (``hide``) is seen, also one over a hidden pair. Without hidden rows all this costs one
-look at an empty dictionary.
+Invariants: a hidden row is a put, or the tombstone that directly follows a hidden put. A put is
+visible unless ``hide`` is called for it, even if it overwrites a hidden value. If there are no
+hidden rows, the only cost is a check for an empty dictionary.
 
-Does not do: knowing which rows are API 2's (its view does), and keeping that over a restart.
+The v2 view decides which rows to hide, and hides them again after a restart.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ from petcd.mvcc.revision import Change
 
 
 class HiddenRows:
-    """See the module's text."""
+    """The hidden rows of one keyspace, indexed by key."""
 
     __slots__ = ("live", "revisions")
 
@@ -31,39 +32,39 @@ class HiddenRows:
         self.live = SortedList()
         self.revisions: dict[bytes, tuple[int, ...]] = {}
 
-    # ------------------------------------------------------------ asking
+    # ------------------------------------------------------------ queries -------------------------
 
     def has(self, key: bytes, main: int) -> bool:
-        """Whether the key's row of this revision is hidden."""
+        """Return whether the key's row at revision ``main`` is hidden."""
         return main in self.revisions.get(key, ())
 
     def has_live(self, key: bytes) -> bool:
-        """Whether the key's live pair is hidden."""
+        """Return whether the key's current value is hidden."""
         return key in self.revisions and key in self.live
 
     def count(self, start: bytes, end: bytes) -> int:
-        """How many hidden live pairs there are in [start, end); ``end`` empty: no end."""
+        """Count the hidden live keys in [start, end). An empty ``end`` means no upper bound."""
         live = self.live
         high: int = live.bisect_left(end) if end else len(live)
         low: int = live.bisect_left(start)
         return max(0, high - low)
 
     def shown(self, changes: list[Change]) -> list[Change]:
-        """The changes that readers see."""
+        """Return the changes that are not hidden."""
         revisions = self.revisions
         if not revisions:
             return changes
         return [c for c in changes if c.revision not in revisions.get(c.key, ())]
 
-    # ------------------------------------------------------------ following the writes
+    # ------------------------------------------------------------ updates -------------------------
 
     def hide(self, key: bytes, main: int) -> None:
-        """The live pair of the key, put at ``main``, is hidden."""
+        """Hide the key's current value, which was put at revision ``main``."""
         self.revisions[key] = (*self.revisions.get(key, ()), main)
         self.live.add(key)
 
     def hide_loaded(self, index: KeyIndex, key: bytes, main: int) -> None:
-        """The pair that was put at ``main`` is hidden, if it is still known; in any order."""
+        """Hide the put at ``main`` unless it was compacted. Calls may come in any order."""
         found = index.at(key, main)
         if found is None or found[0] != main or self.has(key, main):
             return
@@ -75,20 +76,20 @@ class HiddenRows:
         self.revisions[key] = tuple(sorted((*self.revisions.get(key, ()), *rows)))
 
     def written(self, key: bytes, main: int) -> None:
-        """The key has a new live pair, put at ``main``, which is seen."""
+        """Record a visible put of the key at revision ``main``."""
         if key not in self.revisions:
             return
         self.live.discard(key)
         self.forget(key, [main])
 
     def deleted(self, key: bytes, main: int) -> None:
-        """The key was deleted at ``main``; unseen, if its pair was."""
+        """Record a delete at revision ``main``. The tombstone of a hidden value is hidden too."""
         if self.has_live(key):
             self.live.remove(key)
             self.revisions[key] = (*self.revisions[key], main)
 
     def forget(self, key: bytes, mains: list[int]) -> None:
-        """These rows of the key are no more."""
+        """Stop tracking the key's rows at the revisions ``mains``."""
         left = tuple([main for main in self.revisions.get(key, ()) if main not in mains])
         if left:
             self.revisions[key] = left

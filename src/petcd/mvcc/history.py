@@ -1,10 +1,10 @@
-"""Reading the history back: changes out of the key bucket, and the pair before a change.
+"""Reads past changes from the key bucket, and the previous value of a changed key.
 
-Rows are never changed and only appended, so a walk may pause for as long as it likes: it goes on
-behind the last row it read.  What it cannot see is a compaction that took rows before it got
-there; who needs the complete history compares ``compact_revision`` with where it stands.
+Rows are append-only, so a scan may pause for any length of time and resume after the last row it
+read. A scan does not notice when a compaction deletes rows ahead of it. A caller that needs the
+complete history must compare its position with ``compact_revision``.
 
-Does not do: deciding what a watcher gets.
+The watch modules decide which changes a watcher receives.
 """
 
 from __future__ import annotations
@@ -25,16 +25,16 @@ from petcd.mvcc.revision import (
 )
 from petcd.wire.hot import decode_kv_key_meta
 
-# Rows read from the backend in one go.
+# Rows per backend read.
 CHUNK_ROWS: Final = 300
 
 
 def read_history(space: KeySpace, start: int, end: int, with_prev: bool) -> Iterator[Change]:
-    """The changes with start <= revision < end, see ``Store.history``."""
+    """Yield the changes with ``start <= revision < end``, in order."""
     low, high = main_bound(start), main_bound(end)
     for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, CHUNK_ROWS):
         for row, kv in rows:
-            if kv:  # else it only holds the place of a revision, see `loading`
+            if kv:  # an empty row is a placeholder for a bumped revision; see `loading`
                 yield _change(space, row, kv, with_prev)
 
 
@@ -50,7 +50,7 @@ def _change(space: KeySpace, row: bytes, kv: bytes, with_prev: bool) -> Change:
 
 
 def prev_kv(space: KeySpace, change: Change) -> bytes | None:
-    """The encoded pair before a change; None when there was none, or it is hidden or compacted."""
+    """Return the encoded KeyValue before a change, or None if it is absent, hidden or compacted."""
     prev = change.prev_revision
     if prev is None or change.revision - 1 < space.compact_revision:
         return None

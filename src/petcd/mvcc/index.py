@@ -1,32 +1,36 @@
-"""The key index: which revisions each key has, and the keys in order.
+"""The in-memory key index: the revisions of each key, and the keys in sorted order.
 
-Values stay in the backend; the index maps keys to revisions::
+Values stay in the backend. The index maps keys to revisions::
 
-    live     dict  key -> (create, version, main, sub, key)     the pair a reader sees now
-    ordered  sorted list of the live keys                       ranges by rank
+    live     dict  key -> (create, version, main, sub, key)     the key's current version
+    ordered  sorted list of the live keys                       range lookups by rank
     history  dict  key -> bytearray of 16-byte records          older revisions, ascending
-    dead     sorted list of the keys with history but no live pair
-    turnover the keys that came and went lately                 ranges of not long ago
+    dead     sorted list of deleted keys that still have history
+    turnover recently created and deleted keys                  ranges at recent revisions
 
     record = main, 8 bytes BE | sub * 2 + (1 if tombstone), 8 bytes BE
 
-Invariants
-* ``history[key]`` holds every revision of the key that is known besides the live one, ascending
-  and all older than it.  A key that is not live has a tombstone as its last record.
-* ``ordered`` = sorted(live); ``dead`` = sorted(history - live).
-* Nothing per key is tracked by the garbage collector: entries are tuples of ints and bytes (which
-  the collector lets go of at its first look) and bytearrays.  The tuple's fifth place holds the
-  dict's own key object, so that every other structure shares it (the place costs nothing: four
-  and five places take the same 80 bytes).
-* ``superseded`` lists, in order of time, (main, key) for each revision that got a successor at
-  ``main``; ``buried`` lists (main, key) for each tombstone.  A compaction at C so finds its work
-  without looking at any other key: what was superseded at or below C, tombstones below C.
+Invariants:
 
-Reading at a revision: the newest record at or below it; a tombstone there means no pair.  That is
-right for every revision at or above the one up to which the index is trimmed.
+* ``history[key]`` holds all retained revisions of the key except the live one, in ascending order.
+  All are older than the live revision. The last record of a deleted key is a tombstone.
+* ``ordered`` = sorted(live) and ``dead`` = sorted(history - live).
+* The garbage collector tracks no per-key object. Entries are bytearrays, or tuples of ints and
+  bytes, which the collector untracks on its first pass. The fifth tuple element is the dict's own
+  key object, so that all other structures can share that object. The extra element is free: tuples
+  of four and five elements both take 80 bytes.
+* ``superseded`` lists (main, key) for each revision that was superseded at ``main``, and ``buried``
+  lists (main, key) for each tombstone, both in revision order. A compaction at C therefore finds
+  its work without scanning other keys: the revisions superseded at or below C, and the tombstones
+  below C.
 
-Does not do: reading or writing rows, leases, deciding when to trim.
-Source: etcd's key index (server/mvcc/key_index.go) for the meaning; the layout is our own.
+A read at a revision uses the newest record at or below that revision. If the record is a tombstone,
+the key did not exist. This is correct for all revisions at or above the one to which the index has
+been trimmed.
+
+The index does not read or write rows, track leases or decide when to trim.
+
+Source: the semantics follow etcd's server/mvcc/key_index.go; the data layout is petcd's own.
 """
 
 from __future__ import annotations
@@ -49,14 +53,14 @@ _pack: Final = Struct(">QQ").pack
 _pack_two: Final = Struct(">QQQQ").pack
 _unpack_from: Final = Struct(">QQ").unpack_from
 
-# Keys put in order between two yields: 1 to 2 us each.
+# Keys sorted per time slice. A key costs 1 to 2 us.
 SLICE_KEYS: Final = 1000
-# A queue gives memory back when this many entries at its front are used up.
+# A queue frees memory once this many entries at its front have been popped.
 QUEUE_TRIM: Final = 65536
 
 
 class RevisionQueue:
-    """First in, first out (main, key) pairs with ascending mains; 16 bytes each."""
+    """A FIFO queue of (main revision, key) in ascending revision order. An entry takes 16 bytes."""
 
     __slots__ = ("_head", "_keys", "_mains")
 
@@ -69,20 +73,20 @@ class RevisionQueue:
         return len(self._keys)
 
     def push(self, main: int, key: bytes) -> None:
-        """Append; ``main`` is not below any before it."""
+        """Append an entry. ``main`` must not be lower than that of any earlier entry."""
         self._mains.append(main)
         self._keys.append(key)
 
     def first(self) -> int:
-        """The smallest main; only when not empty."""
+        """Return the lowest main revision. The queue must not be empty."""
         return self._mains[self._head]
 
     def newest(self) -> int:
-        """The greatest main, also of an entry that was used up lately; 0 without one."""
+        """Return the highest main revision, counting recently popped entries, or 0 if none."""
         return self._mains[-1] if self._mains else 0
 
     def pop(self) -> bytes:
-        """Take the first entry's key."""
+        """Remove the first entry and return its key."""
         self._head += 1
         if self._head >= QUEUE_TRIM and self._head * 2 >= len(self._mains):
             del self._mains[: self._head]
@@ -91,7 +95,7 @@ class RevisionQueue:
 
 
 class KeyIndex:
-    """See the module's text."""
+    """Maps each key to its revisions, and keeps the live and the deleted keys sorted."""
 
     __slots__ = ("buried", "dead", "history", "live", "ordered", "superseded", "turnover")
 
@@ -107,7 +111,7 @@ class KeyIndex:
     # ------------------------------------------------------------ writing
 
     def supersede(self, entry: Entry, main: int) -> None:
-        """Move a live entry into the history, because its key changes at ``main``."""
+        """Move a live entry to the history because its key is overwritten at ``main``."""
         key = entry[4]
         record = _pack(entry[2], entry[3] << 1)
         records = self.history.get(key)
@@ -118,7 +122,7 @@ class KeyIndex:
         self.superseded.push(main, key)
 
     def add(self, key: bytes, main: int, sub: int) -> None:
-        """A put of a key that is not live."""
+        """Record a put of a key that does not currently exist."""
         self.live[key] = (main, 1, main, sub, key)
         self.ordered.add(key)
         self.turnover.note(main, key, True)
@@ -127,17 +131,17 @@ class KeyIndex:
             self._succeed_tombstone(key, main)
 
     def _succeed_tombstone(self, key: bytes, main: int) -> None:
-        """Note that the key's tombstone got a successor at ``main``.
+        """Record that a put at ``main`` supersedes the key's tombstone.
 
-        That matters only within one request: a tombstone of an older revision is dropped for its
-        age by any compaction that would drop it for its successor.
+        This matters only if the delete and the put share a main revision. An older tombstone needs
+        no queue entry, because any compaction that reaches the put already deletes that tombstone.
         """
         records = self.history[key]
         if _unpack_from(records, len(records) - RECORD_BYTES)[0] == main:
             self.superseded.push(main, key)
 
     def bury(self, entry: Entry, main: int, sub: int) -> None:
-        """Delete a live key, all but its place in the sorted lists (``unlist``)."""
+        """Add a tombstone for a live key. The caller must then call ``unlist`` for the key."""
         key = entry[4]
         del self.live[key]
         two_records = _pack_two(entry[2], entry[3] << 1, main, sub << 1 | 1)
@@ -151,14 +155,14 @@ class KeyIndex:
         self.turnover.note(main, key, False)
 
     def unlist(self, keys: list[bytes]) -> None:
-        """Move deleted keys, ascending, from the sorted list of the live to that of the dead."""
+        """Move deleted keys, given in ascending order, from ``ordered`` to ``dead``."""
         self.ordered.remove_all(keys)
         self.dead.add_all(keys)
 
     # ------------------------------------------------------------ loading
 
     def load_put(self, key: bytes, main: int, sub: int, create: int, version: int) -> None:
-        """A put row, in order of revisions; the sorted lists come later (``finish_load``)."""
+        """Load a put row. Rows come in revision order; ``finish_load`` sorts the keys later."""
         live = self.live
         entry = live.get(key)
         if entry is not None:
@@ -169,7 +173,7 @@ class KeyIndex:
         live[key] = (main if create == main else create, version, main, sub, key)
 
     def load_tombstone(self, key: bytes, main: int, sub: int) -> None:
-        """A tombstone row, in order of revisions; the rows before it may be compacted."""
+        """Load a tombstone row. The key's earlier rows may have been compacted."""
         entry = self.live.get(key)
         if entry is not None:
             self.bury(entry, main, sub)
@@ -183,7 +187,7 @@ class KeyIndex:
         self.dead = SortedKeys(key for key in self.history if key not in self.live)
 
     def finish_load_steps(self) -> Generator[None, None, None]:
-        """The same in slices, which takes longer; yields after some milliseconds each."""
+        """Build the sorted lists in time slices of a few milliseconds. Slower overall."""
         self.ordered, self.dead = SortedKeys(), SortedKeys()
         for count, key in enumerate(self.live, 1):
             self.ordered.add(key)
@@ -198,7 +202,7 @@ class KeyIndex:
     # ------------------------------------------------------------ reading
 
     def at(self, key: bytes, revision: int) -> tuple[int, int] | None:
-        """(main, sub) of the key's pair at ``revision``, None when it has none then."""
+        """Return the (main, sub) of the key's value at ``revision``, or None if it had none."""
         entry = self.live.get(key)
         if entry is not None and entry[2] <= revision:
             return entry[2], entry[3]
@@ -212,7 +216,7 @@ class KeyIndex:
         return None if mark & 1 else (main, mark >> 1)
 
     def puts_of(self, key: bytes) -> list[int]:
-        """The revisions at which the key was put, as far as they are known."""
+        """Return the uncompacted revisions at which the key was put."""
         records = self.history.get(key, b"")
         found = []
         for i in range(0, len(records), RECORD_BYTES):
@@ -223,7 +227,7 @@ class KeyIndex:
         return found if entry is None else [*found, entry[2]]
 
     def buried_behind(self, key: bytes, main: int) -> int:
-        """When the key's pair of revision ``main`` was deleted; 0 if it was not, or overwritten."""
+        """Return when the value put at ``main`` was deleted, or 0 if it is live or overwritten."""
         records = self.history.get(key)
         n = 0 if records is None else _records_until(records, main)
         if records is None or n * RECORD_BYTES == len(records):
@@ -232,12 +236,12 @@ class KeyIndex:
         return int(buried) if mark & 1 else 0
 
     def count(self, start: bytes, end: bytes) -> int:
-        """How many live keys have ``start <= key < end`` (``end`` empty: no end); by rank."""
+        """Count the live keys in [start, end). An empty ``end`` means no upper bound."""
         low, high = self.ranks(start, end)
         return high - low
 
     def ranks(self, start: bytes, end: bytes) -> tuple[int, int]:
-        """First rank and the one behind the last of the live keys in [start, end)."""
+        """Return the half-open range of ranks of the live keys in [start, end)."""
         ordered = self.ordered
         high = ordered.rank(end) if end else len(ordered)
         low = ordered.rank(start) if start else 0
@@ -248,12 +252,13 @@ class KeyIndex:
         return self.ordered.first(start, end, len(self.ordered))
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
-        """All live keys, so many at a time, in the order of the dict; None and the end, when keys
-        came or went meanwhile.
+        """Yield all live keys in dict order, ``count`` at a time.
 
-        That is about the order in which they lie in memory, so that the processor has the next
-        ones ready: in order of keys it waits for nearly each.  A dict notices when it has grown or
-        shrunk, but not when as many keys came as went: a new tombstone tells.
+        If keys are created or deleted during the iteration, yield None and stop.
+
+        Dict order roughly matches the order in memory, so the CPU can prefetch the keys. In key
+        order, nearly every key is a cache miss. A dict iterator detects a change of size, but not
+        an equal number of insertions and deletions, so this method also checks for new tombstones.
         """
         keys, newest = iter(self.live), self.buried.newest()
         while self.buried.newest() == newest:
@@ -267,9 +272,10 @@ class KeyIndex:
         yield None
 
     def known_keys(self, start: bytes, end: bytes, limit: int, after: bool) -> list[bytes]:
-        """At most ``limit`` live or dead keys in [start, end), ascending; ``after``: without start.
+        """Return the first ``limit`` live or deleted keys in [start, end), in ascending order.
 
-        Each list gives up to ``limit`` keys and the merged result is cut there: nothing is skipped.
+        With ``after``, ``start`` itself is excluded. Each of the two lists contributes up to
+        ``limit`` keys before the merged result is truncated, so no key is skipped.
         """
         if after:
             start += b"\0"
@@ -280,13 +286,14 @@ class KeyIndex:
     # ------------------------------------------------------------ trimming
 
     def trim(self, key: bytes, revision: int, limit: int) -> list[tuple[int, int, bool]]:
-        """Forget up to ``limit`` of what compacting at ``revision`` drops of the key, oldest first.
+        """Remove up to ``limit`` of the key's records that a compaction at ``revision`` deletes.
 
-        That is what has a successor at or below ``revision``, and a tombstone below it.  A
-        tombstone exactly at ``revision`` stays until the next compaction, so that a watcher
-        starting there still gets the delete.  Returns (main, sub, is a tombstone) ascending; the
-        caller deletes the rows in that order, so that a crash never leaves an old pair without
-        the tombstone behind it.
+        These are the records superseded at or below ``revision``, and a tombstone below
+        ``revision``. A tombstone exactly at ``revision`` is retained until the next compaction, so
+        that a watch starting at that revision still receives the delete event.
+
+        Returns (main, sub, is_tombstone) for each record, oldest first. The caller must delete the
+        rows in that order, so that a crash never leaves an old value without its tombstone.
         """
         records = self.history.get(key)
         if records is None:
@@ -312,7 +319,7 @@ class KeyIndex:
 
 
 def _records_until(records: bytearray, revision: int) -> int:
-    """How many of the records have main <= revision (they ascend)."""
+    """Count the records with ``main <= revision``, by binary search."""
     low, high = 0, len(records) // RECORD_BYTES
     while low < high:
         middle = (low + high) >> 1

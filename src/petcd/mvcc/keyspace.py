@@ -1,19 +1,20 @@
-"""The keyspace: index and rows kept in step, and the primitive reads and writes on them.
+"""The keyspace: keeps the index and the rows consistent, and provides primitive reads and writes.
 
-One object holds the replicated state of the key-value store; range, txn, compaction and hash work
-on it, ``Store`` is its face.  A write touches, in this order: the row in the backend, the index,
-the lease book, the list of changes for watchers.  It never fails: whatever can be wrong with a
-request was checked before.
+``KeySpace`` holds the replicated state of the key-value store. The range, txn, compaction and
+hashing modules operate on it, and ``Store`` is its external interface. A write updates the row in
+the backend, the index, the lessor and the list of changes for watchers. A write never fails,
+because the request has already been checked.
 
-Invariants
-* Each index entry has its row: (main, sub) of a live entry or of a record is a row of the bucket.
-* ``lease_of[key]`` is the lease in the live pair of the key; keys without lease are not in it.
-* ``revision`` is the newest finished revision.  Writes in progress carry main = revision + 1.
-* The index is trimmed up to ``compact_revision`` at most, and while there are ``pins`` not above
-  the lowest of them: whoever reads in slices pins the revision that it reads at, and finds each
-  key's pair of that revision, and its row, whatever is written or compacted in between.
+Invariants:
 
-Does not do: revisions' bookkeeping across a request (its caller), checks, transactions.
+* The (main, sub) of every live entry and every history record has a row in the key bucket.
+* ``lease_of[key]`` is the lease of the key's current value. Keys without a lease are absent.
+* ``revision`` is the newest completed revision. Writes in progress use main = revision + 1.
+* The index is never trimmed past ``compact_revision`` or past the lowest revision in ``pins``. An
+  incremental read pins its revision, and so finds every key's index record and row at that revision
+  regardless of later writes and compactions.
+
+The callers advance ``revision``, check requests and implement transactions.
 """
 
 from __future__ import annotations
@@ -42,11 +43,11 @@ _pack_row: Final = Struct(">Q9s").pack
 
 
 class Counts:
-    """What was asked of the store since the process began, for the metrics; plain numbers.
+    """Operation counters since the process started, for the metrics.
 
-    ``puts``, ``deletes`` and ``ranges`` are operations, those inside of transactions too (ranges
-    only those); ``txns`` are transactions with more than one of them; ``put_bytes`` are the keys
-    and values put.
+    ``puts`` and ``deletes`` include operations inside transactions. ``ranges`` counts only ranges
+    inside transactions. ``txns`` counts transactions with more than one operation. ``put_bytes`` is
+    the total size of the keys and values put.
     """
 
     __slots__ = ("deletes", "put_bytes", "puts", "ranges", "txns")
@@ -60,7 +61,7 @@ class Counts:
 
 
 class KeySpace:
-    """See the module's text."""
+    """The state of the key-value store: index, rows, lease attachments and pending changes."""
 
     __slots__ = (
         "_encoder",
@@ -81,7 +82,7 @@ class KeySpace:
         self.leases = leases
         self.index = KeyIndex()
         self.hidden = HiddenRows()
-        self.revision = 1  # of an empty store
+        self.revision = 1  # the revision of an empty store
         self.compact_revision = -1  # nothing compacted yet; clients see this number in HashKV
         self.lease_of: dict[bytes, int] = {}
         self.changes: list[Change] = []
@@ -92,7 +93,7 @@ class KeySpace:
     # ------------------------------------------------------------ writing
 
     def put(self, key: bytes, value: bytes, lease: int, main: int, sub: int) -> None:
-        """Set a key at (main, sub); the lease exists (0: none)."""
+        """Put a key at (main, sub). ``lease`` is an existing lease, or 0 for none."""
         index = self.index
         counts = self.counts
         counts.puts += 1
@@ -119,7 +120,7 @@ class KeySpace:
         self.changes.append(Change(main, sub, PUT, key, kv, prev))
 
     def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
-        """``put`` of pairs without leases, old or new, at (first, 0), (first + 1, 0) ..."""
+        """Put each key at its own revision, starting at ``first``. No key has or gets a lease."""
         index, changes, hidden = self.index, self.changes, self.hidden.revisions
         live, encoder = index.live, self._encoder
         rows: list[bytes] = []
@@ -149,7 +150,7 @@ class KeySpace:
         self.counts.put_bytes += size
 
     def delete(self, keys: list[bytes], main: int, sub: int) -> None:
-        """Delete live keys, ascending, at (main, sub), (main, sub + 1) ..."""
+        """Delete live keys, given in ascending order, at (main, sub), (main, sub + 1) and so on."""
         index = self.index
         put_row = self.backend.put
         changes = self.changes
@@ -170,7 +171,7 @@ class KeySpace:
         index.unlist(keys)
 
     def _move_to_lease(self, key: bytes, lease: int) -> None:
-        """Note that the key's pair now has this lease (0: none) and tell the book."""
+        """Detach the key from its old lease and attach it to ``lease`` (0 for none)."""
         old = self.lease_of.pop(key, 0)
         book = self.leases
         if old and book.exists(old):
@@ -182,23 +183,23 @@ class KeySpace:
     # ------------------------------------------------------------ reading
 
     def row(self, main: int, sub: int) -> bytes:
-        """The encoded KeyValue stored under a revision that the index knows."""
+        """Return the encoded KeyValue stored at (main, sub), which must be in the index."""
         kv = self.backend.get(KEY_BUCKET, row_key(main, sub))
         assert kv is not None, f"no row for revision {main}.{sub} of the index"
         return kv
 
     def current(self, key: bytes) -> bytes | None:
-        """The key's pair as of now (inside a txn: with what the txn wrote), None without one."""
+        """Return the key's current encoded KeyValue, or None. A transaction sees its own writes."""
         entry = self.index.live.get(key)
         return None if entry is None else self.row(entry[2], entry[3])
 
     def shown(self, keys: list[bytes]) -> list[bytes]:
-        """Those of the live keys whose pairs readers see."""
+        """Return the given live keys, except those whose value is hidden."""
         hidden = self.hidden
         return [k for k in keys if not hidden.has_live(k)] if hidden.revisions else keys
 
     def pin(self, revision: int) -> None:
-        """Keep what is readable at ``revision`` (>= compact_revision) until ``unpin``."""
+        """Keep ``revision`` readable until ``unpin``. It must not be below ``compact_revision``."""
         self.pins.append(revision)
 
     def unpin(self, revision: int) -> None:
@@ -206,5 +207,5 @@ class KeySpace:
         self.pins.remove(revision)
 
     def trim_revision(self) -> int:
-        """Up to where the index and the rows may be trimmed now."""
+        """Return the revision up to which the index and the rows may be trimmed now."""
         return min([self.compact_revision, *self.pins])

@@ -1,4 +1,4 @@
-"""What the store needs of the lessor, which has more."""
+"""The part of the lessor's interface that the store uses."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from typing import Protocol
 
 
 class LeaseBook(Protocol):
-    """Who knows the leases; told which keys hang on which lease."""
+    """Knows which leases exist and records which keys are attached to each lease."""
 
     def exists(self, lease_id: int) -> bool:
         """Whether the lease is granted and not revoked."""
         ...
 
     def attach(self, lease_id: int, key: bytes) -> None:
-        """The key now ends with this lease (called only for a lease that exists)."""
+        """Attach the key to the lease, which must exist."""
         ...
 
     def detach(self, lease_id: int, key: bytes) -> None:
-        """The key no longer hangs on this lease (called only for a lease that exists)."""
+        """Detach the key from the lease, which must exist."""
         ...

@@ -1,16 +1,16 @@
-"""Start: the index, the leases' keys and the revisions are rebuilt by one walk over the rows.
+"""Rebuilds the index, the lease attachments and the revisions at startup, in one scan of the rows.
 
-The rows come in order of revisions, so each is seen after all that it supersedes.  Of a value only
-the key, create revision, version and lease are decoded.
+Rows are scanned in revision order, so each row comes after the rows that it supersedes. Only the
+key, create revision, version and lease of each KeyValue are decoded.
 
-A row without a value is what `snapshot restore --bump-revision` leaves: it holds the place of the
-revision that the store begins with.  As in etcd it counts as a pair of the empty key, which no
-reader can ask for, so that it stays, and hashes agree.
+`snapshot restore --bump-revision` writes a row with an empty value as a placeholder for the store's
+starting revision. As in etcd, that row is indexed under the empty key, which no client can request.
+The row therefore survives compaction, and hashes match etcd's.
 
-The store's revision is that of the last row, but never below a compaction that was started: the
-rows of the newest revisions may be gone (compacted tombstones), and revisions must not repeat.
+The store's revision is that of the last row, but never lower than a scheduled compaction. The
+newest rows may be tombstones that were compacted away, and a revision must never be reused.
 
-Does not do: resuming an interrupted compaction (its caller, by the marks read here).
+The caller resumes an interrupted compaction, using the compaction revisions read here.
 """
 
 from __future__ import annotations
@@ -24,24 +24,25 @@ from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, unpack_row
 from petcd.mvcc.turnover import Turnover
 from petcd.wire.hot import decode_kv_key_meta
 
-# Names in the meta bucket; the values are row keys with sub 0.  As in etcd.
+# Keys in the meta bucket, as in etcd. Their values are row keys with sub revision 0.
 SCHEDULED_COMPACT: Final = b"scheduledCompactRev"
 FINISHED_COMPACT: Final = b"finishedCompactRev"
 
-# Rows read in one go between two reports of progress: 1 to 3 ms.
+# Rows read between two progress reports, which takes 1 to 3 ms.
 CHUNK_ROWS: Final = 500
 
 
 def read_mark(backend: Buckets, name: bytes) -> int:
-    """The revision in a mark of the meta bucket, -1 without one."""
+    """Return the revision stored under ``name`` in the meta bucket, or -1 if there is none."""
     value = backend.get(META_BUCKET, name)
     return -1 if value is None else int(unpack_row(value)[0])
 
 
 def load_steps(space: KeySpace, gently: bool = False) -> Generator[int, None, None]:
-    """Fill an empty keyspace from its backend; yields the number of rows read so far.
+    """Fill an empty keyspace from its backend, yielding the number of rows read so far.
 
-    `gently`: others want to run meanwhile, so the last step is not long either.
+    With `gently`, the final sort of the keys also runs in time slices, so that other work can
+    continue.
     """
     count = 0
     for rows in space.backend.scan_chunks(KEY_BUCKET, b"", None, CHUNK_ROWS):
@@ -62,17 +63,17 @@ def load_steps(space: KeySpace, gently: bool = False) -> Generator[int, None, No
 
 
 def attach_leases(space: KeySpace) -> None:
-    """Tell the lease book of the keys that were read."""
+    """Attach the loaded keys to their leases."""
     for key, lease in space.lease_of.items():
         if space.leases.exists(lease):
             space.leases.attach(lease, key)
 
 
 def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:
-    """Put one chunk of rows into the index."""
+    """Add one chunk of rows to the index."""
     index, lease_of = space.index, space.lease_of
     main = 0
-    varint_bytes, bound = 1, 1 << 7  # main < bound, as long as its varint has so many bytes
+    varint_bytes, bound = 1, 1 << 7  # main's varint takes varint_bytes bytes while main < bound
     for row, kv in rows:
         main, sub = unpack_row(row)
         while main >= bound:
@@ -95,19 +96,20 @@ def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:
 
 
 def created_key(kv: bytes, varint_bytes: int) -> bytes:
-    """The key of an encoded pair that its only put created and that has no lease, else b"".
+    """Return the key of an encoded KeyValue that has version 1 and no lease, or b"" otherwise.
 
-    The short way for the most common row: create and mod revision are compared as bytes, and not
-    decoded, as the row's key has the number.  ``varint_bytes`` is the length of the mod revision's
-    varint.  b"" also for keys from 128 bytes and values from 16 KiB on.
+    This is a fast path for the most common row. The create and mod revisions are compared as bytes
+    without being decoded, because the row key already gives the revision. ``varint_bytes`` is the
+    length of the mod revision's varint. The result is also b"" for keys of 128 bytes or more and
+    for values of 16 KiB or more.
     """
-    # A create revision shorter than the mod revision does not pass by chance: 0x18 is then looked
-    # for inside the mod revision's varint, where every byte but the last is above 127.
+    # A create revision with a shorter varint cannot match by accident. The check for the tag 0x18
+    # then falls inside the mod revision's varint, where every byte but the last is above 127.
     if not kv:
         return b""
-    create = kv[1] + 3  # field 1 is the key; where field 2's number stands if the key is short
+    create = kv[1] + 3  # offset of the create revision (field 2), if the key is short
     mod = create + varint_bytes + 1
-    tail = mod + varint_bytes  # of field 4, the version
+    tail = mod + varint_bytes  # offset of the version (field 4)
     size = len(kv)
     if (
         kv[1] > 127

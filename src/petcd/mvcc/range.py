@@ -1,31 +1,36 @@
-"""Range: which pairs a request sees, in which order, and how a big one is read in slices.
+"""Range requests: selects, filters and sorts the keys, and reads large ranges incrementally.
 
-======================  ==========================================================
-request                 how it is answered
-======================  ==========================================================
-one key                 index and one row
-current revision        rank difference for the count, a slice of the sorted list
-... sorted or filtered  all entries of the slice; rows only of what is left
-a recent revision       as the current one, less the keys that came, with those that went
-any other               every key known in the range is looked up at that revision
-======================  ==========================================================
+======================  ===================================================================
+request                 strategy
+======================  ===================================================================
+one key                 one index lookup and one row
+current revision        count by rank difference; take the keys from the sorted list
+... sorted or filtered  scan the range's index entries; read rows only for the result
+a recent revision       current keys, minus those created since, plus those deleted since
+any other revision      look up every live or deleted key of the range at that revision
+======================  ===================================================================
 
-``range_steps`` is a generator that yields after every ``SLICE_KEYS`` keys (1 to 2 ms of work), or
-fewer where their values are long, and returns the result.  Between slices anything may be written,
-deleted or compacted.  It is right all the same, because
-1. the revision R is fixed before the first yield and pinned until the end, so the index and the
-   rows are not trimmed above what R needs;
-2. rows never change, and (main, sub) of each pair is found by asking the index "at R", whose
-   answer for a pinned R is always the same;
-3. the walk goes on behind the last key it saw, over live and dead keys: a key that has a pair at
-   R is, until R is unpinned, always in one of the two lists.
-A generator that is closed or dropped half-way unpins (``finally``).
+``range_steps`` is a generator that returns the result. It yields after every ``SLICE_KEYS`` keys (1
+to 2 ms of work), or after fewer keys if the values are large. Keys may be written, deleted or
+compacted between two time slices. The result is still consistent, because:
 
-Order of limit, filter and sort is etcd's: with a sort order or a filter the limit cuts the sorted
-rest; with a sort target but no order, ``limit + 1`` keys in key order are sorted and then cut.
-Equal sort keys stay in key order (etcd leaves their order open).
+1. The revision R is fixed before the first yield and stays pinned until the end, so compaction does
+   not remove the index records or rows that R needs.
+2. Rows are immutable, and each key's (main, sub) comes from an index lookup at R, whose result does
+   not change while R is pinned.
+3. The scan resumes after the last key it saw and covers both live and deleted keys. A key that
+   exists at R stays in one of those two lists until R is unpinned.
 
-Does not do: linearizability, permissions, static checks (``validation``), response headers.
+A generator that is closed or dropped before the end releases its pin.
+
+Limit, filter and sort are applied in the same order as in etcd. With a sort order or a filter, the
+limit applies to the filtered and sorted result. With a sort target but no sort order, the first
+``limit + 1`` keys are sorted and then truncated. Ties stay in key order (etcd leaves their order
+unspecified).
+
+Linearizability, permissions, request validation (``validation``) and response headers are handled
+elsewhere.
+
 Source: etcd's server/etcdserver/apply.go (Range) and server/mvcc/kvstore_txn.go (rangeKeys).
 """
 
@@ -47,17 +52,21 @@ from petcd.wire.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
 
-# Keys between two yields; a key costs 2 to 4 us.
+# Keys per time slice. A key costs 2 to 4 us.
 SLICE_KEYS: Final = 500
-# Tag of a pair in a RangeResponse.
+# The protobuf tag of RangeResponse.kvs.
 RANGE_KVS: Final = b"\x12"
 
 
 class RangeResult:
-    """``count``: all keys in the range; ``revision``: the store's.
+    """The result of a range request.
 
-    ``kvs``: encoded KeyValues; of a framed result runs of them, each with the tag and length that
-    it has in a RangeResponse, so that the response is header, ``kvs`` joined, more, count.
+    Attributes:
+        kvs: The encoded KeyValues. In a framed result, each element is a run of KeyValues with
+            their RangeResponse tags and lengths, so the elements can be copied into the response.
+        more: Whether the limit truncated the result.
+        count: The number of keys in the whole range.
+        revision: The store's current revision.
     """
 
     __slots__ = ("count", "kvs", "more", "revision")
@@ -75,7 +84,7 @@ class RangeResult:
 
 Steps = Generator[None, None, RangeResult]
 
-# What entries are sorted by.
+# The sort key of an index entry, for each numeric sort target.
 _RANKS: dict[int, Callable[[Entry], int]] = {
     SortTarget.VERSION: itemgetter(1),
     SortTarget.CREATE: itemgetter(0),
@@ -84,7 +93,7 @@ _RANKS: dict[int, Callable[[Entry], int]] = {
 
 
 def resolve_revision(requested: int, current: int, compacted: int) -> int:
-    """The revision that a read at ``requested`` sees; FutureRevision, Compacted."""
+    """Return the revision to read at. Raises FutureRevision or Compacted if it is unavailable."""
     if requested > current:
         raise FutureRevision(requested, current)
     revision = requested if requested > 0 else current
@@ -94,12 +103,12 @@ def resolve_revision(requested: int, current: int, compacted: int) -> int:
 
 
 def open_end(range_end: bytes) -> bytes:
-    """A request's range end as the index wants it: ``\\0`` (no end) becomes empty."""
+    r"""Convert a request's range end for the index: ``\0`` (no upper bound) becomes empty."""
     return b"" if range_end == b"\0" else range_end
 
 
 def range_now(space: KeySpace, request: RangeRequest, current: int) -> RangeResult:
-    """The whole range at once; ``current`` is the revision that counts as the store's."""
+    """Read a whole range without yielding. ``current`` is treated as the store's revision."""
     steps = range_steps(space, request, current, False)
     while True:
         try:
@@ -110,7 +119,7 @@ def range_now(space: KeySpace, request: RangeRequest, current: int) -> RangeResu
 
 
 def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bool) -> Steps:
-    """Answer ``request`` in slices; FutureRevision and Compacted come before the first yield."""
+    """Read a range in time slices. FutureRevision or Compacted is raised before the first yield."""
     revision = resolve_revision(request.revision, current, space.compact_revision)
     space.pin(revision)
     try:
@@ -122,7 +131,7 @@ def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bo
 def range_later(
     space: KeySpace, request: RangeRequest, current: int, tag: bytes = RANGE_KVS
 ) -> Steps:
-    """The same, framed; it yields once before it reads, from when on everything is pinned."""
+    """Read a framed range in time slices. The first step only pins the revision."""
     revision = resolve_revision(request.revision, current, space.compact_revision)
     space.pin(revision)
     try:
@@ -136,14 +145,14 @@ def range_later(
 def pinned_range_steps(
     space: KeySpace, request: RangeRequest, revision: int, current: int, framed: bool
 ) -> Steps:
-    """The same at a revision that the caller has resolved, and keeps pinned until the end."""
+    """Read a range in time slices, at a revision that the caller has resolved and pinned."""
     return _Reader(space, request, revision, current, RANGE_KVS if framed else b"").steps()
 
 
 def walk(space: KeySpace, start: bytes, end: bytes, revision: int) -> Iterator[list[Entry]]:
-    """The pairs in [start, end) at a pinned revision, a slice of keys at a time.
+    """Yield the entries in [start, end) at a pinned revision, ``SLICE_KEYS`` keys at a time.
 
-    Entries of an older revision know only their place: create revision and version are 0 there.
+    Entries from the history have only their (main, sub); their create revision and version are 0.
     """
     after = False
     while True:
@@ -155,7 +164,7 @@ def walk(space: KeySpace, start: bytes, end: bytes, revision: int) -> Iterator[l
 
 
 def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]:
-    """The pairs that these keys have at a revision, see `walk`."""
+    """Return the entries of the keys that exist at ``revision``, in the same form as `walk`."""
     index = space.index
     live = index.live
     entries: list[Entry] = []
@@ -171,7 +180,7 @@ def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]
 
 
 def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
-    """The encoded pair without its value when it is the live one, else empty."""
+    """Encode a live entry as a KeyValue without its value. Return b"" for any other entry."""
     create, version, main, _, key = entry
     if space.index.live.get(key) is not entry:
         return b""
@@ -179,10 +188,10 @@ def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
 
 
 class _Reader:
-    """Answers one request; ``_kvs`` and ``_read`` grow with each slice.
+    """Executes one range request. ``_kvs`` and ``_read`` grow with each time slice.
 
-    ``_count``: the keys in the range, where the list of the live keys tells it when the reader is
-    made; else -1.  ``_hides``: whether there are hidden ones among them.
+    ``_count`` is the number of keys in the range if the list of live keys provides it when the
+    reader is created, and -1 otherwise. ``_hides`` is true if that range contains hidden keys.
     """
 
     __slots__ = (
@@ -201,7 +210,7 @@ class _Reader:
     def __init__(
         self, space: KeySpace, request: RangeRequest, revision: int, current: int, tag: bytes
     ) -> None:
-        """`tag`: of the field that a pair is in a framed answer; empty for pairs as they are."""
+        """`tag` is the protobuf tag that frames each KeyValue, or empty for an unframed result."""
         self._space = space
         self._request = request
         self._revision = revision
@@ -209,7 +218,7 @@ class _Reader:
         self._tag = tag
         self._filtered = has_filters(request)
         self._kvs: list[bytes] = []
-        self._read = 0  # pairs in _kvs
+        self._read = 0  # the number of KeyValues in _kvs
         self._count = -1
         self._hides = False
         if request.range_end and self._is_newest():
@@ -221,7 +230,7 @@ class _Reader:
                 self._count -= hidden
 
     def _is_newest(self) -> bool:
-        """Whether nothing is newer than what is asked for: the live keys are the answer."""
+        """Return whether the read is at the latest revision, so that the live keys are valid."""
         return self._revision == self._current >= self._space.revision
 
     def _ranks(self) -> tuple[int, int]:
@@ -232,7 +241,7 @@ class _Reader:
         return RangeResult(self._kvs, more, count, self._current)
 
     def steps(self) -> Steps:
-        """Choose the way of the module's table."""
+        """Choose one of the strategies in the module docstring and run it."""
         request = self._request
         if not request.range_end:
             return self._one_key()
@@ -255,7 +264,10 @@ class _Reader:
         return (yield from self._by_walk())
 
     def _by_turnover(self) -> Generator[None, None, RangeResult | None]:
-        """The pairs in key order; None, at once, when it is not known how keys came and went."""
+        """Read a recent revision in key order, using the recently created and deleted keys.
+
+        Returns None without yielding if that record is too short or if any rows are hidden.
+        """
         request, index = self._request, self._space.index
         start, end = request.key, open_end(request.range_end)
         changed = index.turnover.since(self._revision, start, end)
@@ -295,7 +307,8 @@ class _Reader:
         return self._result(False, 1)
 
     def _by_rank(self, low: int, high: int, wanted: int) -> list[Entry]:
-        """The first (descending: last) ``wanted`` live pairs of the ranks."""
+        """Return the first ``wanted`` live entries of ranks [low, high), or the last if descending.
+        """
         index = self._space.index
         if self._request.sort_order == SortOrder.DESCEND:
             keys = index.ordered.by_rank(high - wanted, high)[::-1]
@@ -305,7 +318,7 @@ class _Reader:
         return [live[key] for key in keys]
 
     def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
-        """The first ``wanted`` pairs of the range; there are at least so many."""
+        """Read the first ``wanted`` keys of the range, which has at least that many."""
         for entries in self._walk():
             yield from self._emit(entries[: wanted - self._read])
             if self._read == wanted:
@@ -313,7 +326,7 @@ class _Reader:
             yield
 
     def _by_walk(self) -> Steps:
-        """Count everything, keep no more than what is needed, sort, read."""
+        """Scan and count the whole range, retaining only the entries needed; then sort and read."""
         request = self._request
         limit = max(request.limit, 0)
         early = limit and request.sort_order == SortOrder.NONE and not self._filtered
@@ -328,7 +341,7 @@ class _Reader:
         return self._result(0 < limit < len(picked), count)
 
     def _walk(self) -> Iterator[list[Entry]]:
-        """The pairs of the range that readers see, a slice of keys at a time."""
+        """Yield the range's visible entries, ``SLICE_KEYS`` keys at a time."""
         request, hidden = self._request, self._space.hidden
         for entries in walk(self._space, request.key, open_end(request.range_end), self._revision):
             if hidden.revisions:
@@ -337,7 +350,10 @@ class _Reader:
                 yield entries
 
     def _pick(self, keep: int) -> Generator[None, None, tuple[list[Entry], int]]:
-        """(entries that pass the filters, at most ``keep`` if not 0; count of all in the range)."""
+        """Return the entries that pass the filters and the number of keys in the whole range.
+
+        If ``keep`` is not 0, at most that many entries are returned.
+        """
         request = self._request
         picked: list[Entry] = []
         count = 0
@@ -358,7 +374,7 @@ class _Reader:
         return picked, count
 
     def _complete(self, entries: list[Entry]) -> Generator[None, None, list[Entry]]:
-        """Entries of an older revision with their create revisions and versions filled in."""
+        """Fill in the create revision and version of history entries by reading their rows."""
         completed: list[Entry] = []
         left = SLICE_BYTES
         for entry in entries:
@@ -373,7 +389,7 @@ class _Reader:
         return completed
 
     def _passes(self, entry: Entry) -> bool:
-        """Whether a complete entry lies within the request's bounds (0: unset)."""
+        """Return whether a completed entry passes the revision filters. A bound of 0 is unset."""
         request = self._request
         create, mod = entry[0], entry[2]
         return not (
@@ -384,7 +400,7 @@ class _Reader:
         )
 
     def _sort(self, entries: list[Entry]) -> Generator[None, None, Iterator[Entry]]:
-        """The entries, which come in key order, sorted: slices first, merged lazily; stable."""
+        """Stably sort entries that are in key order: sort each chunk, then merge lazily."""
         target = self._request.sort_target
         descending = self._request.sort_order == SortOrder.DESCEND
         if target == SortTarget.KEY:
@@ -404,7 +420,7 @@ class _Reader:
         return kv_value(self._space.row(entry[2], entry[3]))
 
     def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
-        """Append the encoded pairs; yields only between long ones."""
+        """Append the entries' encoded KeyValues, yielding after every ``SLICE_BYTES`` read."""
         row = self._space.row
         keys_only = self._request.keys_only
         kvs: list[bytes] = []
@@ -433,6 +449,6 @@ class _Reader:
 
 
 def _completed(entry: Entry, kv: bytes) -> Entry:
-    """The entry with create revision and version as its pair has them."""
+    """Return the entry with the create revision and version of its encoded KeyValue."""
     create, _, version, _ = decode_kv_meta(kv)
     return create, version, entry[2], entry[3], entry[4]

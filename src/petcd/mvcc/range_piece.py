@@ -1,11 +1,12 @@
-"""A range that its reader takes piece by piece, in its own time: what RangeStream sends.
+"""Reads a range one chunk at a time, at the client's pace, for RangeStream.
 
-Each piece is one slice of work, so nothing is written or compacted while it is made, and nothing is
-pinned between two: a reader that takes its time does not keep what compactions drop. All pieces are
-of one revision, and when that is compacted meanwhile the next piece raises Compacted, as in etcd.
-The walk goes on behind the last key it looked at, like those of `range`.
+Each chunk is read in a single time slice, so no write or compaction can interleave with it. Nothing
+is pinned between chunks, so a slow client does not hold up compaction. All chunks are read at the
+same revision. If that revision is compacted in the meantime, the next read raises Compacted, as in
+etcd.
 
-Does not do: limits of a whole stream, counting what is left out, sorting, filters.
+Each chunk resumes after the last key that the previous chunk examined. The caller enforces the
+limit of the whole stream and counts the omitted keys. Sorting and filters are not supported.
 """
 
 from __future__ import annotations
@@ -26,9 +27,10 @@ from petcd.wire.varint import uvarint
 
 
 class RangePiece:
-    """``kvs``: ``count`` pairs, each with the tag and length that it has in a RangeResponse.
+    """One chunk of a streamed range.
 
-    ``last_key``: the next piece begins behind it; empty when the range is at its end.
+    ``kvs`` holds ``count`` KeyValues, each with its RangeResponse tag and length. The next chunk
+    starts after ``last_key``, which is empty at the end of the range.
     """
 
     __slots__ = ("count", "kvs", "last_key")
@@ -42,10 +44,11 @@ class RangePiece:
 def read_piece(
     space: KeySpace, request: RangeRequest, revision: int, behind: bytes, limit: int
 ) -> RangePiece:
-    """The next pairs of the request's range at a revision, in order of keys.
+    """Read the next chunk of the request's range at ``revision``, in key order.
 
-    ``behind``: where the piece before it ended, empty for the first one.  ``limit``: at most so
-    many pairs, and at least one.  A piece may be empty where many keys have been deleted.
+    ``behind`` is the previous chunk's ``last_key``, or empty for the first chunk. ``limit`` is the
+    maximum number of KeyValues and must be at least 1. A chunk may be empty if it covers only
+    deleted keys.
     """
     resolve_revision(revision, space.revision, space.compact_revision)
     start, end = behind or request.key, open_end(request.range_end)

@@ -1,13 +1,15 @@
-"""Revisions, the rows of the key bucket, and the record of one change.
+"""Revisions, the row format of the key bucket, and the record of a single change.
 
-A revision is a pair (main, sub): every request that changes something gets the next main number,
-and the changes inside one request count sub from 0.  A row of the key bucket::
+A revision is a pair (main, sub). Every request that changes the store gets the next main revision,
+and the changes within that request are numbered by sub, starting at 0. A row of the key bucket is::
 
     main, 8 bytes big endian | "_" | sub, 8 bytes big endian | "t" if a tombstone
-    -> encoded KeyValue (of a tombstone: the key alone)
+    -> encoded KeyValue (for a tombstone, only the key is set)
 
-so the bucket in key order is the history in order of time.  Marks of compaction in the meta
-bucket are such row keys too.  Source: etcd's server/mvcc/revision.go and kvstore.go.
+Iterating over the bucket therefore yields the history in chronological order. The compaction
+revisions in the meta bucket use the same row key format.
+
+Source: etcd's server/mvcc/revision.go and kvstore.go.
 """
 
 from __future__ import annotations
@@ -21,23 +23,26 @@ KEY_BUCKET: Final = b"key"
 META_BUCKET: Final = b"meta"
 
 SUB_ZERO: Final = b"_" + bytes(8)
-# (main, sub) of a row key.
+# Decodes a row key into (main, sub).
 unpack_row: Final = Struct(">QxQ").unpack_from
 TOMBSTONE: Final = b"t"
-ROW_BYTES: Final = 17  # a tombstone's row has one more
+ROW_BYTES: Final = 17  # a tombstone's row key is one byte longer
 
-# Kinds of a change, as in mvccpb.Event.
+# Change types, as in mvccpb.Event.
 PUT: Final = 0
 DELETE: Final = 1
 
 
 class Change:
-    """One put or delete, as watchers get it.
+    """One put or delete, as it is delivered to watchers.
 
-    ``revision`` (main) and ``sub`` say when; ``kind`` is PUT or DELETE.  ``kv`` is the encoded
-    KeyValue that an event carries: complete for a put, key and mod_revision for a delete.
-    ``prev_revision`` is the (main, sub) under which the key's pair *before revision ``revision``*
-    is stored, None when there was none: ``Store.prev_kv(change)`` reads it.
+    Attributes:
+        revision: The main revision of the change.
+        sub: The sub revision of the change.
+        kind: PUT or DELETE.
+        kv: The event's encoded KeyValue. For a delete, only the key and mod_revision are set.
+        prev_revision: The (main, sub) of the key's value before main revision ``revision``, or
+            None if the key did not exist. ``Store.prev_kv(change)`` reads that value.
     """
 
     __slots__ = ("key", "kind", "kv", "prev_revision", "revision", "sub")
@@ -64,28 +69,29 @@ class Change:
 
 
 def row_key(main: int, sub: int) -> bytes:
-    """The key-bucket row of a put at (main, sub); a tombstone's has ``TOMBSTONE`` behind it."""
+    """Return the row key of a put at (main, sub). Append ``TOMBSTONE`` for a tombstone's row key.
+    """
     if sub:
         return main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big")
     return main.to_bytes(8, "big") + SUB_ZERO
 
 
 def parse_row_key(row: bytes) -> tuple[int, int, bool]:
-    """(main, sub, is a tombstone) of a row of the key bucket."""
+    """Decode a row key of the key bucket into (main, sub, is_tombstone)."""
     main, sub = unpack_row(row)
     return main, sub, len(row) > ROW_BYTES
 
 
 def tombstone_value(key: bytes) -> bytes:
-    """What the row of a tombstone holds: an encoded KeyValue with the key alone."""
+    """Return the value of a tombstone row: an encoded KeyValue with only the key set."""
     return b"\x0a" + uvarint(len(key)) + key
 
 
 def mod_revision_field(main: int) -> bytes:
-    """What a delete's event has behind a tombstone's value: the encoded mod revision."""
+    """Encode the mod_revision field, which a delete event appends to the tombstone's value."""
     return b"\x18" + uvarint(main)
 
 
 def main_bound(main: int) -> bytes:
-    """A scan bound: every row of revision ``main`` or later is >= it, every earlier one below."""
+    """Return a scan bound that separates the rows before revision ``main`` from all later rows."""
     return max(main, 0).to_bytes(8, "big")

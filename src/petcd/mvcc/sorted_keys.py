@@ -1,17 +1,18 @@
-"""A set of keys in order, with ranks; new keys are sorted in when somebody looks at them.
+"""A sorted set of keys with rank queries. New keys are sorted lazily, when they are first read.
 
-    bounds         b1        b2              run n has the keys from bound n to before bound n + 1
+    bounds         b1        b2              run n holds the keys in [bound n, bound n + 1)
     runs     [keys]    [keys]    [keys]      sorted
-             [fresh]   [fresh]   [fresh]     as they came
+             [fresh]   [fresh]   [fresh]     in insertion order
 
-Among a million keys nearly each comparison waits for memory. So a new key is only compared with
-the bounds, which are few enough for the processor's cache, and many are sorted in together.
+With a million keys, nearly every comparison is a cache miss. A new key is therefore compared only
+with the bounds, which fit in the CPU cache, and new keys are later sorted into their run in
+batches.
 
-Invariants: there is at least one run; only a sole run may have fewer than ``RUN_KEYS // 8`` keys;
-``_sizes`` counts the keys of each run, fresh ones too, and ``_group_sizes`` those of
-``GROUP_RUNS`` runs each.
+Invariants: there is at least one run. A run has at least ``RUN_KEYS // 8`` keys unless it is the
+only run. ``_sizes`` holds the number of keys in each run, including fresh keys, and
+``_group_sizes`` holds the total for each group of ``GROUP_RUNS`` runs.
 
-Does not do: checking that an added key is new.
+The caller must ensure that an added key is not already in the set.
 """
 
 from __future__ import annotations
@@ -20,18 +21,18 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-# Keys of a run that was just cut. Sorting one that has grown to twice that takes a third of a ms.
+# The size of a run after a split. Sorting a run of twice this size takes about 0.3 ms.
 RUN_KEYS: Final = 512
 GROUP_RUNS: Final = 32
-# So few fresh keys are looked up one by one: a sort reads all keys of the run.
+# Up to this many fresh keys are inserted by binary search, because a sort reads the whole run.
 FEW_KEYS: Final = 32
-# A prime that scatters the sizes at which runs are cut: runs that grow alike would all be sorted
-# in one turn.
+# A prime that staggers the sizes at which runs split. Otherwise runs that grow at the same rate
+# would all be sorted in the same event-loop iteration.
 _SCATTER: Final = 197
 
 
 class Run:
-    """Neighbouring keys; it is cut when it has more than ``keys_max``."""
+    """A run of adjacent keys. It is split when it grows beyond ``keys_max``."""
 
     __slots__ = ("fresh", "keys", "keys_max")
 
@@ -41,7 +42,7 @@ class Run:
         self.keys_max = keys_max
 
     def in_order(self) -> list[bytes]:
-        """All its keys; the list is its own."""
+        """Sort the fresh keys in and return the run's own list of keys (not a copy)."""
         keys, fresh = self.keys, self.fresh
         if fresh:
             self.fresh = []
@@ -55,7 +56,7 @@ class Run:
 
 
 class SortedKeys:
-    """See the module's text. It may not change while one of its iterators is in use."""
+    """A sorted set of keys with rank queries. Do not modify it while iterating over it."""
 
     __slots__ = ("_bounds", "_group_sizes", "_runs", "_runs_made", "_size", "_sizes")
 
@@ -78,14 +79,14 @@ class SortedKeys:
     # ------------------------------------------------------------ reading
 
     def rank(self, key: bytes) -> int:
-        """How many keys are below this one, which need not be there."""
+        """Return the number of keys below ``key``, which does not have to be in the set."""
         n = bisect_right(self._bounds, key)
         rank = bisect_left(self._runs[n].in_order(), key)
         group = n // GROUP_RUNS
         return rank + sum(self._group_sizes[:group]) + sum(self._sizes[group * GROUP_RUNS : n])
 
     def by_rank(self, low: int, high: int) -> list[bytes]:
-        """The keys of the ranks from ``low`` to before ``high``, as far as there are any."""
+        """Return the keys with ranks in [low, high). Ranks past the end are ignored."""
         wanted = min(high, self._size) - low
         if wanted <= 0:
             return []
@@ -105,7 +106,8 @@ class SortedKeys:
         return found
 
     def first(self, start: bytes, end: bytes, limit: int) -> list[bytes]:
-        """The first ``limit`` keys in [start, end); ``end`` empty: no end."""
+        """Return the first ``limit`` keys in [start, end). An empty ``end`` means no upper bound.
+        """
         found: list[bytes] = []
         for n in range(bisect_right(self._bounds, start), len(self._runs)):
             keys = self._runs[n].in_order()
@@ -117,7 +119,7 @@ class SortedKeys:
         return found
 
     def following(self, start: bytes) -> Iterator[bytes]:
-        """The keys from ``start`` on, for who does not know how many it wants."""
+        """Iterate over the keys from ``start`` on, for callers that have no limit in advance."""
         for n in range(bisect_right(self._bounds, start), len(self._runs)):
             keys = self._runs[n].in_order()
             for at in range(bisect_left(keys, start), len(keys)):
@@ -126,13 +128,13 @@ class SortedKeys:
     # ------------------------------------------------------------ writing
 
     def add(self, key: bytes) -> None:
-        """A key that is not there."""
+        """Add a key that is not in the set."""
         n = bisect_right(self._bounds, key)
         self._runs[n].fresh.append(key)
         self._resize(n, 1)
 
     def add_all(self, keys: list[bytes]) -> None:
-        """Keys that are not there, ascending."""
+        """Add keys, given in ascending order, that are not in the set."""
         at = 0
         while at < len(keys):
             n, stop = self._next_of_one_run(keys, at)
@@ -141,13 +143,13 @@ class SortedKeys:
             at = stop
 
     def remove(self, key: bytes) -> None:
-        """A key that is there."""
+        """Remove a key that is in the set."""
         n = bisect_right(self._bounds, key)
         _remove(self._runs[n].in_order(), key)
         self._resize(n, -1)
 
     def remove_all(self, keys: list[bytes]) -> None:
-        """Keys that are there, ascending."""
+        """Remove keys, given in ascending order, that are in the set."""
         at = 0
         while at < len(keys):
             n, stop = self._next_of_one_run(keys, at)
@@ -162,13 +164,13 @@ class SortedKeys:
             at = stop
 
     def _next_of_one_run(self, keys: list[bytes], at: int) -> tuple[int, int]:
-        """The run of ``keys[at]``, and the place of the first of the keys that is not for it."""
+        """Return the run for ``keys[at]`` and the index of the first key for a later run."""
         bounds = self._bounds
         n = bisect_right(bounds, keys[at])
         return n, bisect_left(keys, bounds[n], at) if n < len(bounds) else len(keys)
 
     def _resize(self, n: int, change: int) -> None:
-        """Run n has so many keys more."""
+        """Adjust the size of run ``n`` by ``change``, and split or merge the run if necessary."""
         size = self._sizes[n] = self._sizes[n] + change
         self._group_sizes[n // GROUP_RUNS] += change
         self._size += change
@@ -179,7 +181,7 @@ class SortedKeys:
             self._cut(n, n + 2)
 
     def _cut(self, first: int, stop: int) -> None:
-        """Make new runs out of these."""
+        """Redistribute the keys of runs [first, stop) into new runs of about ``RUN_KEYS`` keys."""
         keys: list[bytes] = []
         for run in self._runs[first:stop]:
             keys.extend(run.in_order())

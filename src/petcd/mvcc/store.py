@@ -1,29 +1,31 @@
-"""The store: a multi-version key-value store as etcd defines it.
+"""The multi-version key-value store, with etcd's semantics.
 
 ::
 
-    Store (this face)
-      |-- txn        decide, check, execute
-      |-- range      what a read sees; sliced reading
-      |-- compaction what is forgotten; sliced trimming
+    Store (the interface)
+      |-- txn        evaluates, checks and executes transactions
+      |-- range      reads ranges, in time slices
+      |-- compaction deletes old history, in time slices
       |-- hashing    HashKV
-      '-- KeySpace   index + rows + leases + changes, kept in step
+      '-- KeySpace   keeps the index, rows, leases and changes consistent
             |-- KeyIndex   key -> revisions, in memory
             '-- backend    revision -> encoded KeyValue, on disk
 
-Each write request gets the next revision if it changes anything.  Old revisions stay readable
-until compacted.  Values are never held in memory.
+Each write request that changes something gets the next revision. Old revisions remain readable
+until they are compacted. The store does not cache values in memory.
 
-Invariants
-* One entry of the replicated log is one call of ``put``, ``delete_range``, ``delete_keys``,
-  ``txn`` or ``compact``, or one pair of ``put_each``.  Outcomes and errors depend on the log alone:
-  equal on all members.
-* After a call that raises, nothing has changed.
-* Rows of one call are handed to the backend in one go, so one commit holds all or none of them.
-* ``take_changes`` hands out each change exactly once, in order.
+Invariants:
 
-Does not do: durability (the log's and the backend's business), the clock, leases' lifetimes,
-permissions, watches, response headers.
+* One Raft log entry corresponds to one call of ``put``, ``delete_range``, ``delete_keys``, ``txn``
+  or ``compact``, or to one key of ``put_each``. Results and errors depend only on the log, so they
+  are identical on all members.
+* A call that raises an exception has changed nothing.
+* All rows of one call are passed to the backend together, so they are committed atomically.
+* ``take_changes`` returns each change exactly once, in order.
+
+The WAL and the backend provide durability. Clocks, lease expiry, permissions, watches and response
+headers are also outside the store.
+
 Source: etcd's server/mvcc and server/etcdserver/apply.go.
 """
 
@@ -53,7 +55,7 @@ _T = TypeVar("_T")
 
 
 class PutOutcome:
-    """``revision`` of the put; ``prev``: the encoded pair before it if asked for and present."""
+    """The result of a put: its ``revision`` and, if requested, the encoded previous KeyValue."""
 
     __slots__ = ("prev", "revision")
 
@@ -63,9 +65,11 @@ class PutOutcome:
 
 
 class DeleteOutcome:
-    """``revision``: the store's after it; ``prevs``: the encoded pairs deleted, if asked for.
+    """The result of a delete.
 
-    ``unread``: reads them later, when they are many.
+    ``revision`` is the store's revision after the delete. ``prevs`` holds the deleted KeyValues,
+    encoded, if they were requested. If they are too many to read at once, ``unread`` reads them
+    later.
     """
 
     __slots__ = ("deleted", "prevs", "revision", "unread")
@@ -78,7 +82,7 @@ class DeleteOutcome:
 
 
 class Store:
-    """See the module's text.  Call ``load`` before anything else."""
+    """The multi-version key-value store. Run ``load`` before calling any other method."""
 
     __slots__ = ("_backend_get", "_compactor", "_hash_compactions", "_live", "_space")
 
@@ -96,47 +100,47 @@ class Store:
 
     @property
     def revision(self) -> int:
-        """The newest revision; 1 in an empty store."""
+        """The current revision, which is 1 in an empty store."""
         return self._space.revision
 
     @property
     def compact_revision(self) -> int:
-        """The newest compacted revision, still readable itself; -1 before the first compaction."""
+        """The revision of the last compaction, which is itself still readable, or -1 if none."""
         return self._space.compact_revision
 
     @property
     def leases_by_key(self) -> dict[bytes, int]:
-        """The leases of the keys that have one; to be read only."""
+        """The lease ID of each key that has a lease. Callers must not modify the dict."""
         return self._space.lease_of
 
     def __len__(self) -> int:
-        """How many keys there are now."""
+        """Return the current number of keys."""
         return len(self._live)
 
     def load(self) -> Generator[int, None, None]:
-        """Rebuild everything from the backend; yields the number of rows read so far.
+        """Rebuild the store from the backend, yielding the number of rows read so far.
 
-        The lease book must be loaded before.  Afterwards an interrupted compaction is
-        ``compacting`` again.
+        The leases must be loaded first. If a compaction was interrupted, ``compacting`` is true
+        afterwards.
         """
         space = KeySpace(self._space.backend, self._space.leases)
         yield from load_steps(space)
         self.adopt(space)
 
     def read_steps(self, source: Buckets) -> Generator[int, None, KeySpace]:
-        """Read what another backend holds, for `adopt`, in steps of a few milliseconds; yields the
-        number of rows read so far.
+        """Load another backend into a new keyspace for `adopt`, without modifying this store.
 
-        This store stays as it is.
+        Yields the number of rows read so far, every few milliseconds.
         """
         space = KeySpace(source, self._space.leases)
         yield from load_steps(space, gently=True)
         return space
 
     def adopt(self, space: KeySpace) -> None:
-        """Become what `read_steps` read; our backend and lease book hold the same by now.
+        """Switch to a keyspace that `read_steps` loaded.
 
-        Whoever reads in slices is told StoreReplaced.
+        This store's backend and lessor must already hold the same data. Incremental reads in
+        progress fail with StoreReplaced.
         """
         space.backend = self._space.backend
         space.counts = self._space.counts
@@ -144,7 +148,7 @@ class Store:
         self._attach(space)
 
     def _while_current(self, steps: Generator[None, None, _T]) -> Generator[None, None, _T]:
-        """The steps, until another state is adopted between two of them."""
+        """Run ``steps``, raising StoreReplaced if another keyspace is adopted between two steps."""
         space = self._space
         while True:
             try:
@@ -159,11 +163,11 @@ class Store:
 
     @property
     def counts(self) -> Counts:
-        """What was asked of it since the process began."""
+        """The operation counters since the process started."""
         return self._space.counts
 
     def take_changes(self) -> list[Change]:
-        """The changes since the last call, in order of revision."""
+        """Return the changes since the last call, in revision order."""
         space = self._space
         changes = space.changes
         if changes:
@@ -173,7 +177,7 @@ class Store:
     # ------------------------------------------------------------ reads
 
     def get(self, key: bytes) -> bytes | None:
-        """The key's encoded KeyValue at the current revision."""
+        """Return the key's encoded KeyValue at the current revision, or None if it is absent."""
         entry = self._live.get(key)
         if entry is None:
             return None
@@ -182,46 +186,48 @@ class Store:
         return self._backend_get(KEY_BUCKET, row)
 
     def has(self, key: bytes) -> bool:
-        """Whether there is such a key now."""
+        """Return whether the key currently exists."""
         return key in self._live
 
     def hides(self, key: bytes) -> bool:
-        """Whether the key's pair is not for readers of API 3, see `hidden_rows`."""
+        """Return whether the key's current value is hidden from v3 clients (see `hidden_rows`)."""
         return self._space.hidden.has_live(key)
 
     def shown(self, changes: list[Change]) -> list[Change]:
-        """The changes that are for watchers of API 3."""
+        """Return the changes that are visible to v3 watchers."""
         return self._space.hidden.shown(changes)
 
     def modified_at(self, key: bytes, revision: int) -> int:
-        """The mod revision of the key's pair at a revision that is not compacted; 0 without one."""
+        """Return the key's mod revision at an uncompacted revision, or 0 if it did not exist."""
         found = self._space.index.at(key, revision)
         return 0 if found is None else found[0]
 
     def puts_of_directories(self) -> set[int]:
-        """The revisions at which a key was put that ends with a slash, as far as they are known."""
+        """Return the uncompacted revisions at which a key that ends with a slash was put."""
         index = self._space.index
         keys = [key for key in index.live if key.endswith(b"/")]
         keys += [key for key in index.dead if key.endswith(b"/")]
         return {main for key in keys for main in index.puts_of(key)}
 
     def any_below(self, prefix: bytes) -> bool:
-        """Whether a key begins with ``prefix`` (not empty)."""
+        """Return whether any key starts with ``prefix``, which must not be empty."""
         first = self._space.index.ordered.first(prefix, b"", 1)
         return bool(first) and first[0].startswith(prefix)
 
     def keys_below(self, prefix: bytes) -> list[bytes]:
-        """The keys that begin with ``prefix``, which ends below byte 255, ascending."""
+        """Return the sorted keys that start with ``prefix``, whose last byte must be below 255."""
         return self._space.index.live_keys(prefix, prefix[:-1] + bytes((prefix[-1] + 1,)))
 
     def keys_from(self, start: bytes, end: bytes, limit: int) -> list[bytes]:
-        """The first ``limit`` keys in [start, end), ascending; ``end`` empty: no end."""
+        """Return the first ``limit`` keys in [start, end). An empty ``end`` means no upper bound.
+        """
         return self._space.index.ordered.first(start, end, limit)
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
-        """All keys, so many at a time, in no order, which is faster than in theirs.
+        """Yield all keys, ``count`` at a time. They are unsorted, which is faster.
 
-        None and the end, when keys came or went meanwhile: then some may have been left out.
+        If keys are created or deleted during the iteration, yield None and stop. Some keys may then
+        have been missed.
         """
         space = self._space
         for keys in space.index.keys_in_memory(count):
@@ -231,10 +237,10 @@ class Store:
                 return
 
     def first_level(self, prefix: bytes, start: bytes, limit: int) -> list[bytes]:
-        """The first ``limit`` keys of one level of a tree, from ``start`` on.
+        """Return the first ``limit`` keys of one directory level, from ``start`` on.
 
-        Those are the keys that begin with ``prefix`` (which ends with a slash) and have no other
-        slash, and of all that share the part up to the next slash the first one.
+        ``prefix`` ends with a slash. The result contains the keys under ``prefix`` that have no
+        further slash, and the first key of each subdirectory.
         """
         ordered, size = self._space.index.ordered, len(prefix)
         found: list[bytes] = []
@@ -255,53 +261,54 @@ class Store:
         return found
 
     def range(self, request: RangeRequest) -> RangeResult:
-        """Answer a range at once.  FutureRevision, Compacted."""
+        """Read a range without yielding. May raise FutureRevision or Compacted."""
         return range_now(self._space, request, self._space.revision)
 
     def range_steps(self, request: RangeRequest, framed: bool = False) -> Steps:
-        """The same as a generator that yields about every 2 ms and returns the RangeResult.
+        """Read a range in a generator that yields about every 2 ms and returns the RangeResult.
 
-        ``framed``: the pairs come as they lie in a RangeResponse, see ``RangeResult``; for big
-        answers, so that nobody has to go over a million pairs in one go.
+        With ``framed``, the KeyValues are already framed for a RangeResponse (see ``RangeResult``),
+        so the caller does not have to loop over a large result in a single step.
 
-        The answer is that of the moment of the first ``next``, whatever is applied in between.
-        The errors come with the first ``next``; a small range ends there.
+        The result reflects the store at the first ``next``, regardless of later writes.
+        FutureRevision and Compacted are raised by the first ``next``, which also completes a small
+        range.
         """
         return self._while_current(range_steps(self._space, request, self._space.revision, framed))
 
     def range_piece(
         self, request: RangeRequest, revision: int, behind: bytes, limit: int
     ) -> RangePiece:
-        """Some more pairs of a range, see `range_piece`.  FutureRevision, Compacted."""
+        """Read the next chunk of a streamed range. May raise FutureRevision or Compacted."""
         return read_piece(self._space, request, revision, behind, limit)
 
     def kv_at(self, main: int, sub: int) -> bytes | None:
-        """The encoded KeyValue put at exactly this revision; None when it is compacted away."""
+        """Return the encoded KeyValue put at exactly (main, sub), or None if it was compacted."""
         return self._backend_get(KEY_BUCKET, row_key(main, sub))
 
     def prev_kv(self, change: Change) -> bytes | None:
-        """The key's pair before a change; None when there was none or it is compacted."""
+        """Return the encoded KeyValue before a change, or None if absent, hidden or compacted."""
         return prev_kv(self._space, change)
 
     def prev_revision(self, change: Change) -> tuple[int, int] | None:
-        """The ``prev_revision`` of a change whose history was read without."""
+        """Look up ``prev_revision`` for a change that was read with ``with_prev=False``."""
         return self._space.index.at(change.key, change.revision - 1)
 
     def history(
         self, start_revision: int, end_revision: int, with_prev: bool = True
     ) -> Iterator[Change]:
-        """The changes with ``start_revision <= revision < end_revision``, in order.
+        """Yield the changes with ``start_revision <= revision < end_revision``, in order.
 
-        Reads in chunks, so that writes may come between two ``next``.  Complete only from
-        ``compact_revision`` on: the caller checks that before it trusts each batch.  Without
-        ``with_prev`` every ``prev_revision`` is None, which is cheaper.
+        Rows are read in chunks, so writes may happen between two ``next`` calls. The history is
+        complete only from ``compact_revision`` on, which the caller must check before it uses each
+        batch. If ``with_prev`` is false, every ``prev_revision`` is None, which is cheaper.
         """
         return read_history(self._space, start_revision, end_revision, with_prev)
 
     # ------------------------------------------------------------ writes
 
     def put_plain(self, key: bytes, value: bytes) -> int:
-        """A put without lease and options, the hot path; returns its revision."""
+        """Apply a put without a lease or options and return its revision. This is the hot path."""
         space = self._space
         main = space.revision + 1
         space.put(key, value, 0, main, 0)
@@ -309,7 +316,7 @@ class Store:
         return main
 
     def put_each(self, keys: list[bytes], values: list[bytes]) -> None:
-        """`put_plain` of one pair after the other, at least one; none of the keys has a lease."""
+        """Call `put_plain` for each of one or more keys, none of which currently has a lease."""
         space = self._space
         space.put_each(keys, values, space.revision + 1)
         space.revision += len(keys)
@@ -323,7 +330,7 @@ class Store:
         ignore_value: bool = False,
         ignore_lease: bool = False,
     ) -> PutOutcome:
-        """Apply a put (already checked by ``validation``).  LeaseNotFound, KeyNotFound."""
+        """Apply a validated put. May raise LeaseNotFound or KeyNotFound."""
         space = self._space
         if lease and not space.leases.exists(lease):
             raise LeaseNotFound(lease)
@@ -343,16 +350,17 @@ class Store:
         return PutOutcome(main, prev if is_shown else None)
 
     def hide(self, keys: Iterable[bytes]) -> None:
-        """The pairs that the last write put under these keys are not for readers of API 3."""
+        """Hide from v3 clients the values that the last write put under these keys."""
         for key in keys:
             self._space.hidden.hide(key, self._space.revision)
 
     def hide_loaded(self, key: bytes, revision: int) -> None:
-        """The same of a pair that was put at some revision, before the store was loaded."""
+        """Hide from v3 clients a value that was put at ``revision``, before the store was loaded.
+        """
         self._space.hidden.hide_loaded(self._space.index, key, revision)
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteOutcome:
-        """Apply a delete; without a key to delete the revision stays."""
+        """Apply a delete. The revision does not advance if no key matches."""
         space = self._space
         keys = txn.deleted_keys(space, request.key, request.range_end)
         shown = space.shown(keys)
@@ -365,14 +373,14 @@ class Store:
         return outcome
 
     def delete_answer_steps(self, outcome: DeleteOutcome) -> Generator[None, None, TxnReading]:
-        """Read in slices the pairs that the answer to a delete still lacks."""
+        """Read the deleted KeyValues that a delete response still needs, in time slices."""
         assert outcome.unread is not None
         return self._while_current(_read_deleted(outcome.revision, outcome.unread))
 
     def delete_keys(self, keys: Iterable[bytes]) -> int:
-        """Delete the keys that exist, in key order and under one revision (a lease's revoke).
+        """Delete the given keys in key order under one revision, as a lease revocation does.
 
-        Returns the store's revision after it.
+        Keys that do not exist are ignored. Returns the store's new revision.
         """
         found = sorted(key for key in set(keys) if key in self._live)
         self._space.counts.deletes += len(found)
@@ -386,47 +394,49 @@ class Store:
             space.revision += 1
 
     def txn(self, request: TxnRequest) -> TxnResult:
-        """Apply a transaction (already checked by ``validation``).
+        """Apply a validated transaction.
 
-        KeyNotFound, LeaseNotFound, FutureRevision, Compacted: nothing was done.
+        May raise KeyNotFound, LeaseNotFound, FutureRevision or Compacted, in which case nothing has
+        changed.
         """
         return txn.execute(self._space, request)
 
     def txn_of_puts(self, puts: Puts) -> TxnResult:
-        """The same for a transaction of nothing but these."""
+        """Apply a transaction that consists only of puts. May raise LeaseNotFound."""
         return txn.execute_puts(self._space, puts)
 
     def txn_answer_steps(self, result: TxnResult) -> Generator[None, None, TxnReading]:
-        """Read in slices what the answer to a transaction still lacks."""
+        """Read the ranges that a transaction response still needs, in time slices."""
         return self._while_current(result.steps())
 
     def txn_read_steps(self, request: TxnRequest) -> Generator[None, None, TxnReading]:
-        """Answer a transaction of nothing but ranges in slices, as ``range_steps`` does one."""
+        """Execute a transaction that consists only of ranges, in time slices."""
         return self._while_current(txn.read_steps(self._space, request))
 
     # ------------------------------------------------------------ compaction and hash
 
     def compact(self, revision: int) -> int:
-        """Apply a compaction; returns the store's revision.  Compacted, FutureRevision.
+        """Apply a compaction and return the current revision.
 
-        Reads below ``revision`` are refused from now on; ``compact_step`` drops the rows.
+        Reads below ``revision`` are rejected immediately, and ``compact_step`` deletes the rows
+        later. May raise Compacted or FutureRevision.
         """
         self._compactor.schedule(revision)
         return self._space.revision
 
     @property
     def compacting(self) -> bool:
-        """Whether rows of an applied compaction are still to be dropped."""
+        """Whether an applied compaction still has rows to delete."""
         return self._compactor.running
 
     @property
     def finished_compact_revision(self) -> int:
-        """The last compaction whose rows are all gone (from the backend's buffers on)."""
+        """The last compaction whose rows are all deleted. The deletes may not be committed yet."""
         return self._compactor.finished
 
     @property
     def compacted_rows(self) -> int:
-        """How many rows compactions dropped since the start."""
+        """The number of rows that compactions have deleted since startup."""
         return self._compactor.rows_dropped
 
     @property
@@ -435,23 +445,23 @@ class Store:
         return self._compactor.hashes
 
     def compact_step(self) -> bool:
-        """Drop rows for about 2 ms; False when all are gone.
+        """Delete compacted rows for about 2 ms. Return False once all are deleted.
 
-        True without progress while a sliced read needs them.
+        Returns True without making progress while an incremental read has pinned the rows.
         """
         return self._compactor.step()
 
     def compaction_steps(self) -> Generator[None, None, None]:
-        """``compact_step`` until there is nothing left to do."""
+        """Run ``compact_step`` until the compaction is finished, yielding after each step."""
         while self._compactor.step():
             yield
 
     def hash_kv_steps(self, revision: int) -> Generator[None, None, tuple[HashKV, int]]:
-        """HashKV of the history up to ``revision`` (0: the current one), in slices.
+        """Compute HashKV up to ``revision`` (0 for the current revision), in time slices.
 
-        Returns it and the store's revision at the call.  The hash of a compaction at exactly
-        ``revision`` is answered from memory, with the compacted revision before it.
-        Compacted, FutureRevision at the first ``next``.
+        Returns the hash and the store's revision at the time of the call. If a compaction at
+        exactly ``revision`` has a cached hash, that hash is returned, with the previous compact
+        revision. The first ``next`` may raise Compacted or FutureRevision.
         """
         return self._while_current(self._hash_kv_steps(revision))
 
@@ -471,9 +481,10 @@ class Store:
         return HashKV(crc, job.compact_revision, job.revision), current
 
     def hash_job_steps(self, revision: int) -> Generator[None, None, HashJob]:
-        """Prepare ``hashing.hash_steps`` on a snapshot view taken right after this returns.
+        """Prepare a job for ``hashing.hash_steps``, after finishing any running compaction.
 
-        Finishes a running compaction first.  Compacted, FutureRevision at the first ``next``.
+        The caller must open its database snapshot immediately after this generator returns. The
+        first ``next`` may raise Compacted or FutureRevision.
         """
         space = self._space
         current, compacted = space.revision, space.compact_revision
@@ -486,7 +497,9 @@ class Store:
         try:
             while not self._compactor.is_trimmed(compacted):
                 if not self._compactor.step():
-                    break  # it is finished: these rows are damage, and the hash will tell
+                    # already finished: the remaining rows are corruption, which the hash will
+                    # reveal
+                    break
                 yield
             exists_any = yield from exists_any_steps(space, revision)
         finally:
@@ -494,7 +507,7 @@ class Store:
         return HashJob(compacted, revision, exists_any)
 
     def hash_kv(self, revision: int) -> tuple[HashKV, int]:
-        """``hash_kv_steps`` at once."""
+        """Run ``hash_kv_steps`` to completion without yielding."""
         steps = self.hash_kv_steps(revision)
         while True:
             try:
@@ -505,6 +518,6 @@ class Store:
 
 
 def _read_deleted(revision: int, unread: Steps) -> Generator[None, None, TxnReading]:
-    yield  # the step that deleted them has looked at a slice, too
+    yield  # the step that applied the delete has already used a time slice
     found = yield from unread
     return TxnReading(revision, deleted_parts(found))

@@ -1,39 +1,40 @@
-"""Which keys came and went lately: how a range differed at a revision not long ago.
+"""Records recently created and deleted keys, to serve ranges at recent revisions cheaply.
 
-Kubernetes lists in pages, all at the revision of the first one, and each page tells how many keys
-are left. Without this every key of the range, live or dead, is looked up for each page.
+Kubernetes paginates a list at the revision of its first page, and each page reports how many keys
+remain. Without this record, every page would have to look up every live and deleted key of the
+range.
 
-Invariant: the records ascend by revision and are complete behind the revision of the first one,
-which may be a mark without a key.
+Invariant: the records are in revision order and are complete after the revision of the first
+record, which may be a marker without a key.
 
-It knows nothing of keys that were only overwritten, and is not stored.
+Overwrites of existing keys are not recorded, and the records are not persisted.
 """
 
 from collections import deque
 from typing import Final
 
-# So many are looked through in about a millisecond.
+# Scanning this many records takes about a millisecond.
 RECORDS_MAX: Final = 10_000
 
 NewAndGone = tuple[set[bytes], set[bytes]]
 
 
 class Turnover:
-    """That of one index."""
+    """The most recent key creations and deletions of one index."""
 
     __slots__ = ("_records",)
 
     def __init__(self, revision: int) -> None:
-        """It is told of everything behind `revision`."""
-        # (main, key, whether it came)
+        """Start a record that covers all changes after `revision`."""
+        # (main revision, key, True if created and False if deleted)
         self._records: deque[tuple[int, bytes, bool]] = deque([(revision, b"", False)], RECORDS_MAX)
 
     def note(self, main: int, key: bytes, has_come: bool) -> None:
-        """A key that was not live was put, or one that was live was deleted."""
+        """Record that a key was created or deleted at revision `main`."""
         self._records.append((main, key, has_come))
 
     def forget(self, revision: int) -> None:
-        """Nobody asks for less than `revision` any more: let go of the keys up to there."""
+        """Drop the records up to `revision`, because older revisions are no longer readable."""
         records = self._records
         if records[0][0] <= revision:
             while records and records[0][0] <= revision:
@@ -41,8 +42,11 @@ class Turnover:
             records.appendleft((revision, b"", False))
 
     def since(self, revision: int, start: bytes, end: bytes) -> NewAndGone | None:
-        """The keys in [start, end) that are live and were not at `revision`, and those that were
-        and are not; `end` empty: no end. None when the records do not reach so far back."""
+        """Return the keys in [start, end) that were created, and those deleted, after `revision`.
+
+        An empty `end` means no upper bound. Returns None if the records do not reach back to
+        `revision`.
+        """
         if self._records[0][0] > revision:
             return None
         new: set[bytes] = set()
@@ -52,7 +56,7 @@ class Turnover:
                 break
             if key < start or (end and key >= end):
                 continue
-            # A key comes and goes in turns, so two of its records cancel each other.
+            # Creations and deletions of a key alternate, so two of its records cancel out.
             if key in new:
                 new.remove(key)
             elif key in gone:

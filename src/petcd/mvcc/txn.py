@@ -1,33 +1,38 @@
-"""Transactions: decide the whole path first, check it, then execute it under one revision.
+"""Transactions: choose the branches, check the operations, then execute them under one revision.
 
-1. **Decide.**  All comparisons, those of inner transactions on the taken path too, look at the
-   state before the transaction.  The result is a ``Branch``: the taken operations, with an inner
-   ``Branch`` in the place of each inner transaction.
-2. **Check.**  Everything that can still be refused: puts first (``ignore_*`` on a missing key, a
-   missing lease), then ranges (future or compacted revision).  Nothing is written before all of
-   it has passed, so a failing transaction leaves no trace.
-3. **Execute** in order.  Reads see the writes before them.  Sub-revisions count the changes.
+1. **Decide.** All comparisons, including those of nested transactions on the chosen path, are
+   evaluated against the state before the transaction. The result is a ``Branch``: the chosen
+   operations, with an inner ``Branch`` for each nested transaction.
+2. **Check.** Find everything that could still fail: first the puts (``ignore_*`` on a missing key,
+   a missing lease), then the ranges (a future or compacted revision). Nothing is written until all
+   checks pass, so a failed transaction has no effect.
+3. **Execute** the operations in order. Reads see earlier writes of the same transaction. Each
+   change gets the next sub revision.
 
-Headers inside the answer carry only a revision: of a put the new one; of a range or delete the
-one visible behind it, which is the old one until the first change; of an inner transaction
-nothing, though the header is there.  The answer is built as bytes, since the pairs in it are.
+The headers of the inner responses contain only a revision. A put reports the new revision. A range
+or delete reports the revision visible after it, which is the old revision until the first change.
+The header of a nested transaction is present but empty. The response is built directly as bytes,
+because the KeyValues in it are already encoded.
 
-A read-only transaction is answered in slices (``read_steps``): it may read as much as it likes, and
-all of it as of the moment at which it was decided.
+A read-only transaction runs in time slices (``read_steps``). It may read any amount of data, and
+sees the state at the moment its comparisons were evaluated.
 
-One that writes is one step of the state machine, on every member.  It reads a slice at most in that
-step; longer ranges are read for the answer afterwards (``txn_answer``).  Three things are read at
-once, and have no bound but the store's size, as in etcd.  Of 100 values of 1 MB they take::
+A write transaction is a single step of the state machine on every member. That step reads at most
+one time slice of data; longer ranges are read afterwards, for the response (``txn_answer``). Three
+kinds of reads cannot be deferred and, as in etcd, are limited only by the size of the store. The
+times are for 100 values of 1 MB::
 
-    comparisons of values in a range     0.05 s   they decide what is done
-    ranges between two changes            0.6 s   a pinned revision shows both of them
-    previous pairs of what is deleted     0.8 s   only behind another change, for the same reason
+    value comparisons over a range   0.05 s   they decide which branch runs
+    ranges between two changes        0.6 s   a pinned revision would show both changes
+    previous values of a delete       0.8 s   only after another change, for the same reason
 
-A put with ``ignore_*`` whose key an earlier operation of the same transaction deletes (possible
-through the gaps in the duplicate rule, see ``validation``) fails the transaction in step 2 with
-KeyNotFound, like one on a missing key; etcd panics there.
+Because of gaps in the duplicate-key rule (see ``validation``), a put with ``ignore_*`` can name a
+key that an earlier operation of the same transaction deletes. The transaction then fails in step 2
+with KeyNotFound, as for a missing key. etcd panics in this case.
 
-Does not do: static checks, deciding whether the transaction must go through the log, permission.
+The callers validate the request, check permissions and decide whether the transaction must go
+through Raft.
+
 Source: etcd's server/etcdserver/apply.go (Txn, compareToPath, checkRequests, applyTxn).
 """
 
@@ -72,7 +77,7 @@ from petcd.wire.kv import (
 )
 from petcd.wire.varint import uvarint
 
-# Tags of ResponseOp's members (fields 1 to 4) and of what the answers are made of.
+# Protobuf tags of ResponseOp's fields 1 to 4, followed by tags used inside the responses.
 _RANGE: Final = b"\x0a"
 _PUT: Final = b"\x12"
 _DELETE: Final = b"\x1a"
@@ -86,7 +91,7 @@ _HEADER_REVISION: Final = b"\x18"
 
 
 class Branch:
-    """The operations of a transaction that will run; ``inner``: by position, for request_txn."""
+    """The chosen operations of a transaction. ``inner`` has the nested branches, by position."""
 
     __slots__ = ("inner", "ops", "succeeded")
 
@@ -96,7 +101,7 @@ class Branch:
         self.inner = inner
 
     def flat(self) -> list[RequestOp]:
-        """The operations without the inner transactions, in order of execution."""
+        """Return the operations in execution order, with nested transactions expanded."""
         flat: list[RequestOp] = []
         for i, op in enumerate(self.ops):
             if i in self.inner:
@@ -107,9 +112,10 @@ class Branch:
 
 
 def execute(space: KeySpace, request: TxnRequest) -> TxnResult:
-    """Run a transaction; bumps ``space.revision`` if it changed anything.
+    """Execute a transaction, and increment ``space.revision`` if it changed anything.
 
-    KeyNotFound, LeaseNotFound, FutureRevision, Compacted: nothing was done.
+    May raise KeyNotFound, LeaseNotFound, FutureRevision or Compacted, in which case nothing has
+    changed.
     """
     branch = decide(space, request)
     ops = branch.flat()
@@ -125,7 +131,7 @@ def execute(space: KeySpace, request: TxnRequest) -> TxnResult:
 
 
 def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
-    """The same for a transaction of nothing but these. LeaseNotFound: nothing was done."""
+    """Execute a transaction that consists only of puts. LeaseNotFound leaves no changes."""
     for _, _, lease in puts:
         if lease and not space.leases.exists(lease):
             raise LeaseNotFound(lease)
@@ -140,10 +146,10 @@ def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
 
 
 def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, TxnReading]:
-    """Answer a transaction of nothing but ranges; yields about every 2 ms.
+    """Execute a transaction that consists only of ranges, yielding about every 2 ms.
 
-    What it reads is pinned, so it does not matter what is written or compacted meanwhile.
-    FutureRevision, Compacted: before the first yield.
+    The revisions being read are pinned, so concurrent writes and compactions do not affect the
+    result. FutureRevision and Compacted are raised before the first yield.
     """
     branch = decide(space, request)
     _check_ranges(space, branch.ops)
@@ -155,11 +161,11 @@ def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, Tx
     space.counts.ranges += len(ranges)
     header = _HEADER_REVISION + uvarint(current)
     parts = [_SUCCEEDED] if branch.succeeded else []
-    read = 0  # keys since the last yield, or fewer
+    read = 0  # keys read since the last yield (may be an underestimate)
     for revision in pinned:
         space.pin(revision)
     try:
-        # All are made now: as long as nothing changes they cheaply tell how many keys there are.
+        # Create all readers now: they can count their keys cheaply only until the store changes.
         readers = [
             pinned_range_steps(space, each, revision, current, True)
             for each, revision in zip(ranges, pinned, strict=True)
@@ -184,7 +190,7 @@ def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, Tx
 
 
 def decide(space: KeySpace, request: TxnRequest) -> Branch:
-    """Which operations run, given the present state."""
+    """Evaluate the comparisons against the current state and return the chosen operations."""
     succeeded = all(_holds(space, compare) for compare in request.compare)
     ops = request.success if succeeded else request.failure
     inner = {
@@ -202,12 +208,12 @@ def _holds(space: KeySpace, compare: Compare) -> bool:
         keys = [compare.key] if compare.key in live else []
     if keys:
         return all(_holds_for(space, compare, key) for key in keys)
-    # A missing key has 0 everywhere, but no value to compare with.
+    # For a missing key, all numeric targets are 0 and every value comparison fails.
     return compare.target != CompareTarget.VALUE and _relates(compare.result, 0, _operand(compare))
 
 
 def _operand(compare: Compare) -> int:
-    """The number to compare with; 0 when the member for the target is not given."""
+    """Return the number to compare with, or 0 if the target's field is not set."""
     number: int | None = None
     if compare.target == CompareTarget.VERSION:
         number = compare.version
@@ -240,7 +246,7 @@ def _holds_for(space: KeySpace, compare: Compare, key: bytes) -> bool:
 
 
 def _relates(result: int, left: int, right: int) -> bool:
-    """``left <result> right``; an unknown relation always holds, as in etcd."""
+    """Evaluate ``left <result> right``. An unknown operator is always true, as in etcd."""
     if result == CompareResult.EQUAL:
         return left == right
     if result == CompareResult.NOT_EQUAL:
@@ -256,7 +262,7 @@ def _relates(result: int, left: int, right: int) -> bool:
 
 
 def _check_puts(space: KeySpace, ops: list[RequestOp]) -> None:
-    """KeyNotFound, LeaseNotFound."""
+    """Raise KeyNotFound or LeaseNotFound if one of the puts would fail."""
     deletes: list[DeleteRangeRequest] = []
     for op in ops:
         put = op.request_put
@@ -280,10 +286,10 @@ def _deletes(delete: DeleteRangeRequest, key: bytes) -> bool:
 
 
 def _check_ranges(space: KeySpace, ops: list[RequestOp]) -> None:
-    """FutureRevision, Compacted.
+    """Raise FutureRevision or Compacted if one of the ranges would fail.
 
-    Unlike outside of a transaction a negative revision is not the current one here but lies below
-    the compacted one (which is -1 as long as nothing was compacted).
+    Outside a transaction, a negative revision means the current revision. Here it is compared with
+    the compact revision, which is -1 until the first compaction.
     """
     for op in ops:
         if op.request_range is None or op.request_range.revision == 0:
@@ -303,10 +309,11 @@ def _is_write(op: RequestOp) -> bool:
 
 
 class _Run:
-    """Executes one decided and checked transaction; ``sub`` counts its changes.
+    """Executes a transaction whose branches are chosen and checked.
 
-    ``done``: how many of the operations.  ``unread``: ranges that are read later, since there is no
-    more room for them in this step: so many pairs, so many bytes.
+    ``sub`` counts the changes and ``done`` counts the operations started. The remaining budget of
+    this step is tracked in keys and in bytes. Ranges that exceed the budget are added to ``unread``
+    and read later.
     """
 
     __slots__ = (
@@ -322,7 +329,7 @@ class _Run:
         self.room_pairs = SLICE_KEYS
         self.main = space.revision + 1
         self.sub = 0
-        # The answer to a put without a previous pair, the same for all.
+        # The response to a put without a previous value, which is identical for all puts.
         self._put_answer = put_response(_HEADER_REVISION + uvarint(self.main), None)
 
     def revision(self) -> int:
@@ -330,15 +337,15 @@ class _Run:
         return self.main if self.sub else self.main - 1
 
     def header(self) -> bytes:
-        """An inner ResponseHeader."""
+        """Encode the ResponseHeader of an inner response."""
         return _HEADER_REVISION + uvarint(self.revision())
 
     def branch(self, branch: Branch) -> Piece:
-        """Fields 2 and 3 of a TxnResponse: succeeded, responses."""
+        """Execute a branch and return the TxnResponse fields ``succeeded`` and ``responses``."""
         pieces: list[Piece] = [_SUCCEEDED] if branch.succeeded else []
         for i, op in enumerate(branch.ops):
             self.done += i not in branch.inner
-            answer: Piece = b""  # of an operation that is none
+            answer: Piece = b""  # the response to an empty operation
             if op.request_put is not None:
                 answer = field(_PUT, self.put(op.request_put))
             elif op.request_range is not None:
@@ -362,7 +369,7 @@ class _Run:
         return joined(b"", pieces)
 
     def put(self, request: PutRequest) -> bytes:
-        """An encoded PutResponse."""
+        """Execute a put and return the encoded PutResponse."""
         key, value, lease = request.key, request.value, request.lease
         prev = None
         if request.prev_kv or request.ignore_value or request.ignore_lease:
@@ -379,7 +386,7 @@ class _Run:
         return put_response(self.header(), prev)
 
     def range(self, request: RangeRequest) -> bytes | Unread:
-        """An encoded RangeResponse, or what reads it later."""
+        """Execute a range and return the encoded RangeResponse, or a deferred read."""
         self.space.counts.ranges += 1
         current = self.revision()
         is_short = not request.range_end and self.room_bytes > 0
@@ -404,11 +411,11 @@ class _Run:
         return self.unread[-1]
 
     def _writes_again(self) -> bool:
-        """Whether more changes follow under the same revision, which a range here must not see."""
+        """Return whether more writes follow in this revision, which a range must not see."""
         return any(_is_write(op) for op in self._ops[self.done :])
 
     def delete(self, request: DeleteRangeRequest) -> bytes | Unread:
-        """An encoded DeleteRangeResponse, or what reads the pairs in it later."""
+        """Execute a delete and return the encoded DeleteRangeResponse, or a deferred read."""
         space = self.space
         space.counts.deletes += 1
         keys = deleted_keys(space, request.key, request.range_end)
@@ -427,7 +434,7 @@ class _Run:
 
 
 def pairs_now(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
-    """The encoded pairs of these live keys, None when they are more than a slice."""
+    """Return the encoded KeyValues of live keys, or None if they exceed one time slice."""
     if len(keys) > SLICE_KEYS:
         return None
     pairs: list[bytes] = []
@@ -441,7 +448,7 @@ def pairs_now(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
 
 
 def pairs_later(space: KeySpace, request: DeleteRangeRequest) -> Steps:
-    """Reads what is there now and about to be deleted, once that is done."""
+    """Pin the current revision and return a generator that reads the range after its deletion."""
     asked = RangeRequest(key=request.key, range_end=request.range_end)
     steps = range_later(space, asked, space.revision, _PREV_KVS)
     next(steps)
@@ -449,7 +456,7 @@ def pairs_later(space: KeySpace, request: DeleteRangeRequest) -> Steps:
 
 
 def delete_response(header: bytes, deleted: int, prevs: list[bytes]) -> bytes:
-    """An encoded DeleteRangeResponse of the encoded pairs that were deleted."""
+    """Encode a DeleteRangeResponse. ``prevs`` holds the deleted KeyValues, already encoded."""
     parts = [field(_HEADER, header)]
     if deleted:
         parts.append(_DELETED + uvarint(deleted))
@@ -458,7 +465,7 @@ def delete_response(header: bytes, deleted: int, prevs: list[bytes]) -> bytes:
 
 
 def deleted_keys(space: KeySpace, key: bytes, range_end: bytes) -> list[bytes]:
-    """The live keys that a delete request means, ascending."""
+    """Return the live keys that a delete request matches, in ascending order."""
     if range_end:
         return space.index.live_keys(key, open_end(range_end))
     return [key] if key in space.index.live else []

@@ -1,16 +1,17 @@
-"""The answer to a transaction, of which long reads may come later.
+"""Transaction responses, in which large reads may be deferred.
 
-    TxnResponse      piece: all bytes, or a Message with an Unread somewhere in it
-      responses      piece
-        range        piece: bytes, or Unread until `steps` has read it
-        delete       the same, for the pairs that were there
-        txn          piece, as at the top
+    TxnResponse      a Piece: bytes, or a Message that contains an Unread
+      responses      a Piece
+        range        bytes, or an Unread until `steps` has read the range
+        delete       bytes, or an Unread until `steps` has read the previous values
+        txn          a nested TxnResponse
 
-A transaction is one step of the state machine, and an answer may be as large as the store. So only
-what is short is read in that step. What else it saw is pinned, and read in slices when somebody
-wants the answer: the member that was asked does, the others drop it.
+A transaction is a single step of the state machine, but its response can be as large as the store.
+Only short reads therefore happen in that step. For longer reads, the revision is pinned and the
+data is read later in time slices. Only the member that received the request does so; the other
+members discard the response.
 
-Does not do: deciding what may be read later (``txn`` does).
+``txn`` decides which reads can be deferred.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ _DELETED: Final = b"\x10"
 
 
 class Unread:
-    """A range whose pairs are still to be read; dropped, it lets go of what it pins.
+    """A deferred range read. Dropping the object releases its pinned revision.
 
-    `parts` makes the answer out of the header and what was found.
+    `parts` builds the response from the header and the result of the read.
     """
 
     __slots__ = ("found", "header", "parts", "steps")
@@ -46,7 +47,7 @@ class Unread:
 
 
 class Message:
-    """A field with pieces of which not all are read; without a tag just the pieces."""
+    """A protobuf field that contains a deferred read. With an empty tag, a plain concatenation."""
 
     __slots__ = ("pieces", "tag")
 
@@ -59,36 +60,36 @@ Piece = bytes | Unread | Message
 
 
 def field(tag: bytes, body: bytes) -> bytes:
-    """A length-delimited field."""
+    """Encode a length-delimited protobuf field."""
     return tag + uvarint(len(body)) + body
 
 
 def joined(tag: bytes, pieces: list[Piece]) -> Piece:
-    """The pieces as one, in a field if there is a tag."""
+    """Concatenate the pieces, and wrap them in a field if ``tag`` is not empty."""
     try:
         body = b"".join(pieces)  # type: ignore[arg-type]
-    except TypeError:  # there is something unread, which is rare
+    except TypeError:  # a piece is a deferred read, which is rare
         return Message(tag, pieces)
     return field(tag, body) if tag else body
 
 
 def range_parts(header: bytes, found: RangeResult) -> list[bytes]:
-    """A RangeResponse of a framed result in parts."""
+    """Return the parts of an encoded RangeResponse for a framed result."""
     return [range_response(header, [], found.more, found.count), *found.kvs]
 
 
 def delete_parts(header: bytes, found: RangeResult) -> list[bytes]:
-    """A DeleteRangeResponse with all the pairs that were there, framed for it."""
+    """Return the parts of an encoded DeleteRangeResponse, given its framed previous values."""
     return [field(_HEADER, header), *deleted_parts(found)]
 
 
 def deleted_parts(found: RangeResult) -> list[bytes]:
-    """The same without its header."""
+    """Return the parts of an encoded DeleteRangeResponse, without the header."""
     return [_DELETED + uvarint(found.count), *found.kvs]
 
 
 def _parts(piece: Piece) -> list[bytes]:
-    """The encoded piece; everything in it has been read."""
+    """Encode a piece whose deferred reads have all completed."""
     if isinstance(piece, bytes):
         return [piece]
     if isinstance(piece, Unread):
@@ -99,7 +100,7 @@ def _parts(piece: Piece) -> list[bytes]:
 
 
 class TxnReading:
-    """An answer that was read: ``parts`` joined are the TxnResponse without its header."""
+    """A fully read response. Joined, ``parts`` are the TxnResponse without its header."""
 
     __slots__ = ("parts", "revision")
 
@@ -113,7 +114,11 @@ class TxnReading:
 
 
 class TxnResult:
-    """``revision``: the store's after it; ``unread``: what `steps` has to read for the answer."""
+    """The result of a transaction.
+
+    ``revision`` is the store's revision afterwards. ``unread`` lists the deferred reads that
+    `steps` must complete for the response.
+    """
 
     __slots__ = ("_answer", "revision", "succeeded", "unread")
 
@@ -124,15 +129,15 @@ class TxnResult:
         self._answer = answer
 
     def steps(self) -> Generator[None, None, TxnReading]:
-        """Read what is left, in slices."""
+        """Complete the deferred reads, in time slices."""
         for each in self.unread:
-            yield  # the step that made it has read a slice, too
+            yield  # the preceding step has already used a time slice
             each.found = yield from each.steps
         self.unread = []
         return TxnReading(self.revision, _parts(self._answer))
 
     def encode(self, header: bytes) -> bytes:
-        """The TxnResponse with this encoded ResponseHeader; what is left is read at once."""
+        """Encode the TxnResponse with this header, completing deferred reads without yielding."""
         if isinstance(self._answer, bytes):
             return field(_HEADER, header) + self._answer
         for _ in self.steps():
@@ -140,5 +145,6 @@ class TxnResult:
         return b"".join([field(_HEADER, header), *_parts(self._answer)])
 
     def response(self) -> TxnResponse:
-        """The TxnResponse as a message; its header has the revision only, as the inner ones."""
+        """Return the decoded TxnResponse. Like the inner headers, its header has only a revision.
+        """
         return TxnResponse.decode(self.encode(_HEADER_REVISION + uvarint(self.revision)))

@@ -1,18 +1,20 @@
-"""Static checks of requests: what can be refused without looking at the store.
+r"""Request validation: the checks that do not depend on the contents of the store.
 
-Pure functions; each returns None or raises a class of ``errors``.  The order of the checks is
-etcd's, because clients see the first one that fails: for a transaction the lengths of the lists,
-then keys and options in order, then duplicate keys in ``success``, then in ``failure``.
+Each check is a pure function that returns None or raises an exception from ``errors``. The checks
+run in the same order as in etcd, because clients see the first failure. For a transaction, the
+order is: list lengths, each operation's keys and options, duplicate keys in ``success``, and
+duplicate keys in ``failure``.
 
-The duplicate rule: a branch may not put a key twice, nor put a key that it deletes.  Deletes of
-one level count for it and for the transactions inside it; the two branches of an inner
-transaction exclude each other, so both may put the same key.  Two gaps are etcd's and kept, since
-the log of a mixed cluster holds what the Go members let through: a delete without end (range end
-``\\0``) is not seen to overlap anything, and a put of an inner transaction is not compared with
-deletes of a *later* inner transaction.  The store executes what comes through in order.
+The duplicate-key rule: a branch may not put a key twice, or put a key that it also deletes. A
+delete also applies to the transactions nested in its branch. The two branches of a nested
+transaction are mutually exclusive, so both may put the same key.
 
-Unlike etcd 3.5, which would fall over such a number or ignore it, unknown sort options are
-refused (as etcd 3.6 does).
+etcd's rule has two gaps, which petcd reproduces because the log of a mixed cluster contains
+whatever the etcd members accepted. First, an unbounded delete (range end ``\0``) is not considered
+to overlap anything. Second, a put in a nested transaction is not compared with the deletes of a
+*later* nested transaction. The store executes such transactions in order.
+
+Unknown sort options are rejected, as in etcd 3.6. etcd 3.5 either crashes on them or ignores them.
 
 Source: etcd's server/etcdserver/api/v3rpc/key.go.
 """
@@ -44,12 +46,12 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 
-# --max-txn-ops' default.
+# -- The default of --max-txn-ops. -----------------------------------------------------------------
 TXN_OPERATIONS_MAX: Final = 128
 
 
 def check_range(request: RangeRequest) -> None:
-    """EmptyKey, InvalidSortOption."""
+    """Raise EmptyKey or InvalidSortOption if a range request is invalid."""
     if not request.key:
         raise EmptyKey
     order, target = request.sort_order, request.sort_target
@@ -61,9 +63,11 @@ def check_range(request: RangeRequest) -> None:
 
 
 def check_range_stream(request: RangeRequest) -> None:
-    """Also StreamSorted, StreamFiltered: what can only be sent when all of it is known.
+    """Validate a RangeStream request, which must not be sorted or filtered.
 
-    A target without an order sorts, too; etcd 3.7 sorts each piece then, and loses keys.
+    Raises the errors of ``check_range``, and StreamSorted or StreamFiltered for options that need
+    the whole result before anything can be sent. A sort target without a sort order also sorts.
+    etcd 3.7 sorts each chunk separately in that case, and loses keys.
     """
     check_range(request)
     if request.sort_target != SortTarget.KEY or request.sort_order == SortOrder.DESCEND:
@@ -73,7 +77,7 @@ def check_range_stream(request: RangeRequest) -> None:
 
 
 def has_filters(request: RangeRequest) -> bool:
-    """Whether pairs of certain revisions alone are asked for."""
+    """Return whether the request filters by create revision or mod revision."""
     return bool(
         request.min_mod_revision
         or request.max_mod_revision
@@ -83,7 +87,7 @@ def has_filters(request: RangeRequest) -> bool:
 
 
 def check_put(request: PutRequest) -> None:
-    """EmptyKey, ValueProvided, LeaseProvided."""
+    """Raise EmptyKey, ValueProvided or LeaseProvided if a put request is invalid."""
     check_put_fields(
         request.key, request.value, request.lease, request.ignore_value, request.ignore_lease
     )
@@ -92,7 +96,7 @@ def check_put(request: PutRequest) -> None:
 def check_put_fields(
     key: bytes, value: bytes, lease: int, ignore_value: bool, ignore_lease: bool
 ) -> None:
-    """``check_put`` for a request that was never made into a message."""
+    """Run the checks of ``check_put`` on fields that were not decoded into a PutRequest."""
     if not key:
         raise EmptyKey
     if ignore_value and value:
@@ -102,31 +106,32 @@ def check_put_fields(
 
 
 def check_delete(request: DeleteRangeRequest) -> None:
-    """EmptyKey."""
+    """Raise EmptyKey if a delete request has no key."""
     if not request.key:
         raise EmptyKey
 
 
 def check_txn(request: TxnRequest, operations_max: int = TXN_OPERATIONS_MAX) -> None:
-    """All static checks of a transaction, see the module's text."""
+    """Validate a transaction's list lengths, its operations and the duplicate-key rule."""
     _check_lists(request, operations_max)
     _check_branch(request.success)
     _check_branch(request.failure)
 
 
 def are_valid_puts(puts: Puts, operations_max: int) -> bool:
-    """Whether ``check_txn`` lets a transaction of nothing but these through."""
+    """Return whether ``check_txn`` would accept a transaction that consists only of these puts."""
     keys = {key for key, _, _ in puts}
     return len(keys) == len(puts) <= operations_max and b"" not in keys
 
 
 def is_readonly(request: TxnRequest) -> bool:
-    """Whether both branches hold only ranges: such a transaction stays out of the log."""
+    """Return whether both branches contain only ranges, so the transaction bypasses the Raft log.
+    """
     return all(op.request_range is not None for op in request.success + request.failure)
 
 
 def is_serializable(request: TxnRequest) -> bool:
-    """Whether a read-only transaction needs no round to the leader."""
+    """Return whether a read-only transaction can be served without contacting the leader."""
     ranges = [op.request_range for op in request.success + request.failure]
     return all(r is not None and r.serializable for r in ranges)
 
@@ -158,7 +163,7 @@ def _check_op(op: RequestOp, operations_max: int) -> None:
 
 
 class _Intervals:
-    """A union of half-open key intervals, kept as sorted disjoint ones: O(log n) to ask."""
+    """A union of half-open key intervals, stored sorted and disjoint. Lookups take O(log n)."""
 
     __slots__ = ("_begins", "_ends")
 
@@ -167,7 +172,7 @@ class _Intervals:
         self._ends: list[bytes] = []
 
     def add(self, begin: bytes, end: bytes) -> None:
-        """Add [begin, end); an empty or inverted interval holds nothing."""
+        """Add [begin, end). An empty or inverted interval is ignored."""
         if begin >= end:
             return
         low = bisect_left(self._ends, begin)
@@ -179,18 +184,18 @@ class _Intervals:
         self._ends[low:high] = [end]
 
     def update(self, other: _Intervals) -> None:
-        """Add all of another's."""
+        """Add all intervals of ``other``."""
         for begin, end in zip(other._begins, other._ends, strict=True):
             self.add(begin, end)
 
     def holds(self, key: bytes) -> bool:
-        """Whether the key lies in one of them."""
+        """Return whether one of the intervals contains the key."""
         i = bisect_right(self._begins, key) - 1
         return i >= 0 and key < self._ends[i]
 
 
 def _check_branch(ops: list[RequestOp]) -> tuple[set[bytes], _Intervals]:
-    """DuplicateKey, or the keys that the branch puts and the ranges that it deletes."""
+    """Return the keys that a branch puts and the ranges it deletes, or raise DuplicateKey."""
     deletes = _Intervals()
     puts: set[bytes] = set()
     for op in ops:
@@ -207,7 +212,7 @@ def _check_branch(ops: list[RequestOp]) -> tuple[set[bytes], _Intervals]:
 
 
 def _merge_inner(inner: TxnRequest, puts: set[bytes], deletes: _Intervals) -> None:
-    """Add an inner transaction's puts and deletes to those of the branch around it."""
+    """Add a nested transaction's puts and deletes to those of the enclosing branch."""
     then_puts, then_deletes = _check_branch(inner.success)
     else_puts, else_deletes = _check_branch(inner.failure)
     for key in then_puts | else_puts:

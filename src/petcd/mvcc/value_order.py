@@ -1,12 +1,12 @@
-"""Entries in the order of their values, which are read for it, a slice at a time.
+"""Sorts index entries by their values, with a merge sort that runs in time slices.
 
-    entries --(read, a slice at a time)--> sorted runs --(merged by their first values)--> in order
+    entries --(read one time slice at a time)--> sorted runs --(k-way merge)--> sorted entries
 
-Values are read anew for the merge instead of being kept: in memory are those of one slice and the
-first one of each run.  Of short values that is next to nothing; of the longest, which make a run
-alone or in pairs, it is up to all of them, as in etcd.
+The merge reads the values again instead of retaining them. Memory holds only the values of one time
+slice and the first value of each run. For small values this is negligible. The largest values form
+runs of only one or two entries, so up to all of them are in memory, as in etcd.
 
-Does not do: choosing the entries, reading what the answer needs of them.
+The caller selects the entries and reads their rows for the response.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ from operator import itemgetter
 from petcd.mvcc.index import Entry
 from petcd.slices import SLICE_BYTES
 
-# Values read between two yields: 5 to 10 us each.
+# Values read per time slice. A value costs 5 to 10 us.
 SLICE_VALUES = 250
 
 ValueOf = Callable[[Entry], bytes]
-Run = list[Entry]  # the next one last
+Run = list[Entry]  # in reverse order, so that pop() returns the next entry
 
 
 def sort_by_value(
     entries: list[Entry], value_of: ValueOf, limit: int, descending: bool
 ) -> Generator[None, None, list[Entry]]:
-    """The first ``limit`` entries (0: all) by value; equal ones in the order in which they come."""
+    """Return the first ``limit`` entries (0 for all) in value order. The sort is stable."""
     if not descending:
         wanted = slice(0, limit or None)
         ordered = yield from _ascending(entries, value_of, wanted)
         return ordered[wanted]
-    # What is largest, and of that what came first, is last when they come the other way round.
+    # Sorting the reversed input in ascending order and reversing the result keeps ties stable.
     ordered = yield from _ascending(entries[::-1], value_of, slice(-limit, None))
     return ordered[: -limit - 1 : -1] if limit else ordered[::-1]
 
@@ -41,9 +41,9 @@ def sort_by_value(
 def _ascending(
     entries: list[Entry], value_of: ValueOf, wanted: slice
 ) -> Generator[None, None, list[Entry]]:
-    """All by value; of each run no more than what is ``wanted`` of the whole."""
+    """Sort by ascending value. Each run is trimmed to ``wanted``, the part the caller needs."""
     runs: list[Run] = []
-    firsts: list[tuple[bytes, int]] = []  # a heap: first value and number of each run
+    firsts: list[tuple[bytes, int]] = []  # a heap of (first value, run number)
     read: list[tuple[bytes, Entry]] = []
 
     def end_run() -> None:

@@ -1,16 +1,18 @@
-"""The bytes of events and of the responses that carry them.
+"""Encodes watch events and the responses that carry them.
 
-An event is encoded once, whoever gets it.  A response is three pieces joined:
+Each event is encoded once, however many watchers receive it. A response is the concatenation of
+three parts:
 
     header field | watch_id field | events, each with its tag
     shared         per watcher      shared
 
-Invariants
-* All events of one revision travel in one response, unless the watcher asked for fragments.
-* A response of several revisions ends, between two of them, when it is larger than
-  EVENTS_BYTES_MAX, so that clients with gRPC's usual limit of 4 MiB can read it.
+Invariants:
 
-Source: etcd's server/etcdserver/api/v3rpc/watch.go for what a fragment holds.
+* All events of one revision are sent in one response, unless the watcher requested fragments.
+* A response with several revisions ends at the next revision boundary after it exceeds
+  EVENTS_BYTES_MAX, so that it fits gRPC's default limit of 4 MiB.
+
+Source: fragments follow etcd's server/etcdserver/api/v3rpc/watch.go.
 """
 
 from __future__ import annotations
@@ -33,7 +35,7 @@ PrevReader = Callable[[Change], bytes | None]
 
 
 class Part:
-    """Events for one response: whole revisions from ``first`` to ``last``."""
+    """The events of one response: complete revisions from ``first`` to ``last``."""
 
     __slots__ = ("events", "first", "last")
 
@@ -44,7 +46,7 @@ class Part:
 
 
 class EventEncoder:
-    """Encodes the events of one list of changes when somebody wants them."""
+    """Encodes the events for a list of changes on demand, and caches them."""
 
     __slots__ = ("_changes", "_plain", "_prev_kv", "_with_prev")
 
@@ -55,16 +57,17 @@ class EventEncoder:
         self._with_prev: dict[int, bytes] = {}
 
     def parts(self, hits: list[int], options: int) -> Iterator[Part]:
-        """The events at these indexes that the options let through, as parts, oldest first.
+        """Yield the events at the indexes ``hits`` that pass the filters, one response at a time.
 
-        One at a time, since pairs that were there before are read for them.
+        Parts are yielded oldest first. They are built lazily, because building one may read
+        previous values from the backend.
         """
         part: Part | None = None
         size = 0
         for index in hits:
             change = self._changes[index]
             if options >> change.kind & 1:
-                continue  # NO_PUT or NO_DELETE
+                continue  # filtered out by NO_PUT or NO_DELETE
             revision = change.revision
             if part is None:
                 part = Part(revision)
@@ -89,14 +92,14 @@ class EventEncoder:
 
 
 def header_field(header: bytes) -> bytes:
-    """A response's first field, of an encoded ResponseHeader."""
+    """Wrap an encoded ResponseHeader as the first field of a response."""
     return b"\x0a" + uvarint(len(header)) + header
 
 
 def fragments(head: bytes, events: list[bytes], bytes_max: int) -> list[bytes]:
-    """Split a response: as many events in each as stay below `bytes_max`, but at least one.
+    """Split a response into fragments smaller than `bytes_max`, each with at least one event.
 
-    `head` is what each of them begins with.  All but the last say that more follows.
+    Every fragment starts with `head`. All fragments except the last have the `fragment` flag set.
     """
     size = len(head) + sum(map(len, events))
     if size < bytes_max or len(events) < 2:

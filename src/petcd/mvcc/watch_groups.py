@@ -1,19 +1,20 @@
-"""Watchers, and groups of watchers that stand at the same revision.
+"""Watchers, and groups of watchers that are at the same revision.
 
     WatcherGroup
-      exact   key          -> Topic     one lookup for each change
+      exact   key          -> Topic     one lookup per change
       ranges  [start, end) -> Topic     see watch_ranges
 
-A topic is everybody in the group who watches the very same keys, sorted by what they want to see
-of an event, so that the bytes of a response are made once for all of them.
+A topic is the set of a group's watchers that watch exactly the same key or range. Within a topic,
+watchers are grouped by their options, so that a response is encoded once for all of them.
 
-Invariants
-* Every watcher of a group has been handed all its events below the group's position and none at
-  or above it.  So nobody compares revisions when events go out.
-* A watcher is in one group at most (`watcher.group`), and there in the topic of its range.
-* `hits` of a topic are empty except between `match` and the delivery that follows it.
+Invariants:
 
-Does not do: sending, reading history, moving watchers between groups (the hub's business).
+* Every watcher in a group has been sent all its events below the group's position, and none at or
+  above it. Delivery therefore needs no per-watcher revision check.
+* A watcher belongs to at most one group (`watcher.group`), in the topic for its range.
+* A topic's `hits` list is empty except between `match` and the following delivery.
+
+The hub sends responses, reads history and moves watchers between groups.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ from petcd.mvcc.revision import Change
 from petcd.mvcc.watch_ranges import RangeIndex
 from petcd.wire.hot import watch_response
 
-# What a watcher wants, as bits.  The first two are 1 << kind of the change that is left out.
+# Watcher option bits. The two filters equal 1 << (the kind of change that they exclude).
 NO_PUT: Final = 1
 NO_DELETE: Final = 2
 PREV_KV: Final = 4
@@ -32,30 +33,32 @@ FRAGMENT: Final = 8
 
 
 class WatchSink(Protocol):
-    """Where the responses of one stream go.  It must not call the hub or the stream back."""
+    """Receives the responses of one stream. It must not call back into the hub or the stream."""
 
     def ready(self) -> bool:
-        """Whether it takes more now.
+        """Return whether the sink can accept more responses now.
 
-        After a False it owes the stream a call of ``drained`` as soon as it takes more again.
+        After returning False, the sink must call the stream's ``drained`` as soon as it can accept
+        responses again.
         """
         ...
 
     def send(self, response: bytes) -> None:
-        """Take one encoded WatchResponse; also when it is not ready."""
+        """Accept one encoded WatchResponse, even if the sink is not ready."""
         ...
 
     def send_many(self, responses: list[bytes]) -> None:
-        """Take several, in order; the list is the sink's from now on."""
+        """Accept several responses, in order. The sink takes ownership of the list."""
         ...
 
 
 class Outlet:
-    """The sending side of a stream.
+    """The sending side of a watch stream.
 
-    ``blocked``: the sink refused, and nobody sends events until it has drained.  ``out``: made
-    and not yet handed over, empty outside of a delivery.  ``parked``: watchers that missed events
-    since then.
+    Attributes:
+        blocked: The sink was not ready. No events are sent until it has drained.
+        out: Responses not yet passed to the sink. Empty except during a delivery.
+        parked: The watchers that have missed events since the outlet became blocked.
     """
 
     __slots__ = ("blocked", "out", "parked", "sink")
@@ -67,7 +70,7 @@ class Outlet:
         self.parked: dict[Watcher, None] = {}
 
     def flush(self) -> None:
-        """Hand over what is in ``out``."""
+        """Pass the buffered responses to the sink."""
         out = self.out
         if out:
             self.out = []
@@ -75,10 +78,10 @@ class Outlet:
 
 
 class Watcher:
-    """One watch: the keys [key, end), or ``key`` alone when ``end`` is None; end b"": no end.
+    """A watch on the range [key, end), or on the single ``key`` if ``end`` is None.
 
-    Whether it is in a group, waits for its outlet (``parked``) or for its start revision, or has
-    ended, is the hub's to know.
+    An ``end`` of b"" means no upper bound. The hub tracks whether the watcher is in a group, is
+    waiting for its outlet (``parked``) or its start revision, or has been cancelled.
     """
 
     __slots__ = (
@@ -109,13 +112,13 @@ class Watcher:
         self.watch_id = watch_id
         self.key = key
         self.end = end
-        self.start_revision = start_revision  # as asked for; 0: whatever comes next
+        self.start_revision = start_revision  # as requested; 0 means the next revision
         self.options = options
         self.outlet = outlet
         self.wants_progress = wants_progress
-        self.quiet = True  # no event was sent since the last tick of progress
+        self.quiet = True  # no event was sent since the last progress tick
         self.ended = False
-        # All events below were handed over; kept up to date only while it is in no group.
+        # All events below this revision were sent. Valid only while the watcher is in no group.
         self.next_revision = start_revision
         self.group: WatcherGroup | None = None
         header_field = watch_response(b"", 0, b"")
@@ -123,7 +126,7 @@ class Watcher:
 
 
 class Topic:
-    """The watchers of a group with the same keys: options -> watchers; see the module's text."""
+    """The watchers of a group that watch the same key or range, grouped by their options."""
 
     __slots__ = ("hits", "members", "size")
 
@@ -133,12 +136,12 @@ class Topic:
         self.hits: list[int] = []  # indexes into the list of changes being matched
 
     def add(self, watcher: Watcher) -> None:
-        """Take a watcher in that is not here."""
+        """Add a watcher that is not in this topic."""
         self.members.setdefault(watcher.options, {})[watcher] = None
         self.size += 1
 
     def remove(self, watcher: Watcher) -> None:
-        """Let a watcher go that is here."""
+        """Remove a watcher from this topic."""
         same_options = self.members[watcher.options]
         del same_options[watcher]
         if not same_options:
@@ -147,19 +150,19 @@ class Topic:
 
 
 class WatcherGroup:
-    """See the module's text.  ``position`` is set by the hub."""
+    """Watchers that are at the same revision, indexed by key. The hub sets ``position``."""
 
     __slots__ = ("_exact", "_ranges", "position", "prev_kv_count", "size")
 
     def __init__(self, position: int) -> None:
         self.position = position
         self.size = 0
-        self.prev_kv_count = 0  # watchers that want the pair before
+        self.prev_kv_count = 0  # the number of watchers that requested prev_kv
         self._exact: dict[bytes, Topic] = {}
         self._ranges: RangeIndex[Topic] = RangeIndex()
 
     def add(self, watcher: Watcher) -> None:
-        """Take a watcher in that is in no group."""
+        """Add a watcher that is in no group."""
         assert watcher.group is None, watcher.watch_id
         watcher.group = self
         self.size += 1
@@ -175,7 +178,7 @@ class WatcherGroup:
         topic.add(watcher)
 
     def remove(self, watcher: Watcher) -> None:
-        """Let a watcher of this group go."""
+        """Remove a watcher from this group."""
         assert watcher.group is self, watcher.watch_id
         watcher.group = None
         self.size -= 1
@@ -191,21 +194,21 @@ class WatcherGroup:
                 self._ranges.remove(key, end)
 
     def watchers(self) -> list[Watcher]:
-        """Everybody in the group."""
+        """Return all watchers in the group."""
         topics = [*self._exact.values(), *self._ranges.values()]
         return [w for topic in topics for same in topic.members.values() for w in same]
 
     def match(self, changes: list[Change], deliveries_max: int) -> tuple[list[Topic], int]:
-        """Find who watches what: (topics with hits, first revision not looked at or 0).
+        """Match changes to topics. Return (topics with hits, first unprocessed revision or 0).
 
-        Stops between two revisions, once the hits times their watchers exceed `deliveries_max`.
-        Without a watcher a change costs one dictionary lookup.
+        Matching stops at a revision boundary once the number of deliveries (hits times watchers)
+        exceeds `deliveries_max`. An unwatched change costs one dictionary lookup.
         """
         exact = self._exact
         ranges = self._ranges if len(self._ranges) else None
         touched: list[Topic] = []
         deliveries = 0
-        revision = 0  # of the last hit
+        revision = 0  # the revision of the last hit
         for index, change in enumerate(changes):
             topic = exact.get(change.key)
             if ranges is None:
@@ -230,7 +233,7 @@ class WatcherGroup:
 
 
 def merged(one: WatcherGroup, other: WatcherGroup) -> WatcherGroup:
-    """One group of both, which stand at the same position; the larger one takes the others in."""
+    """Merge two groups at the same position into the larger one, and return it."""
     assert one.position == other.position, (one.position, other.position)
     if one.size < other.size:
         one, other = other, one

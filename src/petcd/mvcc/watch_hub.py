@@ -1,29 +1,36 @@
-"""The hub: takes every change of the store to everybody who watches it, from whichever revision.
+"""The watch hub: delivers every change of the store to its watchers, from any start revision.
 
-    future --(its start revision comes)--> synced <--(caught up)--- cohorts, by revision
+    future --(start revision reached)----> synced <--(caught up)--- cohorts, by revision
                                              |                        ^     |
                         (sink not ready)     v                        |     v  (sink not ready)
                                            parked ----(drained)-------'   parked
 
-    synced    one group that has everything up to the notified revision; `notify` serves it
-    cohorts   groups that stand at an older revision; `catch_up_step` reads history once for each
-              and moves it forward; where one arrives at another they become one
-    parked    watchers whose stream takes no more; each remembers one number
-    future    watchers that begin at a revision which does not exist yet
+    synced    the group that has all events up to the notified revision; `notify` serves it
+    cohorts   groups of unsynced watchers, each at one older revision; `catch_up_step` reads the
+              history once per cohort, and merges a cohort that reaches the next one
+    parked    watchers whose stream is blocked; each stores only its next revision
+    future    watchers whose start revision does not exist yet
 
-Invariants (the promises to clients: ordered, unique, reliable, atomic, resumable, bookmarkable)
-* A watcher is in exactly one of these places, or ended.
-* It has been handed exactly its events below its position: those of `notify`, a cohort's position,
-  or its own number; this position never goes down.  Moves between places keep it.
-* All changes reach `notify` in order, without a gap, or are announced by `skip_to`.
-* What was compacted before a watcher got it ends the watcher with an answer; never silence.
-* No event waits in the hub: memory is bounded by watchers, not by what they missed.
-* A call of `catch_up_step` reads a slice of at most SLICE_CHANGES changes, rounded up to whole
-  revisions, and hands out at most about DELIVERIES_MAX events.
+These invariants implement etcd's watch guarantees (ordered, unique, reliable, atomic, resumable and
+bookmarkable):
 
-Does not do: timers and loops (the shell calls `catch_up_step` after `behind` until it returns
-False), flow control (the sink's), durability: events go out once applied, as in etcd.
-Source: behaviour of etcd 3.5.33's server/mvcc/watchable_store.go; the cohorts are ours.
+* A watcher is in exactly one of these states, or has been cancelled.
+* A watcher has been sent exactly the events below its position, which is the revision after the
+  notified one, its cohort's position or its own `next_revision`. The position never decreases, and
+  it is preserved when the watcher changes state.
+* All changes reach `notify` in order and without gaps, unless `skip_to` announces a gap.
+* If events are compacted before a watcher receives them, the watcher is cancelled with a response.
+  Events are never skipped silently.
+* The hub buffers no events, so memory use depends on the number of watchers, not on their lag.
+* One `catch_up_step` reads at most SLICE_CHANGES changes, rounded up to a complete revision, and
+  delivers at most about DELIVERIES_MAX events.
+
+The hub has no timers or loops: after the `behind` callback, the server calls `catch_up_step` until
+it returns False. Flow control is up to the sink. As in etcd, events are sent as soon as they are
+applied, without waiting for the backend commit.
+
+Source: the behaviour follows server/mvcc/watchable_store.go of etcd 3.5.33. Cohorts are specific to
+petcd.
 """
 
 from __future__ import annotations
@@ -48,21 +55,22 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import watch_response
 
-# History read in one step: 1 to 3 ms. Less than the store's chunk of rows, so that one is read.
+# Changes read per step, which takes 1 to 3 ms. Lower than history.CHUNK_ROWS, so that a step reads
+# only one chunk.
 SLICE_CHANGES: Final = 250
-# Events times watchers in one step: at 0.1 to 0.3 us each.
+# Deliveries (events times watchers) per step. A delivery costs 0.1 to 0.3 us.
 DELIVERIES_MAX: Final = 10_000
 DELIVERIES_UNLIMITED: Final = 1 << 62
-# Watchers ended by compaction in one step: about 1 us each.
+# Watchers cancelled per step because of a compaction. Each costs about 1 us.
 ENDED_MAX: Final = 1_000
-# Bytes made for one stream before it is asked again whether it takes more.
+# Bytes buffered for one stream before its sink's readiness is checked again.
 FLUSH_BYTES: Final = 64 * 1024
-# As etcd: --max-request-bytes and 512 KiB for what surrounds it.
+# As in etcd: the default --max-request-bytes plus 512 KiB of gRPC overhead.
 FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
 
 
 class WatchedStore(Protocol):
-    """What watching needs of the store."""
+    """The part of the store's interface that the hub uses."""
 
     @property
     def revision(self) -> int: ...
@@ -80,7 +88,7 @@ class WatchedStore(Protocol):
 
 
 class WatchHub:
-    """All watches of a member.  Made when the store has been loaded."""
+    """Manages all watches of a member. Create it after the store has been loaded."""
 
     def __init__(
         self,
@@ -89,11 +97,15 @@ class WatchHub:
         behind: Callable[[], None],
         fragment_bytes: int = FRAGMENT_BYTES,
     ) -> None:
-        """`header` encodes a ResponseHeader for a revision.  `behind` is called when there is work
-        for `catch_up_step`, once until that has returned False; it must not call it directly."""
+        """Create a hub for `store`.
+
+        `header` encodes a ResponseHeader for a revision. `behind` is called when `catch_up_step`
+        has work, and not again until `catch_up_step` has returned False. The callback must schedule
+        `catch_up_step`, not call it directly.
+        """
         self.header = header
         self.watcher_count = 0
-        self.events_total = 0  # events handed to sinks, filtered ones not counted
+        self.events_total = 0  # events passed to sinks, excluding filtered events
         self._store = store
         self._behind = behind
         self._fragment_bytes = fragment_bytes
@@ -102,19 +114,19 @@ class WatchHub:
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
-        self._turn = 0  # where the cohort stands that had its turn last
+        self._turn = 0  # the position of the cohort that was served last
         self._signalled = False
 
-    # ------------------------------------------------------------ what the shell calls
+    # ------------------------------------------------------------ called by the server ------------
 
     def open(self, sink: WatchSink) -> WatchStream:
-        """A new stream of watches."""
+        """Open a watch stream that sends its responses to `sink`."""
         stream = WatchStream(self, sink)
         self._streams[stream] = None
         return stream
 
     def notify(self, changes: list[Change]) -> None:
-        """Hand out changes that were just applied: whole revisions, in order, the next ones."""
+        """Deliver newly applied changes, which must be the next complete revisions, in order."""
         if not changes:
             return
         first, last = changes[0].revision, changes[-1].revision
@@ -129,9 +141,9 @@ class WatchHub:
                 self._deliver(topics, changes, 0)
 
     def skip_to(self, revision: int) -> None:
-        """The store went to this revision without handing over changes: a snapshot was installed.
+        """Advance to `revision` without receiving the changes, after a snapshot was installed.
 
-        Everybody reads what was missed from history; who cannot, because it was compacted, ends.
+        Watchers catch up from the history. Those whose missed events were compacted are cancelled.
         """
         if revision <= self._notified:
             return
@@ -143,9 +155,9 @@ class WatchHub:
         self._wake_future(0, revision)
 
     def catch_up_step(self) -> bool:
-        """Move one cohort forward by one slice of history; whether there is more to do.
+        """Advance one cohort by one time slice of history. Return whether work remains.
 
-        The cohorts take turns, each from where it stands, so that one far behind holds up nobody.
+        Cohorts are served round-robin, so a cohort that lags far behind does not delay the others.
         """
         if self._cohorts:
             index = self._cohorts.bisect_right(self._turn)
@@ -161,11 +173,11 @@ class WatchHub:
         return self._signalled
 
     def progress_tick(self) -> None:
-        """The progress interval has passed, for all streams."""
+        """Notify all streams that the progress notification interval has elapsed."""
         for stream in self._streams:
             stream.progress_tick()
 
-    # ------------------------------------------------------------ figures
+    # ------------------------------------------------------------ statistics ----------------------
 
     @property
     def revision(self) -> int:
@@ -174,29 +186,29 @@ class WatchHub:
 
     @property
     def notified_revision(self) -> int:
-        """Up to where watchers in sync were handed their events."""
+        """The revision up to which synced watchers have been sent their events."""
         return self._notified
 
     @property
     def stream_count(self) -> int:
-        """How many streams are open."""
+        """The number of open streams."""
         return len(self._streams)
 
     @property
     def slow_watcher_count(self) -> int:
-        """How many watchers are not in sync."""
+        """The number of watchers that are catching up or parked."""
         waiting = sum(map(len, self._future.values()))
         return self.watcher_count - self._synced.size - waiting
 
-    # ------------------------------------------------------------ what streams call
+    # ------------------------------------------------------------ called by streams ---------------
 
     def add(self, watcher: Watcher) -> None:
-        """Begin to hand events to a new watcher."""
+        """Start delivering events to a new watcher."""
         self.watcher_count += 1
         self._place_one(watcher, watcher.start_revision or self._store.revision + 1)
 
     def remove(self, watcher: Watcher) -> None:
-        """Stop handing it events, for good."""
+        """Permanently stop delivering events to a watcher."""
         self.watcher_count -= 1
         watcher.ended = True
         group = watcher.group
@@ -213,24 +225,24 @@ class WatchHub:
                 del self._future[watcher.next_revision]
 
     def in_sync(self, watcher: Watcher) -> bool:
-        """Whether it has all its events up to `notified_revision`."""
+        """Return whether the watcher has been sent all its events up to `notified_revision`."""
         return watcher.group is self._synced
 
     def drained(self, outlet: Outlet) -> None:
-        """The outlet's sink takes more again: its parked watchers go on from where they stand."""
+        """Unblock an outlet and resume each of its parked watchers at its next revision."""
         outlet.blocked = False
         parked, outlet.parked = outlet.parked, {}
         for watcher in parked:
             self._place_one(watcher, watcher.next_revision)
 
     def forget(self, stream: WatchStream) -> None:
-        """The stream is closed."""
+        """Unregister a closed stream."""
         self._streams.pop(stream, None)
 
-    # ------------------------------------------------------------ places
+    # ------------------------------------------------------------ watcher states ------------------
 
     def _place_one(self, watcher: Watcher, position: int) -> None:
-        """Put a watcher that is nowhere to where its next revision belongs."""
+        """Put an unassigned watcher in the future set, the synced group or a cohort."""
         watcher.next_revision = position
         if position > self._notified + 1:
             self._future.setdefault(position, {})[watcher] = None
@@ -244,7 +256,7 @@ class WatchHub:
             self._signal()
 
     def _place(self, group: WatcherGroup, position: int) -> None:
-        """Put a group that is nowhere to where its next revision belongs."""
+        """Merge an unassigned group into the synced group or the cohort at `position`."""
         if position > self._notified:
             group.position = self._synced.position
             self._synced = merged(self._synced, group)
@@ -255,7 +267,7 @@ class WatchHub:
         self._signal()
 
     def _wake_future(self, first: int, last: int) -> None:
-        """Place the watchers that wait for a revision up to `last`; `first` is about to go out."""
+        """Activate the watchers that start at or before `last`. `first` is delivered next."""
         while self._future and self._future.peekitem(0)[0] <= last:
             position, waiting = self._future.popitem(0)
             for watcher in waiting:
@@ -280,7 +292,7 @@ class WatchHub:
     # ------------------------------------------------------------ catching up
 
     def _advance(self, cohort: WatcherGroup) -> None:
-        """Hand one slice of history to a cohort, which is in no place meanwhile."""
+        """Deliver one time slice of history to a cohort that was removed from `_cohorts`."""
         limit = self._notified + 1
         if self._cohorts:
             index = self._cohorts.bisect_right(cohort.position)
@@ -296,7 +308,7 @@ class WatchHub:
             self._place(cohort, cohort.position)
 
     def _read(self, cohort: WatcherGroup, limit: int) -> tuple[list[Change], int]:
-        """Some whole revisions from the cohort's position on, below `limit`; and where they end."""
+        """Read complete revisions in [cohort.position, limit). Also return the next position."""
         changes: list[Change] = []
         left = SLICE_BYTES
         for change in self._store.history(cohort.position, limit, cohort.prev_kv_count > 0):
@@ -308,7 +320,7 @@ class WatchHub:
         return changes, limit
 
     def _end_compacted(self, cohort: WatcherGroup) -> None:
-        """Tell watchers that what they wait for is gone; a bounded number of them."""
+        """Cancel up to ENDED_MAX watchers of a cohort whose position has been compacted."""
         compact_revision = self._store.compact_revision
         header = self.header(0)
         for watcher in cohort.watchers()[:ENDED_MAX]:
@@ -321,10 +333,10 @@ class WatchHub:
         if cohort.size:
             self._cohorts[cohort.position] = cohort
 
-    # ------------------------------------------------------------ handing out
+    # ------------------------------------------------------------ delivery ------------------------
 
     def _deliver(self, topics: list[Topic], changes: list[Change], revision: int) -> None:
-        """Send the matched changes.  `revision` is for the headers; 0: that of the last event."""
+        """Send the matched changes. Headers carry `revision`, or the last event's if it is 0."""
         encoder = EventEncoder(changes, self._store.prev_kv)
         heads: dict[int, bytes] = {}
         touched: list[Outlet] = []
@@ -333,7 +345,7 @@ class WatchHub:
             for options, watchers in list(topic.members.items()):
                 for part in encoder.parts(hits, options):
                     if not watchers:
-                        break  # nobody takes more now: what they miss need not be read
+                        break  # all watchers are parked, so the remaining events need not be read
                     shown = revision or part.last
                     head = heads.get(shown)
                     if head is None:
@@ -348,7 +360,7 @@ class WatchHub:
     def _push(
         self, watchers: dict[Watcher, None], head: bytes, part: Part, touched: list[Outlet]
     ) -> None:
-        """Make the part's response for each watcher; park those whose outlet is blocked."""
+        """Buffer the part's response for each watcher, and park those whose outlet is blocked."""
         events = part.events[0] if len(part.events) == 1 else b"".join(part.events)
         responses_max = FLUSH_BYTES // (len(head) + len(events)) + 1
         missed: list[Watcher] = []
@@ -372,7 +384,7 @@ class WatchHub:
     def _push_fragments(
         self, watchers: dict[Watcher, None], head: bytes, part: Part, touched: list[Outlet]
     ) -> None:
-        """As `_push`, in fragments where the response is too large."""
+        """Work like `_push`, but split a response that is too large into fragments."""
         missed: list[Watcher] = []
         for watcher in watchers:
             outlet = watcher.outlet

@@ -1,32 +1,34 @@
-"""Which of many key ranges hold a key: asked for every change, so it must be quick.
+"""Finds the watched ranges that contain a key. This runs for every change, so it must be fast.
 
-Two structures behind one face:
+The index combines two structures:
 
-    prefixes   dicts, one for each length of prefix: {7: {b"/nodes/": ...}, ...}
-               a question costs one slice and one lookup for each *length*, not for each range
-    others     an AVL tree ordered by (start, end); each node knows the furthest end below it
+    prefixes   one dict per prefix length: {7: {b"/nodes/": ...}, ...}
+               a query costs one slice and one lookup per *length*, not per range
+    others     an AVL interval tree ordered by (start, end); each node stores the highest end in
+               its subtree
 
-Nearly all ranges that clients watch are prefixes. A prefix goes to the tree only when there are
-PREFIX_LENGTHS_MAX lengths already, so that nobody can make every put slow by watching prefixes of
-thousands of lengths.
+Nearly all watched ranges are prefixes. A prefix goes into the tree only if PREFIX_LENGTHS_MAX other
+lengths are already in use, so that a client cannot slow down every put by watching prefixes of
+thousands of different lengths.
 
-Invariants: a question costs O(log n + hits), adding and removing O(log n), memory O(n); no two
-entries have the same range. It does not know what hangs on a range.
-Source: augmented balanced search tree, as in Cormen et al., Introduction to Algorithms, 14.3.
+Invariants: a query takes O(log n + hits), adding and removing take O(log n), and memory use is
+O(n). No two entries have the same range. The values are opaque to the index.
+
+Source: the augmented balanced search tree in Cormen et al., Introduction to Algorithms, 14.3.
 """
 
 from __future__ import annotations
 
 from typing import Final, Generic, TypeVar
 
-# One lookup is about 0.1 us, a walk through a small tree 1 to 2 us.
+# One dict lookup takes about 0.1 us, and a search of a small tree 1 to 2 us.
 PREFIX_LENGTHS_MAX: Final = 16
 
 T = TypeVar("T")
 
 
 def prefix_of(start: bytes, end: bytes) -> bytes | None:
-    """The prefix that [start, end) stands for, None when it is no prefix; end b"" means no end."""
+    """Return the prefix that is equivalent to [start, end), or None. An empty end is unbounded."""
     if not end:
         return b"" if start == b"\0" else None  # no key is shorter than one byte
     if len(start) >= len(end) and start[: len(end) - 1] == end[:-1]:
@@ -37,7 +39,7 @@ def prefix_of(start: bytes, end: bytes) -> bytes | None:
 
 
 class _Node(Generic[T]):
-    """A range with its value; `reach` is the furthest end in its subtree, b"" for no end."""
+    """A range and its value. `reach` is the highest end in the subtree, or b"" if unbounded."""
 
     __slots__ = ("end", "height", "left", "reach", "right", "start", "value")
 
@@ -52,7 +54,7 @@ class _Node(Generic[T]):
 
 
 class RangeIndex(Generic[T]):
-    """Ranges [start, end) with one value each; end b"" means no end."""
+    """A map from ranges [start, end) to values. An end of b"" means no upper bound."""
 
     __slots__ = ("_by_length", "_root", "_values")
 
@@ -73,7 +75,7 @@ class RangeIndex(Generic[T]):
         return list(self._values.values())
 
     def add(self, start: bytes, end: bytes, value: T) -> None:
-        """Add a range that is not there yet."""
+        """Add a range that is not in the index."""
         assert (start, end) not in self._values, (start, end)
         self._values[start, end] = value
         prefix = prefix_of(start, end)
@@ -83,7 +85,7 @@ class RangeIndex(Generic[T]):
             self._root = _insert(self._root, _Node(start, end, value))
 
     def remove(self, start: bytes, end: bytes) -> None:
-        """Remove a range that is there."""
+        """Remove a range that is in the index."""
         del self._values[start, end]
         prefix = prefix_of(start, end)
         if prefix is not None:
@@ -96,7 +98,7 @@ class RangeIndex(Generic[T]):
         self._root = _remove(self._root, start, end)
 
     def holding(self, key: bytes) -> list[T]:
-        """Values of all ranges that hold the key, in no particular order."""
+        """Return the values of all ranges that contain the key, in no particular order."""
         found: list[T] = []
         for length, prefixes in self._by_length.items():
             value = prefixes.get(key[:length])
@@ -115,7 +117,7 @@ class RangeIndex(Generic[T]):
 
 def _collect(node: _Node[T], key: bytes, found: list[T]) -> None:
     if node.reach and node.reach <= key:
-        return  # everything below ends before the key
+        return  # every range in this subtree ends at or before the key
     if node.left is not None:
         _collect(node.left, key, found)
     if node.start <= key:
@@ -159,7 +161,7 @@ def _height(node: _Node[T] | None) -> int:
 
 
 def _measure(node: _Node[T]) -> None:
-    """Bring height and reach of a node up to date with its children."""
+    """Recompute a node's height and reach from its children."""
     left, right = node.left, node.right
     reach = node.end
     for child in (left, right):
@@ -170,7 +172,7 @@ def _measure(node: _Node[T]) -> None:
 
 
 def _balanced(node: _Node[T]) -> _Node[T]:
-    """The root of the subtree after at most two rotations."""
+    """Rebalance a subtree with at most two rotations and return its new root."""
     lean = _height(node.left) - _height(node.right)
     if lean > 1:
         assert node.left is not None

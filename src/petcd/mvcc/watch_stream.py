@@ -1,17 +1,19 @@
-"""One client's watch stream: many watches, told apart by their ids.
+"""One client's watch stream, which multiplexes any number of watches by their IDs.
 
     create --> "created" --> events ... --> cancel           --> "canceled"
                                         '-> history compacted --> "canceled" + compact_revision
-    create --> "created" and "canceled" at once, watch_id -1, with a reason: refused
+    create --> rejected: one response with "created", "canceled", watch_id -1 and a reason
 
-Invariants
-* Answers go into the same sink as events, in the order in which things happen: nothing of a watch
-  comes before its "created" or after its "canceled".
-* An id belongs to one watch from its creation until the client cancels it.  A watch that ended
-  because its history was compacted keeps its id until then, as in etcd.
-* Progress says "you have everything up to this revision" and is sent only when that is so.
+Invariants:
 
-Does not do: gRPC, permissions (the caller passes the reason of a refusal), timers.
+* Control responses and events go to the same sink, in the order in which they occur. A watch sends
+  nothing before its "created" response or after its "canceled" response.
+* An ID belongs to a watch from its creation until the client cancels it. As in etcd, a watch that
+  was cancelled by a compaction keeps its ID until the client cancels it too.
+* A progress notification guarantees that all events up to its revision have been sent.
+
+The caller handles gRPC, timers and permissions; it passes in the reason if a watch is denied.
+
 Source: etcd 3.5.33, server/etcdserver/api/v3rpc/watch.go and server/mvcc/watcher.go.
 """
 
@@ -33,7 +35,7 @@ from petcd.mvcc.watch_groups import (
 from petcd.wire.hot import watch_response
 from petcd.wire.watch import FilterType, WatchCreateRequest, WatchRequest
 
-# The id in answers that belong to no watch: refusals, and progress of the whole stream.
+# The ID in responses that belong to no watch: rejections and stream-wide progress notifications.
 NO_WATCH_ID: Final = -1
 
 # Clients match these texts.
@@ -43,7 +45,7 @@ REASON_DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStre
 
 
 class Watching(Protocol):
-    """What a stream needs of the hub."""
+    """The part of the hub's interface that a stream uses."""
 
     @property
     def revision(self) -> int:
@@ -52,7 +54,7 @@ class Watching(Protocol):
 
     @property
     def notified_revision(self) -> int:
-        """Up to where watchers in sync were handed their events."""
+        """The revision up to which synced watchers have been sent their events."""
         ...
 
     @property
@@ -61,28 +63,28 @@ class Watching(Protocol):
         ...
 
     def add(self, watcher: Watcher) -> None:
-        """Begin to hand events to a new watcher."""
+        """Start delivering events to a new watcher."""
         ...
 
     def remove(self, watcher: Watcher) -> None:
-        """Stop handing it events, for good."""
+        """Permanently stop delivering events to a watcher."""
         ...
 
     def in_sync(self, watcher: Watcher) -> bool:
-        """Whether it has all its events up to `notified_revision`."""
+        """Return whether the watcher has been sent all its events up to `notified_revision`."""
         ...
 
     def drained(self, outlet: Outlet) -> None:
-        """The outlet's sink takes more again."""
+        """Resume delivery to an outlet whose sink is ready again."""
         ...
 
     def forget(self, stream: WatchStream) -> None:
-        """The stream is closed."""
+        """Unregister a closed stream."""
         ...
 
 
 class WatchStream:
-    """See the module's text.  Made by ``WatchHub.open``."""
+    """Handles the watch requests of one client stream. Created by ``WatchHub.open``."""
 
     __slots__ = ("_closed", "_hub", "_next_id", "_outlet", "_watchers")
 
@@ -94,15 +96,15 @@ class WatchStream:
         self._closed = False
 
     def __len__(self) -> int:
-        """How many ids are taken."""
+        """Return the number of watch IDs in use."""
         return len(self._watchers)
 
-    # ------------------------------------------------------------ what clients ask
+    # ------------------------------------------------------------ client requests -----------------
 
     def receive(self, request: WatchRequest, refusal: str = "") -> None:
-        """Do what the client asks; a request without content, or after `close`, is ignored.
+        """Handle a client request. An empty request, or any request after `close`, is ignored.
 
-        `refusal` is the reason why a create is not permitted, "" if it is.
+        `refusal` is the reason for denying a create request, or "" if the request is permitted.
         """
         if self._closed:
             return
@@ -114,7 +116,7 @@ class WatchStream:
             self.progress()
 
     def create(self, request: WatchCreateRequest, refusal: str = "") -> int:
-        """Start a watch and answer; returns its id, NO_WATCH_ID when it was refused."""
+        """Create a watch and respond. Return its ID, or NO_WATCH_ID if it was rejected."""
         key = request.key or b"\0"
         end: bytes | None = request.range_end or None
         if end == b"\0":
@@ -143,16 +145,20 @@ class WatchStream:
         return watch_id
 
     def ranges(self) -> Iterator[tuple[int, bytes, bytes]]:
-        """(id, key, range end as in a request) of each watch that goes on; some may be cancelled
-        meanwhile."""
+        """Yield (ID, key, range end as in a request) for each active watch.
+
+        The caller may cancel watches during the iteration.
+        """
         for watcher in list(self._watchers.values()):
             if not watcher.ended:
                 end = b"" if watcher.end is None else watcher.end or b"\0"
                 yield watcher.watch_id, watcher.key, end
 
     def cancel(self, watch_id: int, reason: str = "") -> None:
-        """End a watch and answer; an unknown id gets no answer. `reason`: when the client did not
-        ask for it."""
+        """Cancel a watch and respond. An unknown ID gets no response.
+
+        `reason` is set when the server, not the client, cancels the watch.
+        """
         watcher = self._watchers.pop(watch_id, None)
         if watcher is None:
             return
@@ -161,16 +167,19 @@ class WatchStream:
         self._answer(watch_id, canceled=True, reason=reason)
 
     def progress(self) -> None:
-        """Tell how far all watches of the stream are, if they all are in sync; else say nothing."""
+        """Send a progress notification for the whole stream, but only if all watches are synced."""
         watchers = [w for w in self._watchers.values() if not w.ended]
         if watchers and all(self._may_progress(w) for w in watchers):
             self._send_progress(NO_WATCH_ID)
 
-    # ------------------------------------------------------------ what the shell tells
+    # ------------------------------------------------------------ called by the server ------------
 
     def progress_tick(self) -> None:
-        """The progress interval has passed: tell each watch that wants it and was sent nothing
-        since the last tick how far it is, if it is in sync."""
+        """Send the periodic progress notifications.
+
+        A watch is notified if it requested notifications, is synced, and has had no events since
+        the last tick.
+        """
         for watcher in self._watchers.values():
             if not watcher.wants_progress or watcher.ended:
                 continue
@@ -179,11 +188,11 @@ class WatchStream:
             watcher.quiet = True
 
     def drained(self) -> None:
-        """The sink, which was not ready, takes more again."""
+        """Resume delivery, because the blocked sink is ready again."""
         self._hub.drained(self._outlet)
 
     def close(self) -> None:
-        """The client is gone: end all watches without an answer.  A second call does nothing."""
+        """Remove all watches without responding, after the client disconnects. Idempotent."""
         self._closed = True
         for watcher in self._watchers.values():
             if not watcher.ended:
@@ -191,17 +200,17 @@ class WatchStream:
         self._watchers.clear()
         self._hub.forget(self)
 
-    # ------------------------------------------------------------ inside
+    # ------------------------------------------------------------ internals -----------------------
 
     def _free_id(self) -> int:
-        """The lowest id that the counter has not passed and nobody has taken."""
+        """Allocate the next automatic watch ID, skipping IDs that are in use."""
         while self._next_id in self._watchers:
             self._next_id += 1
         self._next_id += 1
         return self._next_id - 1
 
     def _may_progress(self, watcher: Watcher) -> bool:
-        # A watch that waits for a later revision is not to be told of an earlier one.
+        # A watch must not be sent a progress revision that is below its start revision.
         hub = self._hub
         return hub.in_sync(watcher) and hub.notified_revision >= watcher.start_revision
 
