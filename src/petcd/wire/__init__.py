@@ -1,7 +1,7 @@
-"""Message classes of etcd's wire and file formats, and their codecs.
+"""Message classes for etcd's wire and file formats, and their codecs.
 
-``codec`` is the general, table-driven codec and the ``Message`` base class; one module per
-group of messages (``kv``, ``watch``, ``lease``, ``raftpb``, ...) declares the messages; ``hot``
-has hand-specialised codecs for the messages on the fast path.  This package imports nothing
-else of petcd and needs no protobuf library at run time.
+``codec`` contains the general table-driven protobuf codec and the ``Message`` base class. Each
+group of messages is declared in its own module (``kv``, ``watch``, ``lease``, ``raftpb`` and so
+on). ``hot`` contains specialized codecs for the messages on the hot path. This package imports
+nothing else from petcd and needs no protobuf library at run time.
 """

@@ -1,7 +1,8 @@
-"""The Auth service, and authpb: users, roles and permissions as stored and replicated.
+"""Messages of the Auth service, and authpb: the stored and replicated users, roles and permissions.
 
-Passwords travel in ``password``; from 3.5 on the log carries ``hashedPassword`` instead.  Stored
-names are bytes, names in requests are strings, as in etcd, which never checks that they are UTF-8.
+Clients send passwords in ``password``. Since etcd 3.5, log entries carry ``hashedPassword``
+instead. As in etcd, names are bytes in storage and strings in requests, and are not checked for
+valid UTF-8.
 
 Source: etcd's auth.proto and rpc.proto.
 """
@@ -21,7 +22,7 @@ class PermissionType(EnumType):
 
 
 class UserAddOptions(Message):
-    """How a user may log in."""
+    """Options for a new user: whether password authentication is disabled."""
 
     no_password: bool = field(1, BOOL)
 
@@ -36,7 +37,7 @@ class User(Message):
 
 
 class Permission(Message):
-    """Rights on [key, range_end); see kv.RangeRequest for the forms of a range."""
+    """A permission on [key, range_end). The range has the same form as in kv.RangeRequest."""
 
     permType: int = field(1, PermissionType)
     key: bytes = field(2, BYTES)
@@ -51,19 +52,19 @@ class Role(Message):
 
 
 class AuthEnableRequest(Message):
-    """Turn authentication on."""
+    """Enable authentication."""
 
 
 class AuthDisableRequest(Message):
-    """Turn authentication off."""
+    """Disable authentication."""
 
 
 class AuthStatusRequest(Message):
-    """Is authentication on?"""
+    """Ask whether authentication is enabled."""
 
 
 class AuthenticateRequest(Message):
-    """Password for token."""
+    """Exchange a user name and password for an auth token."""
 
     name: str = field(1, RAW_STRING)
     password: str = field(2, RAW_STRING)
@@ -79,7 +80,7 @@ class AuthUserAddRequest(Message):
 
 
 class AuthUserGetRequest(Message):
-    """A user's roles."""
+    """Get a user's roles."""
 
     name: str = field(1, RAW_STRING)
 
@@ -91,7 +92,7 @@ class AuthUserDeleteRequest(Message):
 
 
 class AuthUserChangePasswordRequest(Message):
-    """Give a user another password."""
+    """Change a user's password."""
 
     name: str = field(1, RAW_STRING)
     password: str = field(2, RAW_STRING)
@@ -99,14 +100,14 @@ class AuthUserChangePasswordRequest(Message):
 
 
 class AuthUserGrantRoleRequest(Message):
-    """Give a user a role."""
+    """Grant a role to a user."""
 
     user: str = field(1, RAW_STRING)
     role: str = field(2, RAW_STRING)
 
 
 class AuthUserRevokeRoleRequest(Message):
-    """Take a role from a user."""
+    """Revoke a role from a user."""
 
     name: str = field(1, RAW_STRING)
     role: str = field(2, RAW_STRING)
@@ -119,17 +120,17 @@ class AuthRoleAddRequest(Message):
 
 
 class AuthRoleGetRequest(Message):
-    """A role's permissions."""
+    """Get a role's permissions."""
 
     role: str = field(1, RAW_STRING)
 
 
 class AuthUserListRequest(Message):
-    """All users."""
+    """List all users."""
 
 
 class AuthRoleListRequest(Message):
-    """All roles."""
+    """List all roles."""
 
 
 class AuthRoleDeleteRequest(Message):
@@ -139,14 +140,14 @@ class AuthRoleDeleteRequest(Message):
 
 
 class AuthRoleGrantPermissionRequest(Message):
-    """Give a role a permission."""
+    """Grant a permission to a role."""
 
     name: str = field(1, RAW_STRING)
     perm: Permission | None = field(2, Permission)
 
 
 class AuthRoleRevokePermissionRequest(Message):
-    """Take a permission from a role."""
+    """Revoke a permission from a role."""
 
     role: str = field(1, RAW_STRING)
     key: bytes = field(2, BYTES)
@@ -154,19 +155,19 @@ class AuthRoleRevokePermissionRequest(Message):
 
 
 class AuthEnableResponse(Message):
-    """Done."""
+    """Confirms that authentication is enabled."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthDisableResponse(Message):
-    """Done."""
+    """Confirms that authentication is disabled."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthStatusResponse(Message):
-    """Whether it is on, and the revision of users and roles."""
+    """Whether authentication is enabled, and the revision of the auth store."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     enabled: bool = field(2, BOOL)
@@ -174,14 +175,14 @@ class AuthStatusResponse(Message):
 
 
 class AuthenticateResponse(Message):
-    """The token to send as metadata."""
+    """The auth token, which the client sends as gRPC metadata with later requests."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     token: str = field(2, RAW_STRING)
 
 
 class AuthUserAddResponse(Message):
-    """Done."""
+    """Confirms that the user was added."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
@@ -194,31 +195,31 @@ class AuthUserGetResponse(Message):
 
 
 class AuthUserDeleteResponse(Message):
-    """Done."""
+    """Confirms that the user was deleted."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthUserChangePasswordResponse(Message):
-    """Done."""
+    """Confirms that the password was changed."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthUserGrantRoleResponse(Message):
-    """Done."""
+    """Confirms that the role was granted."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthUserRevokeRoleResponse(Message):
-    """Done."""
+    """Confirms that the role was revoked."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthRoleAddResponse(Message):
-    """Done."""
+    """Confirms that the role was added."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
@@ -245,18 +246,18 @@ class AuthUserListResponse(Message):
 
 
 class AuthRoleDeleteResponse(Message):
-    """Done."""
+    """Confirms that the role was deleted."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthRoleGrantPermissionResponse(Message):
-    """Done."""
+    """Confirms that the permission was granted."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class AuthRoleRevokePermissionResponse(Message):
-    """Done."""
+    """Confirms that the permission was revoked."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)

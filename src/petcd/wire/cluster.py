@@ -1,6 +1,6 @@
-"""The Cluster service: members as clients see them.
+"""Messages of the Cluster service, which is the clients' view of the members.
 
-How members are stored and replicated is ``membership``, which is another format.
+Members are stored and replicated in a different format, defined in ``membership``.
 
 Source: etcd's rpc.proto.
 """
@@ -29,7 +29,7 @@ class MemberAddRequest(Message):
 
 
 class MemberAddResponse(Message):
-    """The new member and all of them."""
+    """The new member and the updated member list."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     member: Member | None = field(2, Member)
@@ -43,47 +43,47 @@ class MemberRemoveRequest(Message):
 
 
 class MemberRemoveResponse(Message):
-    """The members left."""
+    """The remaining members."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     members: list[Member] = field(2, Member, REPEATED)
 
 
 class MemberUpdateRequest(Message):
-    """Give a member other peer URLs."""
+    """Change a member's peer URLs."""
 
     ID: int = field(1, UINT64)
     peerURLs: list[str] = field(2, STRING, REPEATED)
 
 
 class MemberUpdateResponse(Message):
-    """All members."""
+    """The member list after the update."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     members: list[Member] = field(2, Member, REPEATED)
 
 
 class MemberListRequest(Message):
-    """List the members; ``linearizable`` asks the quorum first."""
+    """List the members. With ``linearizable``, the list is confirmed with a quorum."""
 
     linearizable: bool = field(1, BOOL)
 
 
 class MemberListResponse(Message):
-    """All members."""
+    """The member list."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     members: list[Member] = field(2, Member, REPEATED)
 
 
 class MemberPromoteRequest(Message):
-    """Make a voter of a learner."""
+    """Promote a learner to a voter."""
 
     ID: int = field(1, UINT64)
 
 
 class MemberPromoteResponse(Message):
-    """All members."""
+    """The member list after the promotion."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     members: list[Member] = field(2, Member, REPEATED)

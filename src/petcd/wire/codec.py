@@ -1,15 +1,15 @@
-"""The general codec: message classes declared as tables, encoded and decoded by walking them.
+r"""The general protobuf codec, driven by the field table of each message class.
 
-A message is declared once, and that is all there is to it::
+A message class needs only its field declarations::
 
     class PutRequest(Message):
         key: bytes = field(1, BYTES)
         lease: int = field(3, INT64)
 
-    PutRequest(key=b"k").encode()            # b"\\x0a\\x01k"
-    PutRequest.decode(b"\\x0a\\x01k").lease  # 0
+    PutRequest(key=b"k").encode()           # b"\x0a\x01k"
+    PutRequest.decode(b"\x0a\x01k").lease   # 0
 
-What a field holds and when it is written depends on its mode:
+A field's mode determines its default value and when it is written:
 
 ========  ==================  ===================================  ===========================
 mode      default             written                              used for
@@ -17,30 +17,32 @@ mode      default             written                              used for
 IMPLICIT  0 b"" "" False      unless zero or empty                 proto3 scalars
           None (messages)     unless None                          sub-messages (presence kept)
 OPTIONAL  None                unless None, zero included           oneof members, proto2 pointers
-ALWAYS    0 b"" "" False      always                               proto2 of etcd (not nullable)
+ALWAYS    0 b"" "" False      always                               non-nullable proto2 fields
           None (messages)     always; None as the zero message
 REPEATED  []                  each element with its own tag        lists
-PACKED    []                  all in one run of bytes              proto3 lists of numbers
+PACKED    []                  as one length-delimited field        proto3 lists of numbers
 ========  ==================  ===================================  ===========================
 
-Invariants
-* Fields are written in the order of their numbers: equal messages encode to equal bytes, and
-  to the bytes that Go etcd's generated code writes.
-* Decoding raises ``DecodeError`` and nothing else, whatever the bytes.
-* What decodes here decodes in Go etcd too, so a body that passed may go into the replicated
-  log as it came.  (The reverse does not hold: field numbers above 2**29-1, groups that close
-  with another number, and strings that are not UTF-8 are refused here.)
-* Decoding merges as Protocol Buffers demands: the last scalar wins, lists grow, a sub-message
-  that comes twice is merged, the last member of a oneof wins, unknown fields are skipped.
-* A known field with another wire type is an error (as in etcd), except that lists of numbers are
-  read packed and unpacked.
+Invariants:
 
-Does not do: keep unknown fields, maps, extensions, groups (skipped), zigzag and fixed-width
-numbers, JSON.  Declaring a class is cheap (no code is generated, tables are built at first
-use), because a command-line tool imports these modules at every start.
+* Fields are written in field number order. Equal messages therefore encode to equal bytes, which
+  are also the bytes that etcd's generated Go code writes.
+* Decoding raises only ``DecodeError``, for any input.
+* etcd can decode everything that this codec decodes, so an accepted request body can go into the
+  Raft log unchanged. The reverse is not true: this codec rejects field numbers above 2**29-1,
+  groups that end with a different field number, and strings that are not valid UTF-8.
+* Decoding follows protobuf's merge rules: the last scalar wins, lists are concatenated, repeated
+  occurrences of a sub-message are merged, the last member of a oneof wins, and unknown fields are
+  skipped.
+* As in etcd, a known field with the wrong wire type is an error. The exception is lists of numbers,
+  which are accepted both packed and unpacked.
 
-Source: the Protocol Buffers encoding specification; etcd's .proto files and what its generated
-code writes.
+Not supported: preserving unknown fields, maps, extensions, groups (they are skipped), zigzag and
+fixed-width numbers, and JSON. Declaring a class is cheap, because the command-line tools import
+these modules on every start: no code is generated, and the tables are built on first use.
+
+Source: the Protocol Buffers encoding specification, etcd's .proto files and the output of etcd's
+generated code.
 """
 
 from __future__ import annotations
@@ -115,19 +117,19 @@ class EnumType:
 
     @classmethod
     def names(cls) -> dict[int, str]:
-        """Number -> name as in the .proto file, in the order of declaration."""
+        """Return {number: name in the .proto file}, in declaration order."""
         return {n: name for name, n in vars(cls).items() if type(n) is int}
 
 
 class Field:
-    """One row of a message's table: what ``field()`` said plus the attribute's name."""
+    """One field of a message: the arguments of ``field()`` plus the attribute name."""
 
     __slots__ = ("enum", "kind", "mode", "name", "number", "oneof", "tag", "target", "wire_type")
 
     def __init__(
         self, number: int, kind: int | str | type[Message] | type[EnumType], mode: int, oneof: str
     ) -> None:
-        self.name = ""  # the attribute; the .proto name plus "_" where that is a keyword
+        self.name = ""  # the attribute: the .proto name, plus "_" if that is a Python keyword
         self.number = number
         self.mode = mode
         self.oneof = oneof  # name of the oneof, "" for none
@@ -154,7 +156,7 @@ class Field:
         return self.mode >= REPEATED
 
     def zero(self) -> Any:
-        """The value of an absent field that is no list."""
+        """Return the default value of a non-repeated field."""
         return None if self.mode == OPTIONAL else _ZERO.get(self.kind, 0)
 
 
@@ -166,15 +168,15 @@ def field(
 ) -> Any:
     """Declare a field of a message.
 
-    ``kind`` is a kind constant, an enum class, a message class, or the name of a message class
-    further down in the same module.  Members of a oneof are always OPTIONAL.
+    ``kind`` is a kind constant, an enum class, a message class, or the name of a message class that
+    is defined later in the same module. Members of a oneof are always OPTIONAL.
     """
     return Field(number, kind, OPTIONAL if oneof else mode, oneof)
 
 
 @dataclass_transform(kw_only_default=True)
 class _MessageType(type):
-    """Takes the ``Field`` values out of a class body and turns them into slots."""
+    """Metaclass that replaces the ``Field`` values in a class body with slots."""
 
     FIELDS: tuple[Field, ...]
 
@@ -218,12 +220,12 @@ class Message(metaclass=_MessageType):
             setattr(self, name, value)
 
     def encode(self) -> bytes:
-        """The message's bytes.  ValueError when a number does not fit its field."""
+        """Encode the message. Raises ValueError if a number is out of range for its field."""
         return walking.encode(self, self._tables or self.tables())
 
     @classmethod
     def decode(cls, data: bytes | bytearray | memoryview) -> Self:
-        """Parse a whole message; DecodeError when ``data`` is not one."""
+        """Decode a complete message. Raises DecodeError if ``data`` is malformed."""
         if type(data) is not bytes:
             data = bytes(data)
         message: Self = walking.decode(cls, cls._tables or cls.tables(), data)
@@ -231,14 +233,14 @@ class Message(metaclass=_MessageType):
 
     @classmethod
     def tables(cls) -> Tables:
-        """The class's tables, built on first use (a class that contains itself is fine)."""
+        """Return the class's codec tables, built on first use. Recursive messages are supported."""
         tables = cls._tables
         if tables is None:
             tables = cls._tables = _tables_of(cls)
         return tables
 
     def which(self, oneof: str) -> str:
-        """Name of the member of ``oneof`` that is set, "" when none is."""
+        """Return the name of the ``oneof`` member that is set, or "" if none is."""
         for f in self.FIELDS:
             if f.oneof == oneof and getattr(self, f.name) is not None:
                 return f.name

@@ -1,8 +1,8 @@
-"""Messages of the console's own requests: what stands below a prefix, where a text stands, and the
-lines of the audit log.
+"""Messages for the console's own requests: key browsing, text search, the audit log and members.
 
-They go between a page and the member that serves it, as JSON; no other member sees them. In the
-first two the fields 1 to 3 mean what they mean in a RangeRequest.
+They are exchanged as JSON between the console page and the member that serves it, and never reach
+other members. In ChildrenRequest and SearchRequest, fields 1 to 3 have the same meaning as in a
+RangeRequest.
 """
 
 from __future__ import annotations
@@ -13,8 +13,11 @@ from petcd.wire.maintenance import StatusResponse
 
 
 class ChildrenRequest(Message):
-    """One level of a tree: the keys of a range, joined where they are equal up to the next
-    ``separator`` behind the ``prefix`` that they all have."""
+    """List one level of the key tree.
+
+    All keys in the range start with ``prefix``. Keys that are equal up to the next ``separator``
+    after the prefix are grouped into one child.
+    """
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)
@@ -24,7 +27,7 @@ class ChildrenRequest(Message):
 
 
 class Child(Message):
-    """A key, or the beginning that ``count`` keys share; that ends with the separator."""
+    """A single key, or a prefix shared by ``count`` keys. A prefix ends with the separator."""
 
     key: bytes = field(1, BYTES)
     count: int = field(2, INT64)
@@ -32,8 +35,11 @@ class Child(Message):
 
 
 class ChildrenResponse(Message):
-    """``next_key``: where the next page begins, empty at the end; ``count``: keys from the
-    request's on."""
+    """One page of children.
+
+    The next page starts at ``next_key``, which is empty on the last page. ``count`` is the number
+    of keys in the range, from the request's key on.
+    """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     children: list[Child] = field(2, Child, REPEATED)
@@ -42,7 +48,7 @@ class ChildrenResponse(Message):
 
 
 class SearchRequest(Message):
-    """The first ``limit`` keys of a range that hold a text, or whose values do."""
+    """Find the first ``limit`` keys in a range whose key, or value, contains ``text``."""
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)
@@ -52,14 +58,18 @@ class SearchRequest(Message):
 
 
 class Found(Message):
-    """A key; ``excerpt``: the text with what stands around it, of a search in values."""
+    """A matching key. For a search in values, ``excerpt`` is the match with its context."""
 
     key: bytes = field(1, BYTES)
     excerpt: bytes = field(2, BYTES)
 
 
 class SearchResponse(Message):
-    """``next_key``: where to look on, empty at the end; ``looked_at``: so many keys."""
+    """One page of matches.
+
+    The search continues at ``next_key``, which is empty at the end of the range. ``looked_at`` is
+    the number of keys examined.
+    """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     found: list[Found] = field(2, Found, REPEATED)
@@ -68,9 +78,12 @@ class SearchResponse(Message):
 
 
 class AuditLogRequest(Message):
-    """The newest ``limit`` lines of the audit log of which each text is part, all of them if it is
-    empty. ``before``: only lines that begin before this place, 0 for the end of the file;
-    ``is_refused``: only calls that did not go well."""
+    """Read the newest ``limit`` lines of the audit log that match the filters.
+
+    ``user``, ``key`` and ``call`` are substring filters; an empty filter matches every line.
+    ``before`` selects lines that start before this file offset (0 means the end of the file).
+    ``is_refused`` selects only failed calls.
+    """
 
     before: int = field(1, INT64)
     limit: int = field(2, INT64)
@@ -81,9 +94,12 @@ class AuditLogRequest(Message):
 
 
 class AuditLogResponse(Message):
-    """``lines`` as they stand in the file, newest first; ``next``: where the next page begins, 0 at
-    the file's beginning. ``place``: "file", or why there is nothing to read: "off", "stdout", or
-    "elsewhere" for a server that is no member."""
+    """One page of the audit log.
+
+    ``lines`` are unmodified and newest first. ``next`` is the offset for the next page, or 0 at the
+    start of the file. ``place`` is "file", or the reason why there is nothing to read: "off",
+    "stdout", or "elsewhere" if the server is not a member.
+    """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     lines: list[str] = field(2, STRING, REPEATED)
@@ -92,12 +108,14 @@ class AuditLogResponse(Message):
 
 
 class MembersRequest(Message):
-    """How all members are."""
+    """Get the status of all members."""
 
 
 class MembersResponse(Message):
-    """``statuses`` of those that answered; their headers name them. ``takes_work``: whether the
-    server passes a `DefragmentMemberRequest` on."""
+    """The ``statuses`` of the members that responded, identified by their headers.
+
+    ``takes_work`` is true if the server forwards a `DefragmentMemberRequest`.
+    """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     statuses: list[StatusResponse] = field(2, StatusResponse, REPEATED)
@@ -105,6 +123,6 @@ class MembersResponse(Message):
 
 
 class DefragmentMemberRequest(Message):
-    """Defragment the member with this id."""
+    """Defragment the member with this ID."""
 
     ID: int = field(1, UINT64)

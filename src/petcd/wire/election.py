@@ -1,4 +1,4 @@
-"""The Election service (v3electionpb): leadership made of a key under a prefix and a lease.
+"""Messages of the Election service (v3electionpb). Each candidate is a leased key under a prefix.
 
 Source: etcd's v3election.proto.
 """
@@ -11,7 +11,7 @@ from petcd.wire.kv import KeyValue
 
 
 class CampaignRequest(Message):
-    """Wait to be leader of ``name``."""
+    """Wait to become the leader of the election ``name``."""
 
     name: bytes = field(1, BYTES)
     lease: int = field(2, INT64)
@@ -28,14 +28,14 @@ class LeaderKey(Message):
 
 
 class CampaignResponse(Message):
-    """Leadership is won."""
+    """Confirms that the caller is now the leader."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     leader: LeaderKey | None = field(2, LeaderKey)
 
 
 class LeaderRequest(Message):
-    """Who leads (Leader), or who will from now on (Observe)?"""
+    """Get the current leader (Leader), or stream leader changes (Observe)."""
 
     name: bytes = field(1, BYTES)
 
@@ -48,13 +48,13 @@ class LeaderResponse(Message):
 
 
 class ResignRequest(Message):
-    """Give leadership up."""
+    """Give up leadership."""
 
     leader: LeaderKey | None = field(1, LeaderKey)
 
 
 class ResignResponse(Message):
-    """Done."""
+    """Confirms the resignation."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
@@ -67,6 +67,6 @@ class ProclaimRequest(Message):
 
 
 class ProclaimResponse(Message):
-    """Done."""
+    """Confirms that the leader's value was changed."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)

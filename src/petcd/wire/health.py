@@ -18,12 +18,12 @@ class ServingStatus(EnumType):
 
 
 class HealthCheckRequest(Message):
-    """``service`` "" is the server as a whole."""
+    """Check the health of ``service``. An empty name means the whole server."""
 
     service: str = field(1, STRING)
 
 
 class HealthCheckResponse(Message):
-    """Its status."""
+    """The serving status of the requested service."""
 
     status: int = field(1, ServingStatus)

@@ -1,35 +1,36 @@
-"""Hand-specialised codecs for the messages on the fast path: bytes in, plain values out.
+"""Specialized codecs for the messages on the hot path, which use plain values instead of objects.
 
-Each function equals what the general codec (``codec``) does for the same message, and is
-several times faster because it makes no message object:
+Each function gives the same result as the general codec (``codec``), but is several times faster
+because it creates no message object:
 
 =====================  ====================================  ================================
-function               message                               on the path of
+function               message                               used for
 =====================  ====================================  ================================
 parse_put              PutRequest                            every put, twice (check, apply)
 parse_range_key        RangeRequest                          a plain get
 internal_put, ...      InternalRaftRequest                   every write: entry data
 raft_entry, ...        raftpb.Entry, walpb.Record            every write: WAL
 encode_kv, ...         mvccpb.KeyValue                       every put: the key bucket
-header_bytes, ...      ResponseHeader and the responses      every answer
+header_bytes, ...      ResponseHeader and the responses      every response
 watch_event, ...       mvccpb.Event, WatchResponse           every event
 =====================  ====================================  ================================
 
-How: writers join ready-made pieces.  Readers walk the fields in the order in which every encoder
-writes them, comparing tags with constants; as soon as anything differs (other order, repeated
-or unknown fields, longer lengths, damage) they hand the whole message to the general codec, which
-then gives the answer or the ``DecodeError``.  So a reader is right for any bytes and fast for
-usual ones.
+Encoders concatenate precomputed byte strings. Decoders expect the fields in the order that all
+standard encoders use, and compare the tags with constants. On anything unexpected (a different
+order, repeated or unknown fields, longer lengths, corruption), a decoder falls back to the general
+codec, which returns the result or raises ``DecodeError``. A decoder is therefore correct for all
+input and fast for typical input.
 
-Invariants: arguments named ``header``, ``kv``, ``prev_kv``, ``body`` and ``events`` are encoded
-messages and are copied in as they are, unread.  Integers must be in their field's range
-(ValueError otherwise).  Empty ``data`` of an entry or record stands for Go's nil and is not
-written; etcd itself never writes an empty non-nil one.
+Arguments named ``header``, ``kv``, ``prev_kv``, ``body`` and ``events`` are encoded messages and
+are copied without being parsed. An integer that is out of range for its field raises ValueError.
+Empty ``data`` in an entry or record represents Go's nil and is not written; etcd never writes empty
+non-nil data.
 
-Does not do: validation, defaults, any state that changes a result.  No tricks in here, so that
-mypyc can compile the file.
+The functions do not validate requests or apply defaults, and no cached state affects their results.
+The module avoids dynamic features so that mypyc can compile it.
 
-Source: the Protocol Buffers encoding specification; field numbers as in the message modules.
+Source: the Protocol Buffers encoding specification. The field numbers are those of the message
+modules.
 """
 
 from __future__ import annotations
@@ -80,10 +81,10 @@ Put = tuple[bytes, bytes, int, bool, bool, bool]
 
 
 def parse_put(body: bytes) -> Put:
-    """Read a PutRequest: (key, value, lease, prev_kv, ignore_value, ignore_lease).
+    """Decode a PutRequest into (key, value, lease, prev_kv, ignore_value, ignore_lease).
 
-    Fast when key and value come first, shorter than 128 bytes and 2 MiB, followed by nothing or
-    by the lease alone.
+    The fast path handles a key shorter than 128 bytes, followed by a value shorter than 2 MiB and
+    optionally a lease.
     """
     size = len(body)
     if size < 2 or body[0] != 0x0A or body[1] > 127:
@@ -126,10 +127,10 @@ def _parse_put(body: bytes) -> Put:
 
 
 def parse_range_key(body: bytes) -> bytes | None:
-    """Read the key of a RangeRequest that is a plain get of one key at the current revision.
+    """Return the key of a RangeRequest that is a plain get of one key at the current revision.
 
-    None unless the request holds a non-empty key, perhaps ``serializable``, and nothing else, as
-    encoders write it: then ``RangeRequest.decode`` must look at it.
+    The request must be a standard encoding of a non-empty key and, optionally, ``serializable``.
+    For any other request the result is None, and the caller must use ``RangeRequest.decode``.
     """
     size = len(body)
     if size < 3 or body[0] != 0x0A:
@@ -153,7 +154,7 @@ def parse_range_key(body: bytes) -> bytes | None:
 def encode_kv(
     key: bytes, create_revision: int, mod_revision: int, version: int, value: bytes, lease: int
 ) -> bytes:
-    """Encode a KeyValue; zero and empty fields are left out (a tombstone is the key alone)."""
+    """Encode a KeyValue, omitting zero and empty fields. A tombstone has only a key."""
     if not (key and create_revision > 0 and mod_revision > 0 and version > 0):
         return _encode_kv(key, create_revision, mod_revision, version, value, lease)
     revision = uvarint(mod_revision)
@@ -184,14 +185,14 @@ def _encode_kv(
 
 # (key start, key end, create_revision, mod_revision, version, value start, value end, lease)
 _Walk = tuple[int, int, int, int, int, int, int, int]
-# Not None: compiled code would have to make an object of each walk.
+# Marks input for the general codec. None would force compiled code to box every result.
 _LOST: Final[_Walk] = (-1, 0, 0, 0, 0, 0, 0, 0)
 
 
 def _walk_kv(data: bytes) -> _Walk:
-    """Walk a KeyValue as ``encode_kv`` writes it: whole, or a tombstone (the key alone).
+    """Locate the fields of a complete KeyValue or a tombstone, as ``encode_kv`` writes them.
 
-    `_LOST` when it is anything else.  An absent value has an empty range.
+    Returns a tuple that starts with -1 for any other input. An absent value has an empty range.
     """
     size = len(data)
     try:
@@ -202,7 +203,7 @@ def _walk_kv(data: bytes) -> _Walk:
             start, pos = read_varint(data, 1)
         start, pos = pos, pos + start
         end = pos
-        if end >= size:  # before indexing with it: a length may be huge
+        if end >= size:  # check before indexing, because a corrupt length may be huge
             return (start, end, 0, 0, 0, end, end, 0) if end == size else _LOST
         if data[pos] != 0x10:
             return _LOST
@@ -269,7 +270,7 @@ def kv_value(data: bytes) -> bytes:
 
 
 def kv_without_value(data: bytes) -> bytes:
-    """A KeyValue encoded again without its value (for ``keys_only``)."""
+    """Re-encode a KeyValue without its value, for ``keys_only``."""
     key, create_revision, mod_revision, version, lease = decode_kv_key_meta(data)
     return encode_kv(key, create_revision, mod_revision, version, b"", lease)
 
@@ -284,7 +285,7 @@ def header_prefix(cluster_id: int, member_id: int) -> bytes:
 
 
 def header_bytes(prefix: bytes, revision: int, raft_term: int) -> bytes:
-    """An encoded ResponseHeader; ``prefix`` is of ``header_prefix``."""
+    """Encode a ResponseHeader. ``prefix`` is the result of ``header_prefix``."""
     if revision > 0 and raft_term:
         return b"".join((prefix, b"\x18", uvarint(revision), b"\x20", uvarint(raft_term)))
     if revision:
@@ -317,9 +318,10 @@ def range_response(header: bytes, kvs: list[bytes], more: bool, count: int) -> b
 
 
 def watch_event(kind: int, kv: bytes, prev_kv: bytes | None) -> bytes:
-    """An encoded Event with the tag and length of WatchResponse's field ``events``.
+    """Encode an Event, including the tag and length of WatchResponse's ``events`` field.
 
-    ``kind`` is 0 for PUT, 1 for DELETE.  Events are joined to ``watch_response``'s ``events``.
+    ``kind`` is 0 for PUT and 1 for DELETE. Concatenate the results to form the ``events`` argument
+    of ``watch_response``.
     """
     parts = [b"\x08" + uvarint(kind) if kind else b"", b"\x12", uvarint(len(kv)), kv]
     if prev_kv is not None:
@@ -338,7 +340,7 @@ def watch_response(
     cancel_reason: str = "",
     fragment: bool = False,
 ) -> bytes:
-    """An encoded WatchResponse; ``events`` are results of ``watch_event``, joined."""
+    """Encode a WatchResponse. ``events`` is a concatenation of ``watch_event`` results."""
     parts = [b"\x0a", uvarint(len(header)), header]
     if watch_id:
         parts += (b"\x10", svarint(watch_id))
@@ -363,9 +365,11 @@ _NUMBERS: Final = frozenset(f.number for f in InternalRaftRequest.FIELDS)
 _ID_TAG: Final = 0x08
 _HEADER_NUMBER: Final = 100
 _LENGTH_TYPE: Final = 2
-# Tag and length of the field ``header`` holding nothing but an ID of so many bytes, and ID's tag.
+# Indexed by the ID's size in bytes: the tag and length of a ``header`` field that contains only the
+# ID, followed by the ID's tag.
 _HEADER_START: Final = [b"\xa2\x06" + bytes((1 + id_bytes, 0x08)) for id_bytes in range(11)]
-# What IDs are worth without their first two bytes: a member's count up, and are long to read.
+# Cache of request IDs' high bits, keyed by their encoding without the first two bytes. A member's
+# IDs are sequential, and their long varints are slow to decode.
 _ID_TOPS_MAX: Final = 64
 _id_tops: Final[dict[bytes, int]] = {}
 
@@ -380,9 +384,9 @@ def internal_put(request_id: int, put_body: bytes) -> bytes:
 def internal_request(
     request_id: int, field_number: int, body: bytes, username: str = "", auth_revision: int = 0
 ) -> bytes:
-    """An encoded InternalRaftRequest with a header and the request field of that number.
+    """Encode an InternalRaftRequest with a header and the request field ``field_number``.
 
-    ``username`` and ``auth_revision`` are those of the caller while authentication is on.
+    ``username`` and ``auth_revision`` identify the caller when authentication is enabled.
     """
     if request_id and not username and not auth_revision and field_number < _HEADER_NUMBER:
         encoded_id = uvarint(request_id)
@@ -402,14 +406,15 @@ def internal_request(
 
 
 def parse_internal(data: bytes) -> tuple[int, int, bytes]:
-    """Split an InternalRaftRequest: (request ID, number of its request field, that field's bytes).
+    """Split an InternalRaftRequest into (request ID, request field number, field bytes).
 
-    The ID is the old field ``ID`` or, when that is 0, header.ID.  The number is 0, the bytes empty,
-    when no known request field is set.  The field's bytes are not looked into.  DecodeError when
-    the message is malformed or holds two requests: then it is a bare v2 request (``v2request``).
+    The ID is the legacy ``ID`` field or, if that is 0, header.ID. If no known request field is set,
+    the number is 0 and the bytes are empty. The field's bytes are not parsed. Raises DecodeError if
+    the message is malformed or contains two requests, which is how a bare v2 request is detected
+    (see ``v2request``).
     """
     size = len(data)
-    # The usual shape: a request of number 2 to 11, shorter than 16 KiB, then {header: {ID}}.
+    # Fast path: a request in field 2 to 11, shorter than 16 KiB, followed by {header: {ID}}.
     if size > 2 and 0x10 < data[0] < 0x60 and data[0] & 7 == _LENGTH_TYPE:
         length = data[1]
         pos = 2
@@ -435,7 +440,7 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
 
 
 def _last_id(data: bytes, pos: int) -> int:
-    """The varint that begins here and ends with the data; 0 when there is no such one."""
+    """Decode the varint at ``pos`` if it ends exactly at the end of ``data``, or else return 0."""
     rest = data[pos + 2 :]
     top = _id_tops.get(rest)
     if top is not None and data[pos] & data[pos + 1] > 127:
@@ -453,16 +458,19 @@ def _last_id(data: bytes, pos: int) -> int:
 
 
 def parse_internal_header(data: bytes) -> tuple[int, str, int]:
-    """Read an InternalRaftRequest's header: (ID, username, auth_revision); zeroes without one."""
+    """Decode an InternalRaftRequest's header into (ID, username, auth_revision), or zero values."""
     header = RequestHeader.decode(_split_internal(data)[1])
     return header.ID, header.username, header.auth_revision
 
 
 def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
-    """``parse_internal`` and ``parse_internal_header`` in one, for entries that name their user:
-    (request ID, number, the field's bytes, username, auth_revision)."""
+    """Decode an authenticated entry in one pass.
+
+    Returns (request ID, request field number, field bytes, username, auth_revision), the combined
+    results of ``parse_internal`` and ``parse_internal_header``.
+    """
     size = len(data)
-    # The usual shape: as above, then {header: {ID, username, auth_revision}}.
+    # Fast path: a short request in field 2 to 11, then {header: {ID, username, auth_revision}}.
     if size > 2 and 0x10 < data[0] < 0x60 and data[0] & 7 == _LENGTH_TYPE:
         length = data[1]
         start = 2
@@ -493,9 +501,9 @@ def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
 
 
 def _split_internal(data: bytes) -> tuple[int, bytes, int, bytes]:
-    """(field ``ID``, encoded header, number of the request field, its bytes).
+    """Return (legacy ``ID`` field, encoded header, request field number, field bytes).
 
-    A field that comes twice is two halves of one message: to merge them is to join their bytes.
+    If a message field occurs twice, its bytes are concatenated, which merges the two messages.
     """
     old_id, header, number, body = 0, b"", 0, b""
     pos, size = 0, len(data)

@@ -1,7 +1,7 @@
-"""The two answers that are given most, to a plain put and to a get of one key.
+"""Encoders for the two most common responses: to a plain put, and to a get of one key.
 
-They are their header for the most part, and that differs in one byte from the one before. Each
-equals what the general codec writes, like those of ``hot``.
+These responses consist mostly of the header, which usually differs from the previous header in only
+one byte. As in ``hot``, the output is identical to the general codec's.
 """
 
 from petcd.wire.hot import header_bytes
@@ -9,17 +9,18 @@ from petcd.wire.varint import MORE, uvarint
 
 
 class HeaderFields:
-    """The field ``header``, with which every response begins, for revisions that count up."""
+    """Encodes the ``header`` field that starts every response, optimized for rising revisions."""
 
     def __init__(self, prefix: bytes) -> None:
-        """``prefix`` is of ``header_prefix``."""
+        """``prefix`` is the result of ``header_prefix``."""
         self._prefix = prefix
-        # What stands around the first byte of revisions with these upper bits, in this term.
+        # Cache of the bytes before and after the revision's first byte, valid for these high bits
+        # of the revision and this term.
         self._high = self._term = -1
         self._before = self._behind = b""
 
     def at(self, revision: int, raft_term: int) -> bytes:
-        """Tag, length and ResponseHeader; all that a PutResponse without a pair has."""
+        """Return the tag, length and ResponseHeader: a whole PutResponse without ``prev_kv``."""
         if revision >> 7 == self._high and raft_term == self._term:
             return self._before + MORE[revision & 127] + self._behind
         header = header_bytes(self._prefix, revision, raft_term)
@@ -31,7 +32,7 @@ class HeaderFields:
         return start + header
 
     def counting(self, first: int, count: int, raft_term: int) -> list[bytes]:
-        """``at`` so many revisions from ``first`` on."""
+        """Return the header fields for ``count`` consecutive revisions, starting at ``first``."""
         fields: list[bytes] = []
         while len(fields) < count:
             revision = first + len(fields)
@@ -44,5 +45,5 @@ class HeaderFields:
 
 
 def key_response(header_field: bytes, kv: bytes) -> bytes:
-    """An encoded RangeResponse with one pair; ``header_field`` is of ``HeaderFields``."""
+    """Encode a RangeResponse with one KeyValue. ``header_field`` comes from ``HeaderFields``."""
     return b"".join((header_field, b"\x12", uvarint(len(kv)), kv, b"\x20\x01"))

@@ -1,4 +1,4 @@
-"""What clients write and read for every get and put, without message objects.
+"""The client's codecs for gets and puts, which create no message objects.
 
 =================  ======================
 function           message
@@ -9,8 +9,9 @@ read_range         RangeResponse
 read_put           PutResponse
 =================  ======================
 
-Readers equal the general codec, whatever the bytes; see ``hot`` for the rules that they follow.
-A pair is what ``hot.decode_kv`` gives: (key, create_revision, mod_revision, version, value, lease).
+Like the decoders in ``hot``, these decoders give the same result as the general codec for all
+input. A ``Pair`` is a KeyValue as returned by ``hot.decode_kv``: (key, create_revision,
+mod_revision, version, value, lease).
 """
 
 from __future__ import annotations
@@ -24,11 +25,11 @@ __all__ = ["DecodeError", "Pair", "put_pair", "range_one", "read_put", "read_ran
 Pair = tuple[bytes, int, int, int, bytes, int]
 
 _known_ids = b"none"
-"""How the last header began: with the IDs of cluster and member, which are the same mostly."""
+"""The encoded cluster ID and member ID of the last header, which rarely change."""
 
 
 def range_one(key: bytes) -> bytes:
-    """An encoded RangeRequest for one key, now."""
+    """Encode a RangeRequest for one key at the current revision."""
     return b"\x0a" + uvarint(len(key)) + key
 
 
@@ -43,7 +44,7 @@ def put_pair(key: bytes, value: bytes, lease: int) -> bytes:
 
 
 def read_range(data: bytes) -> tuple[int, list[Pair], bool, int]:
-    """Read a RangeResponse: (revision, pairs, more, count)."""
+    """Decode a RangeResponse into (revision, key-value pairs, more, count)."""
     found = _walk_range(data)
     if found is not None:
         return found
@@ -53,7 +54,7 @@ def read_range(data: bytes) -> tuple[int, list[Pair], bool, int]:
 
 
 def _walk_range(data: bytes) -> tuple[int, list[Pair], bool, int] | None:
-    """The same for bytes as encoders write them; None for all others."""
+    """Decode a RangeResponse in the standard encoding, or return None for any other input."""
     end = len(data)
     pairs: list[Pair] = []
     more, count = False, 0
@@ -81,7 +82,7 @@ def _walk_range(data: bytes) -> tuple[int, list[Pair], bool, int] | None:
 
 
 def read_put(data: bytes) -> tuple[int, Pair | None]:
-    """Read a PutResponse: (revision, previous pair)."""
+    """Decode a PutResponse into (revision, previous key-value pair or None)."""
     try:
         revision, pos = _walk_header(data)
         if pos == len(data):
@@ -94,13 +95,15 @@ def read_put(data: bytes) -> tuple[int, Pair | None]:
 
 
 def _walk_header(data: bytes) -> tuple[int, int]:
-    """(revision, position behind the header) of an answer that begins with a whole header of a
-    member's; a negative position for anything else."""
+    """Decode a response's header into (revision, position after the header).
+
+    The position is negative unless the response starts with a header that has all four fields.
+    """
     global _known_ids
     if data[0] != 0x0A or data[1] > 127 or data[2] != 0x08:
         return 0, -1
     end = data[1] + 2
-    known = _known_ids  # another thread may exchange it
+    known = _known_ids  # read once, because another thread may replace it
     pos = 2 + len(known)
     if data[2:pos] != known:
         _, pos = read_varint(data, 3)
@@ -120,5 +123,5 @@ def _walk_header(data: bytes) -> tuple[int, int]:
 
 
 def pair_of(kv: KeyValue) -> Pair:
-    """The same of a message."""
+    """Convert a KeyValue message to a ``Pair`` tuple."""
     return kv.key, kv.create_revision, kv.mod_revision, kv.version, kv.value, kv.lease

@@ -1,7 +1,8 @@
-"""Plain puts, many at once: requests in, entries' data and pairs out.
+"""Batch codecs for plain puts: decode the requests, and encode the entry data and KeyValues.
 
-Each function equals its namesake in ``hot`` for one put after the other. What neighbours share is
-encoded once: lengths that are equal, and all but the first byte of numbers that count up.
+Each function gives the same result as calling its counterpart in ``hot`` for each put. Bytes that
+consecutive puts share are encoded only once: equal lengths, and all but the first byte of
+sequential numbers.
 """
 
 from typing import Final
@@ -13,7 +14,7 @@ _MOD_STARTS: Final = [b"\x18" + group for group in MORE]
 
 
 class PlainPuts:
-    """Keys, values, and the bytes of all of them."""
+    """The keys and values of a batch of puts, and their total size in bytes."""
 
     def __init__(self, *, keys: list[bytes], values: list[bytes], size: int) -> None:
         self.keys = keys
@@ -22,8 +23,11 @@ class PlainPuts:
 
 
 def parse_plain_puts(bodies: list[bytes], value_bytes_max: int) -> PlainPuts | None:
-    """PutRequests that have a key of less than 128 bytes, a value of less than 16 KiB and at most
-    ``value_bytes_max``, and nothing else; None when any is different, or damaged."""
+    """Decode PutRequests that contain only a key and a value.
+
+    Each key must be shorter than 128 bytes, and each value shorter than 16 KiB and no longer than
+    ``value_bytes_max``. Returns None if any request is malformed or does not qualify.
+    """
     keys: list[bytes] = []
     values: list[bytes] = []
     size, length_max = 0, min(value_bytes_max, 16383)
@@ -49,11 +53,11 @@ def parse_plain_puts(bodies: list[bytes], value_bytes_max: int) -> PlainPuts | N
 
 
 def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
-    """``internal_put`` of each body, with ids that count up from ``first_id`` > 127."""
+    """Apply ``internal_put`` to each body, with consecutive IDs from ``first_id`` (above 127)."""
     payloads: list[bytes] = []
     size = -1
     start = header = id_end = b""
-    low = 128  # the id's first group
+    low = 128  # the ID's lowest 7 bits; 128 forces the other bytes to be encoded again
     for body in bodies:
         if low == 128:
             request_id = first_id + len(payloads)
@@ -68,19 +72,19 @@ def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
 
 
 class PairEncoder:
-    """``encode_kv`` for revisions that count up."""
+    """A faster ``encode_kv`` for consecutive revisions."""
 
     def __init__(self) -> None:
         self._key_bytes = self._value_bytes = -1
         self._key_start = self._value_start = b""
-        # Of the revisions from `_base` on, all bytes but the first, and the tag behind them.
+        # For the 128 revisions from `_base` on: all varint bytes but the first, plus the next tag.
         self._base = -128
         self._revision_end = b""
 
     def encode(
         self, key: bytes, create: int, revision: int, version: int, value: bytes, lease: int
     ) -> bytes:
-        """Revisions and version are above 0."""
+        """Encode a KeyValue. Both revisions and the version must be positive."""
         low = revision - self._base
         if lease or not 0 <= low < 128:
             if lease or revision < 128:

@@ -1,7 +1,7 @@
-"""Reading transactions that only put: what loads and migrations send, a hundred puts in one.
+"""A fast decoder for transactions that contain only puts, as bulk loads and migrations send them.
 
-``parse_puts`` finds what ``TxnRequest.decode`` finds, without two message objects for each put, or
-leaves the transaction to it.  See ``hot`` for the rules of such readers.
+``parse_puts`` gives the same result as ``TxnRequest.decode`` without creating two message objects
+per put. For any other transaction, the caller falls back to the general codec, as in ``hot``.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from typing import Final
 from petcd.wire.hot import parse_put
 from petcd.wire.varint import DecodeError, read_varint
 
-# (key, value, lease) of each
+# (key, value, lease) of each put
 Puts = list[tuple[bytes, bytes, int]]
 
 _SUCCESS: Final = 0x12
@@ -19,11 +19,11 @@ _REQUEST_PUT: Final = 0x12
 
 
 def parse_puts(body: bytes) -> Puts | None:
-    """Read a TxnRequest of one or more puts without options, and nothing else; None for others."""
+    """Decode a TxnRequest that has only puts without options, at least one. Else return None."""
     try:
         return _parse_puts(body) or None
     except (DecodeError, IndexError):
-        return None  # the general codec knows what to say of it
+        return None  # the general codec reports the error
 
 
 def _parse_puts(body: bytes) -> Puts | None:

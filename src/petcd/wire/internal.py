@@ -1,11 +1,11 @@
-"""What a member writes for itself and its peers: the request in a log entry, stored metadata.
+"""Internal messages: the request in a log entry, stored metadata, and lease requests to the leader.
 
-An entry of the replicated log holds one ``InternalRaftRequest``: a header with a request ID and
-exactly one of its request fields.  ``Metadata`` opens each WAL file (proto2, always written),
+A Raft log entry holds one ``InternalRaftRequest``, which has a header with a request ID and exactly
+one request field. ``Metadata`` starts each WAL file (proto2, all fields always written).
 ``StoredLease`` (leasepb.Lease) is a row of the lease bucket.
 
-Does not hold: raftpb's entry around the request (``raftpb``), membership changes, which are
-``raftpb.ConfChange`` entries.
+``raftpb`` defines the entry that wraps the request, and the ``ConfChange`` entries that change the
+membership.
 
 Source: etcd's raft_internal.proto, etcdserver.proto and lease.proto.
 """
@@ -55,7 +55,7 @@ from petcd.wire.v2request import Request
 
 
 class RequestHeader(Message):
-    """Who asks, and under which revision of users and roles."""
+    """The request ID, the requesting user, and the auth revision at which it was authenticated."""
 
     ID: int = field(1, UINT64)
     username: str = field(2, RAW_STRING)
@@ -63,11 +63,11 @@ class RequestHeader(Message):
 
 
 class EmptyResponse(Message):
-    """Nothing to say."""
+    """A response without fields."""
 
 
 class InternalAuthenticateRequest(Message):
-    """An Authenticate with the token that the serving member made."""
+    """An Authenticate request, with the simple token that the serving member generated."""
 
     name: str = field(1, RAW_STRING)
     password: str = field(2, RAW_STRING)
@@ -77,7 +77,7 @@ class InternalAuthenticateRequest(Message):
 class InternalRaftRequest(Message):
     """One replicated request: ``header`` and one request field are set."""
 
-    ID: int = field(1, UINT64)  # before 3.0's header; unused since
+    ID: int = field(1, UINT64)  # predates the header added in etcd 3.0; no longer set
     v2: Request | None = field(2, Request)
     range: RangeRequest | None = field(3, RangeRequest)
     put: PutRequest | None = field(4, PutRequest)
@@ -123,14 +123,14 @@ class InternalRaftRequest(Message):
 
 
 class Metadata(Message):
-    """First record of each WAL file: whose log it is."""
+    """The metadata record of each WAL file: the member and cluster that the WAL belongs to."""
 
     NodeID: int = field(1, UINT64, ALWAYS)
     ClusterID: int = field(2, UINT64, ALWAYS)
 
 
 class StoredLease(Message):
-    """leasepb.Lease: a lease in the lease bucket; seconds."""
+    """leasepb.Lease: a lease as stored in the lease bucket. TTLs are in seconds."""
 
     ID: int = field(1, INT64)
     TTL: int = field(2, INT64)
@@ -138,12 +138,12 @@ class StoredLease(Message):
 
 
 class LeaseInternalRequest(Message):
-    """leasepb: a member without the lease's clock asks the leader."""
+    """leasepb: a TimeToLive request that a member forwards to the leader."""
 
     LeaseTimeToLiveRequest: LeaseTimeToLiveRequest | None = field(1, LeaseTimeToLiveRequest)
 
 
 class LeaseInternalResponse(Message):
-    """leasepb: the leader's answer."""
+    """leasepb: the leader's response to a forwarded TimeToLive request."""
 
     LeaseTimeToLiveResponse: LeaseTimeToLiveResponse | None = field(1, LeaseTimeToLiveResponse)

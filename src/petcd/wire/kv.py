@@ -1,9 +1,9 @@
-"""The KV service: mvccpb's key-value pair and event, and the requests and responses of Range,
-Put, DeleteRange, Txn and Compact.
+"""Messages of the KV service (Range, Put, DeleteRange, Txn, Compact), and mvccpb's types.
 
-A transaction nests: ``RequestOp`` holds a ``TxnRequest`` holds ``RequestOp`` ...; the codec bounds
-the depth.  ``KeyValue`` is also what the store keeps on disk under each revision.  No validation
-here: an empty key or an unknown enum number decodes.
+Transactions are recursive: a ``RequestOp`` can hold a ``TxnRequest``, which holds more
+``RequestOp`` messages. The codec limits the depth. ``KeyValue`` is also the format that the store
+writes to disk for each revision. Decoding does not validate, so it accepts an empty key or an
+unknown enum value.
 
 Source: etcd's kv.proto and rpc.proto.
 """
@@ -25,8 +25,8 @@ class KeyValue(Message):
     """A key at one revision, as stored and as sent."""
 
     key: bytes = field(1, BYTES)
-    create_revision: int = field(2, INT64)  # of the put that created the key
-    mod_revision: int = field(3, INT64)  # of the last put
+    create_revision: int = field(2, INT64)  # the revision that created the key
+    mod_revision: int = field(3, INT64)  # the revision of the last put
     version: int = field(4, INT64)  # 1 after creation, +1 for each put; 0 in a tombstone
     value: bytes = field(5, BYTES)
     lease: int = field(6, INT64)  # 0: none
@@ -36,12 +36,12 @@ class Event(Message):
     """A change as a watcher sees it."""
 
     type: int = field(1, EventType)
-    kv: KeyValue | None = field(2, KeyValue)  # of a DELETE: key and mod_revision only
+    kv: KeyValue | None = field(2, KeyValue)  # for a DELETE, only key and mod_revision are set
     prev_kv: KeyValue | None = field(3, KeyValue)
 
 
 class SortOrder(EnumType):
-    """Order of a range's answer."""
+    """The sort order of a range response."""
 
     NONE = 0
     ASCEND = 1
@@ -49,7 +49,7 @@ class SortOrder(EnumType):
 
 
 class SortTarget(EnumType):
-    """What a range's answer is sorted by."""
+    """The field by which a range response is sorted."""
 
     KEY = 0
     VERSION = 1
@@ -59,15 +59,18 @@ class SortTarget(EnumType):
 
 
 class RangeRequest(Message):
-    """Keys in [key, range_end); without range_end one key; range_end ``\\0`` means no end."""
+    r"""Get the keys in [key, range_end).
+
+    An empty ``range_end`` selects the single key, and ``\0`` means no upper bound.
+    """
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)
-    limit: int = field(3, INT64)  # 0: none
-    revision: int = field(4, INT64)  # <= 0: the current one
+    limit: int = field(3, INT64)  # 0: no limit
+    revision: int = field(4, INT64)  # <= 0: the current revision
     sort_order: int = field(5, SortOrder)
     sort_target: int = field(6, SortTarget)
-    serializable: bool = field(7, BOOL)  # answered by this member alone
+    serializable: bool = field(7, BOOL)  # served locally, without contacting the leader
     keys_only: bool = field(8, BOOL)
     count_only: bool = field(9, BOOL)
     min_mod_revision: int = field(10, INT64)
@@ -77,7 +80,7 @@ class RangeRequest(Message):
 
 
 class RangeResponse(Message):
-    """The pairs found; ``count`` counts all in the range, whatever the limit."""
+    """The matching key-value pairs. ``count`` covers the whole range, regardless of the limit."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     kvs: list[KeyValue] = field(2, KeyValue, REPEATED)
@@ -86,7 +89,7 @@ class RangeResponse(Message):
 
 
 class RangeStreamResponse(Message):
-    """One piece of a streamed range [3.7]."""
+    """One chunk of a streamed range (since etcd 3.7)."""
 
     range_response: RangeResponse | None = field(1, RangeResponse)
 
@@ -103,14 +106,14 @@ class PutRequest(Message):
 
 
 class PutResponse(Message):
-    """``prev_kv`` only when asked for and there was one."""
+    """The result of a put. ``prev_kv`` is set only if requested and the key existed."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     prev_kv: KeyValue | None = field(2, KeyValue)
 
 
 class DeleteRangeRequest(Message):
-    """Delete the keys in [key, range_end), see RangeRequest."""
+    """Delete the keys in [key, range_end). The range has the same form as in RangeRequest."""
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)
@@ -118,7 +121,7 @@ class DeleteRangeRequest(Message):
 
 
 class DeleteRangeResponse(Message):
-    """How many keys went, and which when asked for."""
+    """The number of deleted keys and, if requested, their previous key-value pairs."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     deleted: int = field(2, INT64)
@@ -135,7 +138,7 @@ class RequestOp(Message):
 
 
 class ResponseOp(Message):
-    """The answer to one operation, in the member of the same kind."""
+    """The response to one operation of a transaction, in the matching oneof field."""
 
     response_range: RangeResponse | None = field(1, RangeResponse, oneof="response")
     response_put: PutResponse | None = field(2, PutResponse, oneof="response")
@@ -146,7 +149,7 @@ class ResponseOp(Message):
 
 
 class CompareResult(EnumType):
-    """The relation that must hold."""
+    """The comparison operator."""
 
     EQUAL = 0
     GREATER = 1
@@ -155,7 +158,7 @@ class CompareResult(EnumType):
 
 
 class CompareTarget(EnumType):
-    """What of the key is compared."""
+    """The attribute of the key that is compared."""
 
     VERSION = 0
     CREATE = 1
@@ -165,7 +168,7 @@ class CompareTarget(EnumType):
 
 
 class Compare(Message):
-    """One guard of a transaction: key's (or each of the range's) target, result, operand."""
+    """A transaction guard: compares the ``target`` of a key, or of every key in a range."""
 
     result: int = field(1, CompareResult)
     target: int = field(2, CompareTarget)
@@ -179,7 +182,7 @@ class Compare(Message):
 
 
 class TxnRequest(Message):
-    """If all of ``compare`` hold do ``success``, otherwise ``failure``."""
+    """Run ``success`` if all comparisons in ``compare`` are true, and ``failure`` otherwise."""
 
     compare: list[Compare] = field(1, Compare, REPEATED)
     success: list[RequestOp] = field(2, RequestOp, REPEATED)
@@ -187,7 +190,7 @@ class TxnRequest(Message):
 
 
 class TxnResponse(Message):
-    """Which branch ran and its answers, in order."""
+    """Which branch ran, and the responses to its operations, in order."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     succeeded: bool = field(2, BOOL)
@@ -195,13 +198,13 @@ class TxnResponse(Message):
 
 
 class CompactionRequest(Message):
-    """Forget history below ``revision``; ``physical`` waits until it is off the disk."""
+    """Discard the history before ``revision``. ``physical`` waits until the rows are deleted."""
 
     revision: int = field(1, INT64)
     physical: bool = field(2, BOOL)
 
 
 class CompactionResponse(Message):
-    """Compaction is done (or scheduled)."""
+    """Confirms that the compaction is scheduled or, with ``physical``, finished."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)

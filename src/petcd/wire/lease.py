@@ -1,6 +1,6 @@
-"""The Lease service, and the checkpoints that travel only inside the replicated log.
+"""Messages of the Lease service, and lease checkpoints, which appear only in the Raft log.
 
-Times to live are seconds.  What a member stores of a lease is ``internal.StoredLease``.
+TTLs are in seconds. The stored form of a lease is ``internal.StoredLease``.
 
 Source: etcd's rpc.proto.
 """
@@ -12,14 +12,14 @@ from petcd.wire.header import ResponseHeader
 
 
 class LeaseGrantRequest(Message):
-    """A new lease; ID 0: the server chooses."""
+    """Grant a lease. If ``ID`` is 0, the server chooses the ID."""
 
     TTL: int = field(1, INT64)
     ID: int = field(2, INT64)
 
 
 class LeaseGrantResponse(Message):
-    """The lease as granted."""
+    """The ID and TTL of the granted lease."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     ID: int = field(2, INT64)
@@ -28,19 +28,19 @@ class LeaseGrantResponse(Message):
 
 
 class LeaseRevokeRequest(Message):
-    """End a lease and delete its keys."""
+    """Revoke a lease and delete its keys."""
 
     ID: int = field(1, INT64)
 
 
 class LeaseRevokeResponse(Message):
-    """The lease is gone."""
+    """Confirms that the lease was revoked."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class LeaseCheckpoint(Message):
-    """How long a lease has left, so that a new leader does not start it afresh."""
+    """A lease's remaining TTL, recorded so that a new leader does not reset it to the full TTL."""
 
     ID: int = field(1, INT64)
     remaining_TTL: int = field(2, INT64)
@@ -53,19 +53,19 @@ class LeaseCheckpointRequest(Message):
 
 
 class LeaseCheckpointResponse(Message):
-    """Answer to a checkpoint; internal."""
+    """The internal response to a checkpoint request."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class LeaseKeepAliveRequest(Message):
-    """Start the lease's time afresh."""
+    """Renew a lease."""
 
     ID: int = field(1, INT64)
 
 
 class LeaseKeepAliveResponse(Message):
-    """TTL 0: there is no such lease."""
+    """The renewed lease's TTL, which is 0 if the lease does not exist."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     ID: int = field(2, INT64)
@@ -73,14 +73,14 @@ class LeaseKeepAliveResponse(Message):
 
 
 class LeaseTimeToLiveRequest(Message):
-    """What is left of a lease, and its keys when asked for."""
+    """Get a lease's remaining TTL and, optionally, its keys."""
 
     ID: int = field(1, INT64)
     keys: bool = field(2, BOOL)
 
 
 class LeaseTimeToLiveResponse(Message):
-    """TTL -1: there is no such lease."""
+    """A lease's remaining and granted TTL. ``TTL`` is -1 if the lease does not exist."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     ID: int = field(2, INT64)
@@ -94,7 +94,7 @@ class LeaseLeasesRequest(Message):
 
 
 class LeaseStatus(Message):
-    """One lease of the list."""
+    """One lease in a LeaseLeasesResponse."""
 
     ID: int = field(1, INT64)
 

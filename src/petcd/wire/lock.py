@@ -1,4 +1,4 @@
-"""The Lock service (v3lockpb): a mutex made of a key under a prefix and a lease.
+"""Messages of the Lock service (v3lockpb). Each holder or waiter is a leased key under a prefix.
 
 Source: etcd's v3lock.proto.
 """
@@ -10,26 +10,26 @@ from petcd.wire.header import ResponseHeader
 
 
 class LockRequest(Message):
-    """Wait for the lock ``name``; lease 0: the server makes one."""
+    """Acquire the lock ``name``, waiting if necessary. With lease 0, the server grants a lease."""
 
     name: bytes = field(1, BYTES)
     lease: int = field(2, INT64)
 
 
 class LockResponse(Message):
-    """The key that stands for the lock while held."""
+    """The key that represents ownership of the lock. It exists while the lock is held."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     key: bytes = field(2, BYTES)
 
 
 class UnlockRequest(Message):
-    """Give the lock back."""
+    """Release the lock that ``key`` represents."""
 
     key: bytes = field(1, BYTES)
 
 
 class UnlockResponse(Message):
-    """Done."""
+    """Confirms that the lock was released."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)

@@ -1,6 +1,6 @@
-"""The Maintenance service: alarms, status, defragmentation, hashes, snapshot, leader, downgrade.
+"""Messages of the Maintenance service: alarms, status, defrag, hashes, snapshots and more.
 
-Fields that came with 3.6 are marked; a 3.5 peer skips them.
+Fields added in etcd 3.6 are marked [3.6]. etcd 3.5 skips them.
 
 Source: etcd's rpc.proto.
 """
@@ -23,7 +23,7 @@ from petcd.wire.header import ResponseHeader
 
 
 class AlarmType(EnumType):
-    """What is wrong; NONE in a request means all."""
+    """The type of an alarm. In a request, NONE means all types."""
 
     NONE = 0
     NOSPACE = 1
@@ -39,7 +39,7 @@ class AlarmAction(EnumType):
 
 
 class DowngradeAction(EnumType):
-    """Step of a downgrade."""
+    """The downgrade operation to perform."""
 
     VALIDATE = 0
     ENABLE = 1
@@ -55,21 +55,21 @@ class AlarmRequest(Message):
 
 
 class AlarmMember(Message):
-    """An alarm of a member; also its form in the alarm bucket."""
+    """An alarm raised for a member. The alarm bucket stores alarms in this format too."""
 
     memberID: int = field(1, UINT64)
     alarm: int = field(2, AlarmType)
 
 
 class AlarmResponse(Message):
-    """The alarms concerned."""
+    """The alarms that the request listed, raised or cleared."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     alarms: list[AlarmMember] = field(2, AlarmMember, REPEATED)
 
 
 class DowngradeRequest(Message):
-    """Check, start or stop a downgrade to a version."""
+    """Validate, start or cancel a downgrade to ``version``."""
 
     action: int = field(1, DowngradeAction)
     version: str = field(2, STRING)
@@ -83,28 +83,28 @@ class DowngradeResponse(Message):
 
 
 class DowngradeVersionTestRequest(Message):
-    """Log entry of 3.6 that tests whether all members know a version."""
+    """A log entry of etcd 3.6 that tests whether all members support a version."""
 
     ver: str = field(1, STRING)
 
 
 class DowngradeInfo(Message):
-    """Whether a downgrade is under way, and to what [3.6]."""
+    """Whether a downgrade is in progress, and its target version [3.6]."""
 
     enabled: bool = field(1, BOOL)
     targetVersion: str = field(2, STRING)
 
 
 class StatusRequest(Message):
-    """Ask a member how it is."""
+    """Get a member's status."""
 
 
 class StatusResponse(Message):
-    """Version, sizes in bytes, Raft's positions, and what is wrong."""
+    """A member's version, database sizes in bytes, Raft state and current errors."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     version: str = field(2, STRING)
-    dbSize: int = field(3, INT64)  # bytes of file
+    dbSize: int = field(3, INT64)  # size of the database file
     leader: int = field(4, UINT64)
     raftIndex: int = field(5, UINT64)
     raftTerm: int = field(6, UINT64)
@@ -122,25 +122,25 @@ class DefragmentRequest(Message):
 
 
 class DefragmentResponse(Message):
-    """Done."""
+    """Confirms that defragmentation has finished."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class MoveLeaderRequest(Message):
-    """Hand leadership to a member."""
+    """Transfer leadership to a member."""
 
     targetID: int = field(1, UINT64)
 
 
 class MoveLeaderResponse(Message):
-    """Done."""
+    """Confirms the leadership transfer."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
 
 
 class HashRequest(Message):
-    """Hash of the whole database (differs between members)."""
+    """Hash the whole database. The result differs between members."""
 
 
 class HashResponse(Message):
@@ -151,7 +151,7 @@ class HashResponse(Message):
 
 
 class HashKVRequest(Message):
-    """Hash of the keys up to a revision (equal on all members)."""
+    """Hash the key history up to a revision. The result is the same on all members."""
 
     revision: int = field(1, INT64)
 
@@ -166,11 +166,11 @@ class HashKVResponse(Message):
 
 
 class SnapshotRequest(Message):
-    """Send the database."""
+    """Stream a snapshot of the database."""
 
 
 class SnapshotResponse(Message):
-    """A piece of the database file."""
+    """One chunk of the database snapshot."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     remaining_bytes: int = field(2, UINT64)

@@ -1,6 +1,6 @@
-"""Membership in the replicated log (membershippb): attributes, cluster version, downgrade.
+"""Membership messages in the Raft log (membershippb): attributes, cluster version and downgrade.
 
-The member lists that clients see are ``cluster``.
+The member lists that clients see are defined in ``cluster``.
 
 Source: etcd's membership.proto.
 """
@@ -11,21 +11,21 @@ from petcd.wire.codec import BOOL, REPEATED, STRING, UINT64, Message, field
 
 
 class RaftAttributes(Message):
-    """What Raft must know of a member."""
+    """The member attributes that Raft needs."""
 
     peer_urls: list[str] = field(1, STRING, REPEATED)
     is_learner: bool = field(2, BOOL)
 
 
 class Attributes(Message):
-    """What a member says of itself once it runs."""
+    """The attributes that a member publishes after it starts."""
 
     name: str = field(1, STRING)
     client_urls: list[str] = field(2, STRING, REPEATED)
 
 
 class Member(Message):
-    """A member with both."""
+    """A member with its Raft attributes and its published attributes."""
 
     ID: int = field(1, UINT64)
     raft_attributes: RaftAttributes | None = field(2, RaftAttributes)
@@ -33,7 +33,7 @@ class Member(Message):
 
 
 class ClusterVersionSetRequest(Message):
-    """The cluster's version is now ``ver``."""
+    """Set the cluster version to ``ver``."""
 
     ver: str = field(1, STRING)
 
@@ -46,7 +46,7 @@ class ClusterMemberAttrSetRequest(Message):
 
 
 class DowngradeInfoSetRequest(Message):
-    """A downgrade to ``ver`` begins or ends."""
+    """Start or cancel a downgrade to ``ver``."""
 
     enabled: bool = field(1, BOOL)
     ver: str = field(2, STRING)

@@ -1,8 +1,10 @@
-"""Requests that make a queue for a name out of keys: what locks and elections are made of.
+"""Builds the KV requests for the waiter queue on which locks and elections are based.
 
-    name/<lease in hex>   a place: a key with that lease; the oldest key under name/ has the turn
+    name/<lease ID in hex>   a waiter key, attached to that lease
 
-Member and client queue up by the same requests, as etcd's clients do, so all stand in one line.
+The oldest key under ``name/`` holds the lock or the leadership. petcd's server and client send the
+same requests as etcd's clients, so all of them share one queue.
+
 Source: etcd 3.5.33, client/v3/concurrency.
 """
 
@@ -22,22 +24,22 @@ from petcd.wire.kv import (
 
 
 def places(name: bytes) -> tuple[bytes, bytes]:
-    """Key and range end of all places for a name."""
+    """Return the key and range end that cover all waiter keys for a name."""
     return name + b"/", name + b"0"
 
 
 def place_of(name: bytes, lease_id: int) -> bytes:
-    """The key of the place that a lease has."""
+    """Return the waiter key for a lease."""
     return name + f"/{lease_id:x}".encode()
 
 
 def created_at(key: bytes, revision: int) -> Compare:
-    """That a key has this create revision; 0: that it does not exist."""
+    """Build a comparison of the key's create revision. 0 tests that the key does not exist."""
     return Compare(key=key, target=CompareTarget.CREATE, create_revision=revision)
 
 
 def joining(put: PutRequest) -> TxnRequest:
-    """Put the key of a place, unless it is there: then it is shown."""
+    """Build a transaction that puts a waiter key, or reads the key if it already exists."""
     return TxnRequest(
         compare=[created_at(put.key, 0)],
         success=[RequestOp(request_put=put)],
@@ -46,7 +48,7 @@ def joining(put: PutRequest) -> TxnRequest:
 
 
 def joined_at(answer: TxnResponse) -> int:
-    """Since which revision the place is there, from the answer to `joining`."""
+    """Return the waiter key's create revision, given the response to the `joining` transaction."""
     if answer.succeeded:
         assert answer.header is not None
         return answer.header.revision
@@ -56,7 +58,7 @@ def joined_at(answer: TxnResponse) -> int:
 
 
 def place_before(name: bytes, revision: int, *, keys_only: bool = False) -> RangeRequest:
-    """The place that is next to one that is there since a revision."""
+    """Build a request for the waiter immediately ahead of the one created at ``revision``."""
     key, end = places(name)
     return RangeRequest(
         key=key,
@@ -70,7 +72,7 @@ def place_before(name: bytes, revision: int, *, keys_only: bool = False) -> Rang
 
 
 def first_place(name: bytes) -> RangeRequest:
-    """The place that has the turn."""
+    """Build a request for the oldest waiter key, which holds the lock or the leadership."""
     key, end = places(name)
     return RangeRequest(
         key=key, range_end=end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE

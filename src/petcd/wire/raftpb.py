@@ -1,12 +1,12 @@
-"""Raft's own messages (raftpb, proto2): log entries, hard state, snapshots, peer messages.
+"""Raft messages (raftpb, proto2): log entries, hard state, snapshots and peer messages.
 
-Numbers are always written, zero or not, and so is a message that etcd does not allow to be nil;
-here such a field may be None, which is written as the zero message.  ``bytes | None`` keeps Go's
-difference between nil (not written) and empty; petcd's own raft types have no nil, so code that
-translates passes ``data or None``.  Lists of numbers are not packed.
+Numeric fields are always written, even if zero, and so are the message fields that etcd declares as
+non-nullable. Such a message field may be None here, which is written as the zero message. ``bytes |
+None`` preserves Go's distinction between nil (not written) and empty. The types in ``petcd.raft``
+have no nil, so conversion code passes ``data or None``. Lists of numbers are not packed.
 
-Source: etcd's raft.proto of 3.5; ``Message.vote`` and ``responses`` are of raft 3.6 and stay
-inside a member.
+Source: raft.proto of etcd 3.5. ``Message.vote`` and ``Message.responses`` come from raft 3.6 and
+are never sent to another member.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from petcd.wire.codec import Message as WireMessage
 
 
 class EntryType(EnumType):
-    """What an entry's data is."""
+    """The type of a log entry's data."""
 
     EntryNormal = 0
     EntryConfChange = 1
@@ -62,7 +62,7 @@ class MessageType(EnumType):
 
 
 class ConfChangeType(EnumType):
-    """What happens to a node."""
+    """The operation that a configuration change performs on a node."""
 
     ConfChangeAddNode = 0
     ConfChangeRemoveNode = 1
@@ -88,7 +88,7 @@ class Entry(WireMessage):
 
 
 class ConfState(WireMessage):
-    """Who votes and who learns; two sets of voters while a change is joint."""
+    """The voters and learners. A joint configuration has two sets of voters."""
 
     voters: list[int] = field(1, UINT64, REPEATED)
     learners: list[int] = field(2, UINT64, REPEATED)
@@ -98,7 +98,7 @@ class ConfState(WireMessage):
 
 
 class SnapshotMetadata(WireMessage):
-    """The log position that a snapshot stands for."""
+    """The index, term and configuration of the last entry that a snapshot covers."""
 
     conf_state: ConfState | None = field(1, ConfState, ALWAYS)
     index: int = field(2, UINT64, ALWAYS)
@@ -106,14 +106,14 @@ class SnapshotMetadata(WireMessage):
 
 
 class Snapshot(WireMessage):
-    """A snapshot of the state machine; ``data`` may be elsewhere (etcd sends it beside)."""
+    """A snapshot of the state machine. etcd sends the database separately from ``data``."""
 
     data: bytes | None = field(1, BYTES, OPTIONAL)
     metadata: SnapshotMetadata | None = field(2, SnapshotMetadata, ALWAYS)
 
 
 class Message(WireMessage):
-    """Everything that Raft peers say to each other."""
+    """A message between Raft peers."""
 
     type: int = field(1, MessageType, ALWAYS)
     to: int = field(2, UINT64, ALWAYS)
@@ -132,7 +132,7 @@ class Message(WireMessage):
 
 
 class HardState(WireMessage):
-    """What must be on disk before a message that relies on it leaves."""
+    """The Raft state that must be persisted before any message that depends on it is sent."""
 
     term: int = field(1, UINT64, ALWAYS)
     vote: int = field(2, UINT64, ALWAYS)
@@ -149,7 +149,7 @@ class ConfChange(WireMessage):
 
 
 class ConfChangeSingle(WireMessage):
-    """One node of a ConfChangeV2."""
+    """The change to one node within a ConfChangeV2."""
 
     type: int = field(1, ConfChangeType, ALWAYS)
     node_id: int = field(2, UINT64, ALWAYS)

@@ -1,4 +1,4 @@
-"""Ends of key ranges.  A range is [key, end); end `\\0` means: to the last key."""
+r"""Range ends. A key range is [key, end), and an end of `\0` means no upper bound."""
 
 from __future__ import annotations
 

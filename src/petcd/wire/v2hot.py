@@ -1,8 +1,8 @@
-"""The v2 request that comes most, a plain set, encoded and read without a message object.
+"""A codec for the most common v2 request, a plain set, that creates no message object.
 
     ID | Method "PUT" | Path "/1/..." | Val | all other fields unset
 
-Equal, byte for byte, to what ``v2request.Request`` writes; tests compare the two.
+The output is byte for byte that of ``v2request.Request``; tests compare the two.
 """
 
 from __future__ import annotations
@@ -15,12 +15,12 @@ from petcd.wire.varint import VARINT_BYTES_MAX, read_varint, uvarint
 PREFIX: Final = b"/1"
 _METHOD: Final = b"\x12\x03PUT\x1a"
 _VALUE: Final = 0x22
-# Everything behind Val when nothing else is set.
+# The encoding of all fields after Val, when they are unset.
 _REST: Final = Request().encode().partition(b"\x22\x00")[2]
 
 
 def plain_set(request_id: int, path: bytes, value: bytes) -> bytes:
-    """An encoded Request that sets a file; `path` is the client's, without etcd's prefix."""
+    """Encode a Request that sets a key. `path` is the client's path, without the `/1` prefix."""
     return b"".join(
         (
             b"\x08",
@@ -38,12 +38,12 @@ def plain_set(request_id: int, path: bytes, value: bytes) -> bytes:
 
 
 def parse_plain_set(body: bytes) -> tuple[bytes, bytes] | None:
-    """(path, value) of what ``plain_set`` wrote; None: ``Request.decode`` must look at it."""
+    """Decode a plain set into (path, value). Return None if ``Request.decode`` is needed."""
     if not body.endswith(_REST) or body[0] != 0x08:
         return None
     try:
         pos = 2
-        while body[pos - 1] > 127:  # the ID
+        while body[pos - 1] > 127:  # skip the ID
             pos += 1
         if pos > 1 + VARINT_BYTES_MAX or body[pos : pos + 6] != _METHOD:
             return None

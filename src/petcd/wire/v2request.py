@@ -1,14 +1,16 @@
-"""etcdserverpb.Request: a request of the v2 API as it stands in the replicated log and old WALs.
+"""etcdserverpb.Request: a v2 API request as it appears in the Raft log and in old WALs.
 
-proto2: every field but the two optional ones is always written.  Go never checks that its
-strings are UTF-8, so bytes that are not survive as surrogates (see ``codec.RAW_STRING``).
+The message is proto2, and all fields except the two optional ones are always written. Go does not
+check that the strings are valid UTF-8, so invalid bytes are preserved as surrogates (see
+``codec.RAW_STRING``).
 
-An entry's data is either an InternalRaftRequest or, for the v2 API up to etcd 3.5, a bare Request
-(members publish their names and the cluster version that way too).  Nothing marks which: readers
-try the first and take the second when that fails.  It always fails, because no method's name is
-a message, and ``hot.parse_internal`` fails because it sees two requests in fields 2 and 3.
+An entry's data is either an InternalRaftRequest or a bare Request. Up to etcd 3.5, bare Requests
+carry v2 API calls, and members also use them to publish their names and the cluster version.
+Nothing marks the type, so a reader tries InternalRaftRequest first and falls back to Request. The
+first attempt always fails for a bare Request: the general codec fails because no method name is a
+valid message, and ``hot.parse_internal`` fails because it sees two requests, in fields 2 and 3.
 
-Source: etcd's etcdserver.proto; what etcd 3.5 does with an entry.
+Source: etcd's etcdserver.proto, and the way etcd 3.5 applies an entry.
 """
 
 from __future__ import annotations

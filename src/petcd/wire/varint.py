@@ -1,11 +1,11 @@
-"""Protocol Buffers' variable-length integers: seven bits a byte, low bits first, top bit = more.
+"""Protobuf varints: seven bits per byte, low bits first, with the top bit set if more bytes follow.
 
-The one place where ``DecodeError`` and the primitive operations live, so that the general codec
-and the hot codecs share them without importing each other.
+``DecodeError`` and the primitive operations are defined here so that the general codec and the hot
+codecs can share them without importing each other.
 
-Invariants: a varint has at most ten bytes; of the tenth only the lowest bit counts, whatever
-lies above 64 bits is dropped, as etcd's own decoder does.  Signed numbers travel as their
-64-bit two's complement.  Zigzag and fixed-width numbers do not occur in etcd's messages.
+A varint has at most ten bytes. Only the lowest bit of the tenth byte counts: as in etcd's decoder,
+bits beyond the 64th are dropped. Signed numbers are encoded as their 64-bit two's complement.
+etcd's messages use no zigzag or fixed-width numbers.
 
 Source: the Protocol Buffers encoding specification.
 """
@@ -22,19 +22,20 @@ SIGN_64: Final = 1 << 63
 # A varint carries 64 bits in groups of 7.  More bytes are an error in every implementation.
 VARINT_BYTES_MAX: Final = 10
 
-# Numbers are put together from their first groups, with the bit that says that more follows, and
-# an end of up to 14 bits, which is encoded when first needed. Counters so use few places of the
-# large table at a time, which stay in the processor's cache.
+# A varint is assembled from leading 7-bit groups with the continuation bit set (MORE) and a final
+# part of up to 14 bits, which is encoded on first use (_ends). A counter therefore touches only a
+# few entries of the large table at a time, and those stay in the CPU cache.
 MORE: Final = [bytes((group,)) for group in range(128, 256)]
 _ENDS: Final = 1 << 14
 _ends: Final = [b""] * _ENDS
-# What stands behind the first group of long numbers.  They are IDs mostly, which count up.
+# Cache of all bytes but the first for large numbers, which are mostly sequential IDs.
 _TOPS_MAX: Final = 256
 _tops: Final[dict[int, bytes]] = {}
 
 
 class DecodeError(ValueError):
-    """The bytes are not an encoded message; the text says why (for logs, not for clients)."""
+    """The bytes are not a valid message. The text gives the reason, for logs and not for clients.
+    """
 
 
 def uvarint(n: int) -> bytes:
@@ -64,7 +65,7 @@ def _encode_end(n: int) -> bytes:
 
 
 def _encode_top(n: int) -> bytes:
-    """All of a number but its first group."""
+    """Encode and cache all bytes of a number's varint except the first."""
     if n > MASK_64:
         raise ValueError(f"{n} does not fit into 64 bits")
     if len(_tops) >= _TOPS_MAX:
@@ -74,9 +75,9 @@ def _encode_top(n: int) -> bytes:
 
 
 def read_varint(data: bytes, pos: int) -> tuple[int, int]:
-    """Read the varint at ``pos``: its value (0 <= value < 2**64) and the position behind it.
+    """Read the varint at ``pos``. Return its value (0 <= value < 2**64) and the next position.
 
-    Raises IndexError when ``data`` ends inside the varint, DecodeError when it is too long.
+    Raises IndexError if ``data`` ends inside the varint, and DecodeError if the varint is too long.
     """
     byte = data[pos]
     if byte < 128:

@@ -1,10 +1,10 @@
-"""Writing and reading messages by walking their tables; `codec` declares the messages.
+"""The table-driven encoder and decoder for the messages that `codec` declares.
 
-A table tells of each field its attribute, kind, mode and tag.  A message is any object with these
-attributes; its class has ``_tables`` (None before it is first used) and ``tables()``, which makes
-them.  See `codec` for what the modes mean and for what decoding accepts.
+A table lists each field's attribute name, kind, mode and tag. A message is any object with those
+attributes. Its class must have ``_tables`` (None until first use) and ``tables()``, which builds
+the tables. The `codec` docstring explains the modes and what the decoder accepts.
 
-No tricks in here, so that mypyc can compile the file.
+The module avoids dynamic features so that mypyc can compile it.
 
 Source: the Protocol Buffers encoding specification.
 """
@@ -17,9 +17,9 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Any, Final
 
-# Messages inside messages (and groups inside groups) before decoding gives up: 149 transactions
-# inside each other.  Members of etcd put up to 128 into the log (``--max-txn-ops``), and have no
-# limit of their own; CPython's stack would end at about 900.
+# Maximum nesting depth of messages (and of groups), which allows 149 nested transactions. etcd
+# members put up to 128 levels into the log (``--max-txn-ops``) and have no depth limit of their
+# own. CPython's stack would overflow at a depth of about 900.
 MESSAGE_DEPTH_MAX: Final = 300
 FIELD_NUMBER_MAX: Final = (1 << 29) - 1
 
@@ -34,10 +34,11 @@ BYTES: Final = 6
 STRING: Final = 7
 RAW_STRING: Final = 8
 MESSAGE: Final = 9
-# RAW_STRING: a string that no member of etcd checks: bytes that are not UTF-8 survive as
-# surrogates (PEP 383), so that no entry of a foreign log is refused or changed.
-# The kinds below BYTES are varints, BYTES and those above have a length.  Internally a run of
-# packed numbers is a kind too: RUN + the numbers' kind.
+# RAW_STRING is a string that etcd does not validate. Invalid UTF-8 bytes are preserved as
+# surrogates (PEP 383), so that no entry written by etcd is rejected or altered.
+#
+# Kinds below BYTES are varints; BYTES and above are length-delimited. Internally, a packed list is
+# also a kind: RUN plus the kind of its numbers.
 RUN: Final = 16
 
 # Modes of fields.
@@ -57,27 +58,27 @@ FIXED32: Final = 5
 
 
 class Tables:
-    """What encoding and decoding a class needs."""
+    """The tables needed to encode and decode one message class."""
 
     __slots__ = ("by_tag", "lists", "numbers", "plain", "rows")
 
     def __init__(self, plain: list[tuple[str, Any]], lists: list[str], numbers: set[int]) -> None:
         self.plain = plain
-        """Attribute and default of each field that is no list."""
+        """(attribute, default) of each non-repeated field."""
         self.lists = lists
-        """Attributes of the others."""
+        """The attribute names of the repeated fields."""
         self.numbers = numbers
         self.rows: list[tuple[str, int, int, bytes, bytes]] = []
-        """For writing, in order: attribute, kind, mode, tag, the zero of an ALWAYS message."""
+        """In encoding order: (attribute, kind, mode, tag, encoded zero of an ALWAYS message)."""
         self.by_tag: dict[int, tuple[str, int, int, Any, tuple[str, ...]]] = {}
-        """For reading: tag -> attribute, kind, mode, message class, other members of the oneof."""
+        """For decoding: tag -> (attribute, kind, mode, message class, other oneof members)."""
 
 
 # ---------------------------------------------------------------- writing
 
 
 def encode(message: Any, tables: Tables) -> bytes:
-    """The message's bytes.  ValueError when a number does not fit its field."""
+    """Encode a message. Raises ValueError if a number is out of range for its field."""
     out: list[bytes] = []
     for name, kind, mode, tag, zero in tables.rows:
         value = getattr(message, name)
@@ -101,7 +102,7 @@ def encode(message: Any, tables: Tables) -> bytes:
 
 
 def _number(kind: int, value: int) -> bytes:
-    """A number as a varint; negative ones as 64-bit two's complement."""
+    """Encode a number as a varint, using 64-bit two's complement if it is negative."""
     low, high = _LIMITS[kind]
     if low <= value <= high:
         return uvarint(value & MASK_64)
@@ -142,7 +143,7 @@ def _write_length(out: list[bytes], tag: bytes, body: bytes) -> None:
 
 
 def blank(cls: Any, tables: Tables) -> Any:
-    """``cls()``, faster."""
+    """Create a message with default values, faster than ``cls()``."""
     message = cls.__new__(cls)
     for name, zero in tables.plain:
         setattr(message, name, zero)
@@ -152,7 +153,7 @@ def blank(cls: Any, tables: Tables) -> Any:
 
 
 def decode(cls: Any, tables: Tables, data: bytes) -> Any:
-    """Parse a whole message; DecodeError when ``data`` is not one."""
+    """Decode a complete message. Raises DecodeError if ``data`` is malformed."""
     message = blank(cls, tables)
     try:
         merge(message, tables, data, 0, len(data), MESSAGE_DEPTH_MAX)
@@ -166,7 +167,7 @@ def decode(cls: Any, tables: Tables, data: bytes) -> Any:
 def merge(message: Any, tables: Tables, data: bytes, pos: int, end: int, depth: int) -> None:
     """Read the fields in ``data[pos:end]`` into ``message``.
 
-    A varint may run over ``end`` into the bytes that follow; the check behind the loop refuses it.
+    A varint may run past ``end`` into the following bytes. The check after the loop rejects that.
     """
     by_tag = tables.by_tag
     while pos < end:
@@ -214,9 +215,9 @@ def merge(message: Any, tables: Tables, data: bytes, pos: int, end: int, depth: 
 
 
 def _from_varint(kind: int, number: int) -> Any:
-    """What an unsigned 64-bit number means in a field of this kind (excess bits are dropped).
+    """Convert an unsigned 64-bit number to a value of the field's kind, dropping excess bits.
 
-    Any: compiled, a function of ints would make ints of bools.
+    The return type is Any because compiled code would convert bools to ints if it were int.
     """
     if kind == BOOL:
         return number != 0
@@ -235,19 +236,19 @@ def _to_str(kind: int, data: bytes) -> str:
 
 
 def text_bytes(text: str) -> bytes:
-    """What stands for a RAW_STRING on the wire and in the database; ``str.encode`` refuses some."""
+    """Encode a RAW_STRING for the wire or the database. ``str.encode`` would reject surrogates."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def bytes_text(data: bytes) -> str:
-    """Inverse of `text_bytes`."""
+    """Decode a RAW_STRING, preserving invalid UTF-8 bytes as surrogates."""
     return data.decode("utf-8", "surrogateescape")
 
 
 def _read_message(
     parent: Any, name: str, mode: int, target: Any, data: bytes, pos: int, stop: int, depth: int
 ) -> Any:
-    """Read a sub-message, into the one that is there already if the field came before."""
+    """Read a sub-message, merging it into the existing value if the field occurred before."""
     if depth <= 1:
         raise DecodeError(f"messages nested deeper than {MESSAGE_DEPTH_MAX}")
     tables: Tables | None = target._tables
@@ -279,9 +280,9 @@ def _skip_unknown(message: Any, tables: Tables, data: bytes, pos: int, end: int,
 
 
 def skip_field(data: bytes, pos: int, end: int, tag: int) -> int:
-    """The position behind the field whose tag was read just before ``pos``.
+    """Skip the field whose tag ends at ``pos``, and return the position after the field.
 
-    Raises DecodeError (or IndexError at the end of ``data``) when it is malformed.
+    Raises DecodeError if the field is malformed, or IndexError if ``data`` ends too early.
     """
     open_groups: list[int] = []
     while True:

@@ -1,6 +1,6 @@
-"""What stands in the frames of a WAL file (walpb, proto2).
+"""The records inside the frames of a WAL file (walpb, proto2).
 
-The frames, the CRC chain and the meaning of the record types belong to the WAL itself.
+The WAL modules in ``storage`` define the framing, the CRC chain and the record types.
 
 Source: etcd's record.proto.
 """
@@ -12,7 +12,7 @@ from petcd.wire.raftpb import ConfState
 
 
 class Record(Message):
-    """One record: a type, the running CRC-32C, and data that the type explains."""
+    """One WAL record: its type, the running CRC-32C, and data whose format depends on the type."""
 
     type: int = field(1, INT64, ALWAYS)
     crc: int = field(2, UINT32, ALWAYS)
@@ -20,7 +20,7 @@ class Record(Message):
 
 
 class Snapshot(Message):
-    """Data of a snapshot record: the log up to here is in a snapshot."""
+    """The data of a snapshot record: a snapshot covers the log up to this index and term."""
 
     index: int = field(1, UINT64, ALWAYS)
     term: int = field(2, UINT64, ALWAYS)

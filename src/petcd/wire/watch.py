@@ -1,4 +1,4 @@
-"""The Watch service: one stream carries many watches, told apart by ``watch_id``.
+"""Messages of the Watch service. One stream multiplexes many watches by ``watch_id``.
 
 Source: etcd's rpc.proto.
 """
@@ -11,7 +11,7 @@ from petcd.wire.kv import Event
 
 
 class FilterType(EnumType):
-    """Kinds of events that a watch does not want."""
+    """Event types that a watch filters out."""
 
     NOPUT = 0
     NODELETE = 1
@@ -31,7 +31,7 @@ class WatchCreateRequest(Message):
 
 
 class WatchCancelRequest(Message):
-    """Stop one watch."""
+    """Cancel one watch."""
 
     watch_id: int = field(1, INT64)
 
@@ -51,13 +51,13 @@ class WatchRequest(Message):
 
 
 class WatchResponse(Message):
-    """Created, cancelled, progress or events."""
+    """A batch of events, a progress notification, or a notice of creation or cancellation."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     watch_id: int = field(2, INT64)
     created: bool = field(3, BOOL)
     canceled: bool = field(4, BOOL)
-    compact_revision: int = field(5, INT64)  # set when cancelled because history is gone
+    compact_revision: int = field(5, INT64)  # set if the watch was cancelled by a compaction
     cancel_reason: str = field(6, STRING)
-    fragment: bool = field(7, BOOL)  # more of this revision follows
+    fragment: bool = field(7, BOOL)  # more fragments of this response follow
     events: list[Event] = field(11, Event, REPEATED)
