@@ -1,7 +1,7 @@
-"""What the state machines see of the backend: buckets of rows, sorted by key.
+"""The state machines' interface to the backend: buckets of rows, sorted by key.
 
-Reads see every earlier write, committed or not. What the room `storage` has beyond this (commits,
-views, files) is the server's business.
+Reads see all earlier writes, whether committed or not. Only the server uses the other features of
+the `storage` package (commits, read views and files).
 """
 
 from __future__ import annotations
@@ -11,59 +11,61 @@ from typing import Final, Protocol
 
 Row = tuple[bytes, bytes]
 
-# Rows that a scan reads at a time; between two chunks other calls may come in.
+# Rows that a scan reads at a time. Other calls may run between two chunks.
 CHUNK_ROWS: Final = 1000
 
 
 class Lookup(Protocol):
-    """Single values."""
+    """Read access to single rows."""
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """The value, written or pending; None when there is none."""
+        """Return the key's committed or pending value, or None if there is none."""
         ...
 
 
 class Rows(Protocol):
-    """Rows in order: of a backend, or of a view of one."""
+    """Ordered scans over a backend or over a read view of a backend."""
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
-        """The rows with ``start <= key < end`` in order; `end` None means to the last."""
+        """Yield the rows with ``start <= key < end`` in order. `end` None means no upper bound."""
         ...
 
     def scan_chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
     ) -> Iterator[list[Row]]:
-        """The same in slices of up to `rows` rows: the fast way through a million.
+        """Scan in chunks of up to `rows` rows, which is faster than `scan` for large ranges.
 
-        However long the values are, a slice has a few MiB at most; see `petcd.slices`.
-        The iterator may be kept over writes; it need not show those below where it stands.
+        A chunk holds at most a few MiB, however large the values are (see `petcd.slices`). The
+        iterator remains valid across writes, but may miss writes to keys that it has already
+        passed.
         """
         ...
 
 
 class Buckets(Lookup, Rows, Protocol):
-    """All of it, to read and write."""
+    """Full read and write access to the backend."""
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
-        """Set a value; the key is not empty."""
+        """Set a key's value. The key must not be empty."""
         ...
 
     def put_rising(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
-        """``put`` of at least one row; each key is above the one before."""
+        """Put one or more rows whose keys are in strictly ascending order."""
         ...
 
     def delete(self, bucket: bytes, key: bytes) -> None:
-        """Remove a key; one that is not there is no error."""
+        """Delete a key. Deleting a missing key is not an error."""
         ...
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
-        """The rows with ``start <= key < end`` in order, pending ones included.
+        """Yield the rows with ``start <= key < end`` in order, including pending writes.
 
-        `end` None means to the last, `limit` 0 means all.  The iterator may be kept over later
-        calls: it reads ahead in chunks and sees later writes that lie beyond its chunk.
+        `end` None means no upper bound, and `limit` 0 means no limit. The iterator remains valid
+        across other calls. It reads ahead in chunks, and sees later writes that are beyond its
+        current chunk.
         """
         ...
 
     def size_in_use(self) -> int:
-        """Bytes of the pages in use as of the last commit, plus an estimate of what is pending."""
+        """Return the bytes in use at the last commit, plus an estimate for pending writes."""
         ...

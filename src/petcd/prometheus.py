@@ -1,12 +1,13 @@
-"""Metrics, and the text as which Prometheus reads them (version 0.0.4).
+"""Metric types and their encoding in the Prometheus text format (version 0.0.4).
 
     # HELP etcd_server_is_leader Whether or not this member is a leader. 1 if is, 0 otherwise.
     # TYPE etcd_server_is_leader gauge
     etcd_server_is_leader 1
 
-A scrape is made on the loop that serves the clients, so it has to be quick: a line costs about a
-microsecond here, a fifth of what prometheus_client takes with its objects.
-Source: Prometheus' exposition formats; numbers look as Go's client prints them.
+A scrape runs on the event loop that serves clients, so it must be fast. This module takes about a
+microsecond per line, a fifth of the time that prometheus_client takes.
+
+Source: the Prometheus exposition formats. Numbers are formatted as by the Go client.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ _EXACT_FLOAT_MAX = 1e15
 
 
 class Histogram:
-    """Counts of amounts, mostly seconds, by upper bound; the last one is of all above."""
+    """Counts observations, usually seconds, per bucket. The last count is the +Inf bucket."""
 
     __slots__ = ("bounds", "counts", "sum")
 
@@ -31,16 +32,17 @@ class Histogram:
         self.sum = 0.0
 
     def observe(self, amount: float) -> None:
-        """Count one."""
+        """Record one observation."""
         self.counts[bisect_left(self.bounds, amount)] += 1
         self.sum += amount
 
 
 @dataclass(frozen=True, slots=True)
 class Family:
-    """One metric: `kind` is counter, gauge or histogram; a sample is its labels' values and value.
+    """A metric family. `kind` is counter, gauge or histogram; a sample is (label values, value).
 
-    Names, help texts and labels are etcd's to the letter: dashboards and alert rules know them.
+    Names, help texts and labels match etcd's exactly, because dashboards and alert rules rely on
+    them.
     """
 
     name: str
@@ -51,7 +53,7 @@ class Family:
 
 
 def text_of(families: Iterable[Family]) -> bytes:
-    """The families one after the other; one without samples is left out."""
+    """Encode metric families in the text format, omitting those without samples."""
     lines: list[str] = []
     for family in families:
         if family.samples:
@@ -64,7 +66,7 @@ def text_of(families: Iterable[Family]) -> bytes:
 
 def _add_samples(lines: list[str], family: Family) -> None:
     name, labels = family.name, family.labels
-    order = sorted(range(len(labels)), key=labels.__getitem__)  # as Go's client writes them
+    order = sorted(range(len(labels)), key=labels.__getitem__)  # sorted by name, as in Go
     for values, value in family.samples:
         pairs = ",".join([f'{labels[i]}="{_escaped_value(values[i])}"' for i in order])
         if isinstance(value, Histogram):
@@ -85,7 +87,7 @@ def _add_histogram(lines: list[str], name: str, pairs: str, histogram: Histogram
 
 
 def number(value: float) -> str:
-    """As Go prints it: 1, 0.001, 1.048576e+06, +Inf."""
+    """Format a number as Go does: 1, 0.001, 1.048576e+06, +Inf."""
     if isinstance(value, int):
         return str(value)
     if value in (inf, -inf):

@@ -1,12 +1,14 @@
-"""How much is done in one go, before others have their turn: so many rows, and so many bytes.
+"""Time slices: how much work a long operation does before it yields to the event loop.
 
-What a row costs beside its bytes differs from one kind of work to the next, and so does the number
-of rows in a slice. The bytes are the same everywhere: to read, copy and send a MiB takes about a
-millisecond, and what is read is in memory. A slice ends with the row that fills it, so rows of any
-length get through; the largest there are (1.5 MiB by default) go alone.
+A time slice is limited by a number of rows and a number of bytes. The row limit depends on the
+operation, because the cost per row varies. The byte limit is the same for all operations: reading,
+copying and sending one MiB takes about a millisecond, and the data read occupies memory. A slice
+ends with the row that fills it, so a row of any size makes progress. The largest rows (1.5 MiB by
+default) fill a slice on their own.
 
-What has slices is a generator, or a method `..._step` that says whether there is more: then
-`tests/unit/test_slices.py` finds it and asks for a row in its table, which counts what slices cost.
+Write a time-sliced operation as a generator, or as a `..._step` method that returns whether work
+remains. `tests/unit/test_slices.py` finds such functions and requires an entry for each in its
+table, which measures the cost of their slices.
 """
 
 from collections.abc import Iterator
@@ -18,8 +20,7 @@ Row = tuple[bytes, bytes]
 
 
 def take_slice(rows: Iterator[Row], rows_max: int) -> tuple[list[Row], bool]:
-    """The next of `rows`, pairs of key and value, that make a slice; and whether it is full, so
-    that there may be more."""
+    """Take one slice of (key, value) rows. Also return whether it is full, so more may follow."""
     taken: list[Row] = []
     left = SLICE_BYTES
     for row in rows:

@@ -1,7 +1,8 @@
-"""The two version numbers petcd speaks of.
+"""The version numbers that petcd reports.
 
-`PETCD_VERSION` is our own. `ETCD_VERSION` is the level of etcd whose behaviour we match and
-which `/version` and Maintenance.Status report, because clients choose features by it.
+`PETCD_VERSION` is petcd's own version. `ETCD_VERSION` is the etcd version whose behaviour petcd
+matches. `/version` and Maintenance.Status report `ETCD_VERSION`, because clients use it to detect
+features.
 """
 
 PETCD_VERSION = "0.1.0"

@@ -1,9 +1,9 @@
-"""The cluster: who is a member, who was removed, and at which version the members agree.
+"""Cluster membership: the current members, the removed members and the cluster version.
 
-A replicated state machine like the store: it changes only while a log entry is applied, and it
-keeps itself in the backend, so that membership and applied index are saved in one transaction.
-It does not decide whether a change is wise (the server's strict check does) and opens no
-connection.
+Like the store, membership is a replicated state machine that changes only when a log entry is
+applied. It is stored in the backend, so that it is saved in the same transaction as the applied
+index. The server runs the strict reconfiguration check (`quorum_check`) before it proposes a
+change. This package opens no connections.
 """
 
 from petcd.cluster.ids import cluster_id, format_id, member_id, parse_id

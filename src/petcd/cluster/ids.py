@@ -1,7 +1,7 @@
-"""Member and cluster ids, computed as etcd computes them.
+"""Member IDs and cluster IDs, computed in the same way as in etcd.
 
-Both are the first eight bytes, big endian, of a SHA-1. Members of one cluster must compute the
-same ids from the same `--initial-cluster`, so the rule is part of the protocol.
+Both are the first eight bytes, big endian, of a SHA-1 hash. All members of a cluster must compute
+the same IDs from the same `--initial-cluster`, so the algorithm is part of the protocol.
 """
 
 import hashlib
@@ -13,10 +13,10 @@ def _first_eight_bytes(data: bytes) -> int:
 
 
 def member_id(peer_urls: Iterable[str], token: str, added_unix_s: int | None = None) -> int:
-    """Id of the member with these peer URLs in the cluster with this token.
+    """Compute a member's ID from its peer URLs and the cluster token.
 
-    `added_unix_s` is given only for members added at run time, so that a member which comes
-    back with the same URLs is a different one.
+    `added_unix_s` is passed only for members that are added at run time, so that a member that is
+    re-added with the same URLs gets a new ID.
     """
     text = "".join(sorted(peer_urls)) + token
     if added_unix_s is not None:
@@ -25,17 +25,17 @@ def member_id(peer_urls: Iterable[str], token: str, added_unix_s: int | None = N
 
 
 def cluster_id(member_ids: Iterable[int]) -> int:
-    """Id of a new cluster with these first members."""
+    """Compute a new cluster's ID from the IDs of its initial members."""
     return _first_eight_bytes(b"".join(i.to_bytes(8, "big") for i in sorted(member_ids)))
 
 
 def format_id(number: int) -> str:
-    """An id as etcd shows it: lower-case hexadecimal without padding."""
+    """Format an ID as etcd does: lowercase hexadecimal without padding."""
     return f"{number:x}"
 
 
 def parse_id(text: str) -> int:
-    """The inverse of `format_id`; raises ValueError on anything else than 64-bit hexadecimal."""
+    """Parse a hexadecimal ID. Raises ValueError unless it is an unsigned 64-bit number."""
     number = int(text, 16)
     if not 0 <= number < 1 << 64:
         raise ValueError(f"id out of range: {text}")

@@ -1,14 +1,17 @@
-"""What members say they are, and what follows for the writes of API 2.
+"""The implementation that each member runs (its "kind"), and whether v2 writes are allowed.
 
-    "0.1.0+1"   petcd, and the level of what members do for each other; without "+" it is 0
+Each member publishes its kind:
+
+    "0.1.0+1"   petcd, with its version and feature level; without "+", the level is 0
     ""          etcd
-    (nothing)   not heard of: it was added and has not started, and may turn out to be either
+    (absent)    unknown: the member was added but has not started, and may be petcd or etcd
 
-Members of etcd keep the data of API 2 apart, so they must not get its entries. From level 1 on a
-leader withholds them from members that it has not heard of (`server.v2_entries`). So these may be
-there while API 2 is written to, as long as the others are enough to decide. Where one of them is
-needed, an entry that it may not get would stop the cluster: API 2's writes then wait, as all others
-do, until it starts.
+etcd members store v2 data separately from v3 data, so they must not receive petcd's v2 entries.
+From level 1 on, a leader withholds v2 entries from members of unknown kind (`server.v2_entries`).
+v2 writes are therefore allowed while such members exist, as long as the other members form a
+quorum. If the quorum needs a member of unknown kind, an entry that this member must not receive
+would block the cluster. In that case v2 writes wait until the member starts, as all other writes
+do.
 """
 
 from __future__ import annotations
@@ -18,9 +21,11 @@ from typing import Protocol
 
 from petcd.cluster.ids import format_id
 
-# Level 1: withholds entries of API 2 from members it has not heard of; has a note for each revision
-# in which API 2 made directories.
-# Level 2: asks for the rights of users when it applies an entry.
+# Feature levels:
+#
+# * Level 1 withholds v2 entries from members of unknown kind, and stores a note for each revision
+#   in which the v2 API created directories.
+# * Level 2 checks the user's permissions when it applies an entry.
 LEVEL = 2
 
 OPEN, WAITING, REFUSED = range(3)
@@ -29,7 +34,7 @@ KIND_PREFIX = b"petcd/"
 
 
 class Known(Protocol):
-    """What is looked at of a member."""
+    """The attributes of a member that `v2_writes` needs."""
 
     @property
     def id(self) -> int: ...
@@ -42,25 +47,26 @@ class Known(Protocol):
 
 
 def kind_of_petcd(version: str) -> str:
-    """What a member of this version says."""
+    """Return the kind that a petcd member of this version publishes."""
     return f"{version}+{LEVEL}"
 
 
 def level_of(kind: str) -> int:
-    """The level in what a member said; 0 for earlier versions and for etcd."""
+    """Return a kind's feature level, which is 0 for etcd and for petcd versions without levels."""
     level = kind.partition("+")[2]
     return int(level) if level.isdecimal() else 0
 
 
 def kind_key(member_id: int) -> bytes:
-    """Where the bucket `cluster` holds what a member said."""
+    """Return the key under which the `cluster` bucket stores a member's kind."""
     return KIND_PREFIX + format_id(member_id).encode()
 
 
 def v2_writes(members: Iterable[Known], kinds: Mapping[int, str]) -> int:
-    """Whether API 2 may write: OPEN, WAITING (for a member to start) or REFUSED.
+    """Return the state of v2 writes: OPEN, WAITING (for a member to start) or REFUSED.
 
-    A member with client URLs has published them: if its kind is not known, the list came from etcd.
+    A member that has client URLs has published its attributes. If it has no kind, the member list
+    came from etcd, so the member counts as an etcd member.
     """
     unheard, said, voters, deciding = 0, [], 0, 0
     for member in members:

@@ -1,14 +1,16 @@
-"""The list of members as a replicated state machine.
+"""The member list, as a replicated state machine.
 
-    bucket `members`          key: id in hexadecimal, value: JSON {"id", "peerURLs", "name", ...}
-    bucket `members_removed`  key: id in hexadecimal, value: "removed"
+    bucket `members`          key: ID in hexadecimal, value: JSON {"id", "peerURLs", "name", ...}
+    bucket `members_removed`  key: ID in hexadecimal, value: "removed"
     bucket `cluster`          key: "clusterVersion", value: "3.5.0"
-                              keys of our own, that etcd does not look at:
-                              "petcd/" and an id: what the member said it is, "" for etcd
+                              key: "petcd/" + ID, value: the member's kind, "" for etcd
+                              (petcd's own keys, which etcd ignores)
 
-Invariants: an id once removed never comes back; a member is in exactly one of the two buckets;
-what the backend holds equals what is in memory. The JSON is etcd's, so that a snapshot taken
-here can be restored there. Source: etcd's `members` bucket as of 3.5.
+Invariants: a removed ID is never reused. Each ID is in exactly one of `members` and
+`members_removed`. The backend always matches the state in memory. The JSON format is etcd's, so
+that etcd can restore a petcd snapshot.
+
+Source: the `members` bucket of etcd 3.5.
 """
 
 import json
@@ -28,7 +30,7 @@ REMOVED_VALUE = b"removed"
 
 @dataclass(frozen=True, slots=True)
 class MemberInfo:
-    """One member: identity, where peers reach it, and what it published about itself."""
+    """One member: its ID, its peer URLs and the attributes that it has published."""
 
     id: int
     peer_urls: tuple[str, ...]
@@ -38,11 +40,11 @@ class MemberInfo:
 
     @property
     def is_started(self) -> bool:
-        """A member publishes its name with its first entry; until then it never ran."""
+        """Whether the member has ever started. A member publishes its name in its first entry."""
         return bool(self.name)
 
     def to_json(self) -> bytes:
-        """etcd's JSON form: zero fields left out, field order as etcd writes it."""
+        """Encode as etcd's JSON, with etcd's field order and without empty fields."""
         fields: dict[str, object] = {"id": self.id, "peerURLs": list(self.peer_urls)}
         if self.is_learner:
             fields["isLearner"] = True
@@ -54,7 +56,7 @@ class MemberInfo:
 
     @classmethod
     def from_json(cls, data: bytes) -> "MemberInfo":
-        """Inverse of `to_json`; raises ValueError when the fields are missing or of other types."""
+        """Decode etcd's JSON. Raises ValueError unless it is an object with an integer ID."""
         fields = json.loads(data)
         if not isinstance(fields, dict) or not isinstance(fields.get("id"), int):
             raise ValueError("member record without id")
@@ -68,18 +70,18 @@ class MemberInfo:
 
 
 def promotion(member_id: int) -> bytes:
-    """etcd's JSON of the change that makes a learner a voter."""
+    """Encode the JSON of etcd's change that promotes a learner to a voter."""
     fields = {"id": member_id, "peerURLs": None, "isPromote": True}
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def is_promotion(data: bytes) -> bool:
-    """Whether the JSON of a member that is added is a `promotion` of one that is there."""
+    """Return whether the JSON of an add-member change is a promotion of an existing learner."""
     return bool(json.loads(data).get("isPromote"))
 
 
 class ChangeRefused(Exception):
-    """A membership change that the state machine does not accept; `member_id` names whom."""
+    """The state machine rejected a membership change that concerns `member_id`."""
 
     def __init__(self, member_id: int, reason: str) -> None:
         super().__init__(f"member {format_id(member_id)}: {reason}")
@@ -87,19 +89,19 @@ class ChangeRefused(Exception):
 
 
 class MemberKnown(ChangeRefused):
-    """The id is already a member."""
+    """A member with this ID already exists."""
 
 
 class MemberUnknown(ChangeRefused):
-    """The id is no member, or was removed."""
+    """No member has this ID, or the member was removed."""
 
 
 class LastVoter(ChangeRefused):
-    """Nobody would be left to decide."""
+    """The change would remove the last voter."""
 
 
 class PeerUrlKnown(ChangeRefused):
-    """Another member has one of the peer URLs."""
+    """Another member already uses one of the peer URLs."""
 
 
 class NotALearner(ChangeRefused):
@@ -107,26 +109,26 @@ class NotALearner(ChangeRefused):
 
 
 class TooManyLearners(ChangeRefused):
-    """There are as many learners as there may be."""
+    """The cluster already has the maximum number of learners."""
 
 
 class Membership:
-    """Members of one cluster. Change methods assume a check by the matching `check_*` first."""
+    """The members of a cluster. Call the matching `check_*` method before each change."""
 
     def __init__(
         self, *, backend: Buckets, cluster_id: int, local_id: int, learners_max: int = 1
     ) -> None:
-        """`learners_max` must be the same on every member: it decides what is applied."""
+        """`learners_max` must be equal on all members, because it decides which changes apply."""
         self._backend = backend
         self.cluster_id = cluster_id
         self.local_id = local_id
         self.version: str | None = None
-        # Whether no member is, or may be, one of etcd, which keeps the data of v2 apart.
+        # Whether every member is known to run petcd. etcd members store v2 data separately.
         self.is_all_petcd = True
-        # Whether a member has said that it is one of etcd.
+        # Whether any member has published that it runs etcd.
         self.has_etcd = False
         self.v2_writes = OPEN  # see `kinds`
-        # Counts changes of the list, for whoever follows it.
+        # Incremented on every change of the member list, so that callers can detect changes.
         self.changes = 0
         self._learners_max = learners_max
         self._members: dict[int, MemberInfo] = {}
@@ -151,7 +153,7 @@ class Membership:
         self.version = version.decode() if version is not None else None
 
     def members(self) -> list[MemberInfo]:
-        """All members, by id."""
+        """Return all members, sorted by ID."""
         return [self._members[i] for i in sorted(self._members)]
 
     def get(self, member_id: int) -> MemberInfo | None:
@@ -164,18 +166,21 @@ class Membership:
 
     @property
     def local(self) -> MemberInfo | None:
-        """This member's own record; None once removed or before the first entry is applied."""
+        """This member's own record, or None after its removal or before it has been added."""
         return self._members.get(self.local_id)
 
     def _look_at_kinds(self) -> None:
-        """One of whom nothing is known may be of etcd: it has not started, or the list came with a
-        snapshot of etcd."""
+        """Recompute the flags that depend on the members' kinds.
+
+        A member of unknown kind may run etcd: either it has not started, or the member list came
+        from an etcd snapshot.
+        """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
         self.v2_writes = v2_writes(self._members.values(), self._kinds)
 
     def kind_of(self, member_id: int) -> str | None:
-        """What a member said it is, see `kinds`; None when it has said nothing."""
+        """Return the kind that a member has published (see `kinds`), or None if unknown."""
         return self._kinds.get(member_id)
 
     # -- checks -------------------------------------------------------------------------------
@@ -191,21 +196,24 @@ class Membership:
             raise TooManyLearners(member.id, f"{learners} learners are the limit")
 
     def check_promote(self, member_id: int) -> None:
-        """Raise ChangeRefused unless the id is a learner."""
+        """Raise ChangeRefused unless the member is a learner."""
         self._check_known(member_id)
         if not self._members[member_id].is_learner:
             raise NotALearner(member_id, "not a learner")
 
     def check_remove(self, member_id: int) -> None:
-        """Raise ChangeRefused unless the id is a member, and not the last voter: no configuration
-        is without. The check of the quorum before the proposal may be off, or too early."""
+        """Raise ChangeRefused if the member is unknown or is the last voter.
+
+        A Raft configuration needs at least one voter. The quorum check before the proposal is not
+        enough, because it may be disabled or out of date.
+        """
         self._check_known(member_id)
         voters = [known.id for known in self._members.values() if not known.is_learner]
         if voters == [member_id]:
             raise LastVoter(member_id, "the last voter")
 
     def check_update(self, member_id: int, peer_urls: Iterable[str]) -> None:
-        """Raise ChangeRefused when the id is unknown or a URL belongs to another member."""
+        """Raise ChangeRefused if the ID is unknown or another member uses one of the URLs."""
         self._check_known(member_id)
         self._check_urls_free(peer_urls, member_id)
 
@@ -227,15 +235,15 @@ class Membership:
     # -- changes ------------------------------------------------------------------------------
 
     def add(self, member: MemberInfo) -> None:
-        """Add a member or learner."""
+        """Add a voter or a learner."""
         self._put(member)
 
     def promote(self, member_id: int) -> None:
-        """Make a learner a voter."""
+        """Promote a learner to a voter."""
         self._put(replace(self._members[member_id], is_learner=False))
 
     def remove(self, member_id: int) -> None:
-        """Remove a member and remember its id for ever."""
+        """Remove a member and permanently record its ID as removed."""
         key = format_id(member_id).encode()
         self._members.pop(member_id, None)
         self._removed.add(member_id)
@@ -253,9 +261,9 @@ class Membership:
     def publish(
         self, member_id: int, name: str, client_urls: Iterable[str], petcd_version: str = ""
     ) -> None:
-        """Record what a member says of itself; an entry of a removed member is ignored.
+        """Record the attributes that a member publishes. A removed member is ignored.
 
-        `petcd_version` is empty for a member of etcd.
+        `petcd_version` is empty for an etcd member.
         """
         known = self._members.get(member_id)
         if known is not None:
@@ -263,7 +271,7 @@ class Membership:
             self._set_kind(member_id, petcd_version)
 
     def set_version(self, version: str) -> None:
-        """Record the version all members agreed on, such as "3.5.0"."""
+        """Record the cluster version, such as "3.5.0"."""
         self.version = version
         self._backend.put(CLUSTER, CLUSTER_VERSION_KEY, version.encode())
 

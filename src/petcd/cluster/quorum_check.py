@@ -1,13 +1,16 @@
-"""Is a change of the members wise? Arithmetic with those who have started.
+"""Strict reconfiguration check: would enough started voters remain for a quorum?
 
-A change that raft accepts may still stop the cluster: a voter that never started counts for the
-quorum and does not help to reach it. Only voters count; a learner may come and go.
+A change that Raft accepts can still make the cluster unavailable: a voter that has never started
+raises the quorum but does not help to reach it. Only voters count, so learners can be added and
+removed freely.
+
+The check runs on the member that receives the request. Two concurrent changes could each pass it
+and still break the quorum together. Each change therefore lists, in a JSON field that etcd ignores,
+the voters against which it was checked. The leader drops a change whose list differs from the
+current voters (`is_outdated`). Together with Raft's rule of one change at a time, this ensures that
+the check saw the member list that is actually changed.
+
 Source: the strict reconfiguration check of etcd 3.5.
-
-The check is made where a change is asked for, and two that are asked for at a time may each be wise
-and ruin the cluster together. So a change names the voters it was checked with, in its JSON, where
-etcd reads past it; a leader drops one that was checked with others (`is_outdated`). That, and
-raft's rule of one change at a time, make the check one of the list that is really changed.
 """
 
 import json
@@ -17,19 +20,19 @@ from petcd.cluster.membership import MemberInfo
 
 
 def quorum(voters: int) -> int:
-    """How many of so many voters decide."""
+    """Return the quorum size for this number of voters."""
     return voters // 2 + 1
 
 
 def voters_of(members: Iterable[MemberInfo]) -> list[MemberInfo]:
-    """Those who vote."""
+    """Return the members that are not learners."""
     return [member for member in members if not member.is_learner]
 
 
 def may_add_voter(members: Sequence[MemberInfo]) -> bool:
-    """Whether those who have started would still decide with one more voter.
+    """Return whether the started voters would still form a quorum with one more voter.
 
-    A cluster of one may always grow: that is how a cluster is rebuilt from its last member.
+    A single-member cluster may always grow, so that it can be rebuilt from its last member.
     """
     voters = voters_of(members)
     started = _started(voters)
@@ -39,13 +42,16 @@ def may_add_voter(members: Sequence[MemberInfo]) -> bool:
 
 
 def may_promote(members: Sequence[MemberInfo]) -> bool:
-    """The same when a learner becomes a voter; it has started, or it could not be in sync."""
+    """Return whether the started voters would form a quorum after promoting a learner.
+
+    The learner counts as started, because only a learner that is in sync can be promoted.
+    """
     voters = voters_of(members)
     return _started(voters) + 1 >= quorum(len(voters) + 1)
 
 
 def may_remove_voter(members: Sequence[MemberInfo], member_id: int) -> bool:
-    """Whether those who have started still decide without this voter."""
+    """Return whether the started voters would still form a quorum without this voter."""
     others = [member for member in voters_of(members) if member.id != member_id]
     return _started(others) >= quorum(len(others))
 
@@ -58,14 +64,14 @@ _CHECKED_WITH = "checkedWithVoters"
 
 
 def checked_with(body: bytes, members: Iterable[MemberInfo]) -> bytes:
-    """The JSON of a change, or none, with the voters for whom it was found wise."""
+    """Add the IDs of the current voters to a change's JSON, which may be empty."""
     fields = json.loads(body) if body else {}
     fields[_CHECKED_WITH] = _ids(members)
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def is_outdated(body: bytes, members: Iterable[MemberInfo]) -> bool:
-    """Whether a change was checked with other voters than these. One that names none was not."""
+    """Return whether a change was checked against different voters. False if it lists none."""
     if _CHECKED_WITH.encode() not in body:
         return False
     try:

@@ -1,15 +1,15 @@
-"""The list of members as a raft snapshot carries it: JSON of the tree that etcd kept v2 keys in.
+"""The member list in the format of a Raft snapshot: the JSON form of etcd's v2 store.
 
 ::
 
     /0/members/<id>/raftAttributes   {"peerURLs":[...],"isLearner":true}
-    /0/members/<id>/attributes       {"name":...,"clientURLs":[...]}     once it is published
+    /0/members/<id>/attributes       {"name":...,"clientURLs":[...]}     once published
     /0/removed_members/<id>          ""
     /0/version                       3.5.0
-    /1                               keys of the v2 API; empty, ours are in the one store
+    /1                               v2 keys; empty, because petcd keeps them in the v3 store
 
-A member of etcd 3.5 believes this tree, not the buckets of the database beside it, whose list of
-members may be older; so do we when a snapshot comes from one.
+An etcd 3.5 member treats this tree as authoritative, because the member list in the accompanying
+database may be older. petcd does likewise when it receives a snapshot from an etcd member.
 
 Source: etcd 3.5's api/v2store (the JSON) and api/membership (the paths).
 """
@@ -32,13 +32,13 @@ from petcd.cluster.membership import (
 )
 
 _NEVER = "0001-01-01T00:00:00Z"
-# etcd's store keeps so many events for watchers; its recovery takes the array as it is.
+# The size of the v2 store's event history. etcd restores the array as is, without resizing it.
 _EVENTS = 1000
 
 
 @dataclass(frozen=True, slots=True)
 class MemberRecords:
-    """Who is a member, which ids were, and the version that they agreed on ("" for none)."""
+    """The members, the removed member IDs and the cluster version ("" if not set)."""
 
     members: tuple[MemberInfo, ...]
     removed: tuple[int, ...]
@@ -46,14 +46,14 @@ class MemberRecords:
 
     @classmethod
     def read(cls, backend: Rows) -> MemberRecords:
-        """As the buckets have it; raises ValueError when a record does not parse."""
+        """Read the records from the backend. Raises ValueError if a record is malformed."""
         members = [MemberInfo.from_json(value) for _, value in backend.scan(MEMBERS, b"", None)]
         removed = [parse_id(key.decode()) for key, _ in backend.scan(MEMBERS_REMOVED, b"", None)]
         version = dict(backend.scan(CLUSTER, b"", None)).get(CLUSTER_VERSION_KEY, b"")
         return cls(_by_id(members), tuple(sorted(removed)), version.decode())
 
     def write(self, backend: Buckets) -> None:
-        """Put this in the place of what the buckets have."""
+        """Replace the membership in the backend with these records."""
         for bucket in (MEMBERS, MEMBERS_REMOVED):
             for key, _ in list(backend.scan(bucket, b"", None)):
                 backend.delete(bucket, key)
@@ -65,7 +65,7 @@ class MemberRecords:
             backend.put(CLUSTER, CLUSTER_VERSION_KEY, self.version.encode())
 
     def encode(self) -> bytes:
-        """The tree's JSON."""
+        """Encode the records as the JSON of etcd's v2 store."""
         own: dict[str, Any] = {
             "members": {format_id(member.id): _member_node(member) for member in self.members}
         }
@@ -86,7 +86,7 @@ class MemberRecords:
 
     @classmethod
     def decode(cls, data: bytes) -> MemberRecords:
-        """Inverse of `encode`, also for etcd's own; raises ValueError."""
+        """Decode the JSON of a v2 store from petcd or etcd. Raises ValueError if malformed."""
         try:
             own = _children(json.loads(data)["Root"], "0")
             members = [
@@ -124,7 +124,7 @@ def _text(value: object) -> str:
 
 
 def _node(path: str, content: str | dict[str, Any]) -> dict[str, Any]:
-    """A file or, of a dict, a directory with all that is in it."""
+    """Build a v2 node: a key for a string, or a directory with its children for a dict."""
     children = None
     if isinstance(content, dict):
         inside = path.rstrip("/")

@@ -1,8 +1,8 @@
-"""Leases: keys that live as long as a client keeps renewing their lease.
+"""Leases: keys attached to a lease are deleted when the client stops renewing the lease.
 
-A replicated state machine like the store: which leases exist, their times to live and their
-keys change only while a log entry is applied. The leader alone watches the clock, and puts the end
-of a lease into the log.
+Like the store, the lessor is a replicated state machine: the set of leases, their TTLs and their
+keys change only when a log entry is applied. Only the leader tracks expiry times, and it proposes a
+revocation when a lease expires.
 """
 
 from petcd.lease.errors import (

@@ -1,24 +1,25 @@
-"""Which lease is due next: a heap with one valid entry for each id.
+"""A priority queue of lease deadlines: a heap with lazy deletion and one valid entry per ID.
 
-Moving or removing a deadline does not search the heap: the old entry stays and is recognised as
-stale when it surfaces, because its time differs from the one noted for the id.
+Changing or removing a deadline does not search the heap. The old entry remains, and is recognized
+as stale when it reaches the top, because its time differs from the one in `_due`.
 
-    _due   id -> time             the truth
-    _heap  (time, id), ...        holds every pair of _due, and stale ones
+    _due   id -> time             the current deadlines
+    _heap  (time, id), ...        every item of _due, plus stale entries
 
-Invariants: the heap has at most twice as many entries as there are deadlines (plus a
-constant), whatever is set and discarded; ids with equal times come in the order of ids.
-It does not know what a deadline means and reads no clock.
+Invariants: the heap never has more than twice as many entries as there are deadlines, plus a
+constant. IDs with equal deadlines are returned in ID order.
+
+The caller decides what a deadline means and supplies the current time.
 """
 
 import heapq
 
-# Stale entries that are tolerated before the heap is rebuilt, beside one for each deadline.
+# The heap is rebuilt when it has more than this many stale entries plus one per deadline.
 STALE_ENTRIES_MIN = 64
 
 
 class Deadlines:
-    """Set and discard in O(log n), amortised; the earliest in O(1)."""
+    """One deadline per lease ID. Updates take amortized O(log n), and the earliest takes O(1)."""
 
     __slots__ = ("_due", "_heap")
 
@@ -33,41 +34,41 @@ class Deadlines:
         return lease_id in self._due
 
     def set(self, lease_id: int, time_s: float) -> None:
-        """Give the id this deadline, in place of the one it may have."""
+        """Set the ID's deadline, replacing any existing one."""
         self._due[lease_id] = time_s
         heapq.heappush(self._heap, (time_s, lease_id))
         self._bound()
 
     def discard(self, lease_id: int) -> None:
-        """Forget the id's deadline, if it has one."""
+        """Remove the ID's deadline, if it has one."""
         if self._due.pop(lease_id, None) is not None:
             self._bound()
 
     def clear(self) -> None:
-        """Forget all deadlines."""
+        """Remove all deadlines."""
         self._due.clear()
         self._heap.clear()
 
     def next_s(self) -> float | None:
-        """Time of the earliest deadline."""
+        """Return the earliest deadline, or None if there is none."""
         self._drop_stale()
         return self._heap[0][0] if self._heap else None
 
     def first_due(self, now_s: float) -> int | None:
-        """The id with the earliest deadline, if that is not after `now_s`."""
+        """Return the ID with the earliest deadline if it is due at `now_s`, or else None."""
         self._drop_stale()
         if not self._heap or self._heap[0][0] > now_s:
             return None
         return self._heap[0][1]
 
     def move_first(self, lease_id: int, time_s: float) -> None:
-        """Give the id that `first_due` has just returned a new deadline."""
+        """Set a new deadline for the ID that `first_due` has just returned."""
         assert self._heap[0][1] == lease_id, lease_id
         self._due[lease_id] = time_s
         heapq.heapreplace(self._heap, (time_s, lease_id))
 
     def skip(self, span_s: float) -> None:
-        """Every deadline is so much earlier."""
+        """Move every deadline `span_s` seconds earlier."""
         self._due = {lease_id: time_s - span_s for lease_id, time_s in self._due.items()}
         self._rebuild()
 

@@ -1,12 +1,12 @@
-"""Why the lessor refuses. Each carries data; texts for clients are written elsewhere."""
+"""The lessor's errors. Each carries its details; the API layer provides the text for clients."""
 
 
 class LeaseError(Exception):
-    """Base of the refusals; the same on every member for the same log entry, but NotPrimary."""
+    """Base class of lease errors. Except for NotPrimary, they are identical on every member."""
 
 
 class LeaseNotFound(LeaseError):
-    """There is no lease with this id."""
+    """No lease has this ID."""
 
     def __init__(self, lease_id: int) -> None:
         super().__init__(f"lease {lease_id:x} not found")
@@ -14,7 +14,7 @@ class LeaseNotFound(LeaseError):
 
 
 class LeaseExists(LeaseError):
-    """A lease with this id was granted before and still lives."""
+    """A lease with this ID already exists."""
 
     def __init__(self, lease_id: int) -> None:
         super().__init__(f"lease {lease_id:x} already exists")
@@ -22,7 +22,7 @@ class LeaseExists(LeaseError):
 
 
 class TtlTooLarge(LeaseError):
-    """A lease was to live for longer than TTL_S_MAX."""
+    """The requested TTL exceeds TTL_S_MAX."""
 
     def __init__(self, ttl_s: int, ttl_s_max: int) -> None:
         super().__init__(f"lease time to live of {ttl_s} s, at most {ttl_s_max} s are allowed")
@@ -31,11 +31,11 @@ class TtlTooLarge(LeaseError):
 
 
 class NotPrimary(LeaseError):
-    """Only the leader renews leases and knows what is left of them."""
+    """This member is not the leader, so it cannot renew a lease or report its remaining TTL."""
 
 
 class LeaseRecordDamaged(Exception):
-    """A row of the lease bucket does not parse; the member must not start on such data."""
+    """A row of the lease bucket is corrupt. The member must not start with such data."""
 
     def __init__(self, key: bytes, reason: str) -> None:
         super().__init__(f"lease record {key.hex()} is damaged: {reason}")

@@ -1,32 +1,35 @@
-"""The lessor: which leases there are, which keys hang on them, and when they end.
+"""The lessor: tracks the leases, the keys attached to them, and their expiry times.
 
-Two kinds of state, kept apart:
+It holds two separate kinds of state:
 
-    replicated   id, granted time to live, checkpointed remainder, keys
-                 changed by applied log entries only (grant, revoke, checkpoint, attach, detach),
-                 equal on every member; the first three are rows of bucket `lease`, the keys are
-                 found again in the store when it loads
-    primary's    expiry, a point in the monotonic time of the member that leads now
-                 changed by promote, demote, grant and renew; never written down
+    replicated    ID, granted TTL, checkpointed remaining TTL, attached keys
+                  Changed only by applied log entries (grant, revoke, checkpoint, attach, detach)
+                  and identical on every member. The first three are stored in the `lease` bucket;
+                  the keys are reattached when the store loads.
+    primary only  the expiry time, on the current leader's monotonic clock
+                  Changed by promote, demote, grant and renew. Never persisted.
 
-    grant --> living --(now >= expiry)--> returned by expired() --> shell proposes the revoke
-                ^  |                          |  again each retry interval until it is applied
-                +--+ renew                    +--> revoke() applied: gone, its keys are deleted
+    grant --> active --(now >= expiry)--> returned by expired() --> the server proposes a revoke
+                ^  |                          |  returned again every retry interval until applied
+                +--+ renew                    +--> revoke() is applied: its keys are deleted
 
-Invariants
-* A lease never ends before its time to live has passed since the grant or the last renewal on
-  the primary's clock; a new primary gives every lease all of it (or its checkpointed remainder)
-  and an extension on top.
-* A lease past its expiry is not renewed any more: it either goes, or a later primary lets it live.
-* Renewing touches no heap: the queued deadline may be early, never late, and is moved when it
-  comes up. So a renewal is O(1), a grant or revoke O(log n), and `promote` and `demote` are O(1):
-  leases get their new expiry when they are touched or, slice by slice, in `expired`.
+Invariants:
 
-It proposes nothing, reads no clock (times are parameters, monotonic seconds) and deletes no keys.
-Whether this member still leads must be confirmed by the caller before it proposes a revocation or
-answers a renewal: a paused leader does not know that it was replaced.
+* A lease never expires before its TTL has elapsed, on the primary's clock, since the grant or the
+  last renewal. A new primary gives every lease its full TTL (or its checkpointed remaining TTL)
+  plus an extension.
+* An expired lease cannot be renewed. Either it is revoked, or a later primary restarts its TTL.
+* A renewal does not update the heap. A queued deadline may be too early but is never too late, and
+  it is corrected when it becomes due. A renewal therefore takes O(1), and a grant or revoke takes
+  O(log n). `promote` and `demote` take O(1), because leases get their new expiry lazily: on first
+  access, or in batches in `expired`.
 
-Source: semantics of etcd 3.5's lessor; the structure is ours.
+The lessor does not propose entries, delete keys or read a clock; times are parameters, in monotonic
+seconds. The caller must confirm that this member is still the leader before it proposes a
+revocation or responds to a renewal, because a leader that was paused does not know that it has been
+replaced.
+
+Source: the semantics follow etcd 3.5's lessor; the data structures are petcd's own.
 """
 
 from collections.abc import Iterable
@@ -49,15 +52,15 @@ BUCKET = b"lease"
 
 # etcd's limit, about 285 years.
 TTL_S_MAX = 9_000_000_000
-# How many revocations a second the spread after a change of leader aims for. etcd has 1000 and
-# falls behind by minutes with hundreds of thousands of leases; our apply path takes many more.
+# Target revocations per second when expiries are spread out after a leader change. etcd uses 1000,
+# and falls minutes behind with hundreds of thousands of leases. petcd can apply many more.
 REVOKE_RATE = 5_000
-# After this time a lease whose revocation was asked for and not applied is asked for again.
+# If a proposed revocation has not been applied after this time, it is proposed again.
 RETRY_INTERVAL_S = 3.0
-# As etcd: leases that live longer than this note their remainder in the log this often.
+# As in etcd, a lease with a longer TTL checkpoints its remaining TTL to the log at this interval.
 CHECKPOINT_INTERVAL_S = 300.0
-# Leases looked at in one call of `expired` or `checkpoints_due` beyond those returned: 2 to 4 us
-# each with a hundred thousand leases.
+# Maximum leases examined per call of `expired` or `checkpoints_due`, besides those returned. Each
+# costs 2 to 4 us when there are 100,000 leases.
 EXAMINED_MAX = 1_000
 
 _NEVER = float("inf")
@@ -65,37 +68,37 @@ _MASK_64 = (1 << 64) - 1
 
 
 class TimeToLive(NamedTuple):
-    """What is left of a lease: whole seconds, cut, at least 0; and what it was granted."""
+    """A lease's remaining TTL (in whole seconds, rounded down, at least 0) and its granted TTL."""
 
     remaining_s: int
     granted_s: int
 
 
 def ttl_s_min(election_ticks: int, heartbeat_ms: int) -> int:
-    """The shortest time to live granted: one and a half election time-outs, rounded up."""
+    """Return the minimum TTL in seconds: 1.5 election timeouts, rounded up."""
     return -(-(3 * election_ticks // 2) * heartbeat_ms // 1000)
 
 
 class _Lease:
-    """One lease. `expiry_s` is meaningful only while `reign` is the lessor's."""
+    """One lease. `expiry_s` is valid only if the lease's `epoch` equals the lessor's."""
 
     __slots__ = ("checkpoint_due", "expiry_s", "keys", "reign", "remaining_s", "ttl_s")
 
     def __init__(self, ttl_s: int, remaining_s: int) -> None:
         self.ttl_s = ttl_s
-        self.remaining_s = remaining_s  # checkpointed; 0: none
-        self.checkpoint_due = False  # returned by `checkpoints_due`, and not applied yet
+        self.remaining_s = remaining_s  # the checkpointed remaining TTL, or 0 for none
+        self.checkpoint_due = False  # returned by `checkpoints_due` but not yet applied
         self.expiry_s = _NEVER
         self.reign = 0
-        self.keys: set[bytes] | None = None  # most leases have none or one
+        self.keys: set[bytes] | None = None  # most leases have no key or one key
 
     def span_s(self) -> int:
-        """How long it lives from a change of leader on, without the extension."""
+        """Return the lease's lifetime after a leader change, excluding the extension."""
         return self.remaining_s if self.remaining_s > 0 else self.ttl_s
 
 
 class Lessor:
-    """All leases of one member. Not primary until `promote`."""
+    """Manages all leases on one member. It is not the primary until `promote` is called."""
 
     def __init__(
         self,
@@ -107,18 +110,21 @@ class Lessor:
         checkpoint_interval_s: float = CHECKPOINT_INTERVAL_S,
         persist_checkpoints: bool = True,
     ) -> None:
-        """`revoke_rate` is in leases a second; without `persist_checkpoints` a checkpoint is
-        kept in memory only, as etcd 3.5 does by default."""
+        """Create an empty lessor. `revoke_rate` is in leases per second.
+
+        If `persist_checkpoints` is false, checkpoints are held only in memory, which is etcd 3.5's
+        default.
+        """
         self.granted_total = 0
         self.revoked_total = 0
         self.renewed_total = 0
-        # Granted times to live: ttl_counts[n] of those above 2^(n-1) and up to 2^n seconds.
+        # Histogram of granted TTLs: ttl_counts[n] counts the TTLs in (2^(n-1), 2^n] seconds.
         self.ttl_counts = [0] * (TTL_S_MAX.bit_length() + 1)
         self.ttl_sum_s = 0
-        # Whether the last call of `expired` ended before it had looked at everything that is due,
-        # though it found fewer than asked for.
+        # Whether the last call of `expired` reached its work limit before it had examined every
+        # lease that might be due.
         self.unfinished = False
-        # Leases that lost a key; whoever applies log entries takes them out after each.
+        # Leases from which a key was detached. The applier drains this set after each entry.
         self.loosened: set[int] = set()
         self._backend = backend
         self._ttl_s_min = ttl_s_min
@@ -128,21 +134,21 @@ class Lessor:
         self._persist_checkpoints = persist_checkpoints
         self._leases: dict[int, _Lease] = {}
         self._primary = False
-        self._reign = 0  # counts promotions; a lease of another reign has no expiry yet
+        self._reign = 0  # counts promotions; a lease from an earlier epoch has no expiry yet
         self._promoted_s = 0.0
-        self._start_s = 0.0  # when times to live began to run: promotion and extension
-        self._unsettled: list[int] = []  # ids that may still have no expiry in this reign
+        self._start_s = 0.0  # when the TTLs start to run: promotion time plus extension
+        self._unsettled: list[int] = []  # IDs that may not have an expiry in this epoch yet
         self._spread: ExpirySpread | None = None
         self._expiries = Deadlines()
         self._checkpoints = Deadlines()
 
-    # -- replicated state: called while a log entry is applied ---------------------------------
+    # -- replicated state: called while a log entry is applied -------------------------------------
 
     def load(self) -> None:
-        """Read the leases from the backend, after a restart or an installed snapshot.
+        """Load the leases from the backend, after a restart or after installing a snapshot.
 
-        The keys are missing until the store loads and attaches them. The lessor is not primary
-        afterwards. Raises LeaseRecordDamaged.
+        The leases have no keys until the store loads and attaches them. The lessor is not the
+        primary afterwards. Raises LeaseRecordDamaged for a corrupt row.
         """
         self.demote()
         self._leases.clear()
@@ -153,9 +159,9 @@ class Lessor:
             self._leases[stored.ID] = _Lease(ttl_s, stored.RemainingTTL)
 
     def grant(self, lease_id: int, ttl_s: int, now_s: float) -> int:
-        """Create a lease; returns its time to live, raised to the minimum.
+        """Create a lease and return its TTL, which is raised to the minimum TTL if necessary.
 
-        Raises LeaseNotFound for id 0 (which means no lease), TtlTooLarge, LeaseExists.
+        Raises LeaseNotFound for ID 0 (which means "no lease"), TtlTooLarge or LeaseExists.
         """
         if lease_id == 0:
             raise LeaseNotFound(lease_id)
@@ -177,7 +183,7 @@ class Lessor:
         return lease.ttl_s
 
     def revoke(self, lease_id: int) -> list[bytes]:
-        """End a lease; returns its keys, sorted, which the caller deletes in one revision.
+        """Remove a lease and return its sorted keys, which the caller deletes in one revision.
 
         Raises LeaseNotFound.
         """
@@ -191,9 +197,9 @@ class Lessor:
         return sorted(lease.keys or ())
 
     def checkpoint(self, lease_id: int, remaining_s: int, now_s: float) -> None:
-        """Note what is left of a lease for the next leader; 0 takes the note back.
+        """Record a lease's remaining TTL for the next leader. 0 clears the checkpoint.
 
-        An unknown lease is skipped: it was revoked between proposal and apply.
+        An unknown lease is ignored, because it may be revoked between proposal and apply.
         """
         lease = self._settled(lease_id) if self._primary else self._leases.get(lease_id)
         if lease is None:
@@ -207,13 +213,13 @@ class Lessor:
             self._schedule_checkpoint(lease_id, lease, now_s)
 
     def exists(self, lease_id: int) -> bool:
-        """Whether the lease lives (perhaps past its expiry, waiting for its revocation)."""
+        """Return whether the lease exists. It may have expired and be awaiting revocation."""
         return lease_id in self._leases
 
     def attach(self, lease_id: int, key: bytes) -> None:
-        """Hang a key on a lease. A key hangs on one lease at most: the store detaches first.
+        """Attach a key to a lease. The store must first detach the key from its old lease.
 
-        An unknown lease is skipped: while loading, the store may meet a key whose lease is gone.
+        An unknown lease is ignored, because the store may load a key whose lease no longer exists.
         """
         lease = self._leases.get(lease_id)
         if lease is None:
@@ -224,37 +230,37 @@ class Lessor:
             lease.keys.add(key)
 
     def detach(self, lease_id: int, key: bytes) -> None:
-        """Take a key off its lease; nothing happens when lease or key are unknown."""
+        """Detach a key from a lease. An unknown lease or key is ignored."""
         lease = self._leases.get(lease_id)
         if lease is not None and lease.keys is not None:
             lease.keys.discard(key)
             self.loosened.add(lease_id)
 
     def keys(self, lease_id: int) -> list[bytes]:
-        """Keys of a lease, sorted. Raises LeaseNotFound."""
+        """Return the lease's keys, sorted. Raises LeaseNotFound."""
         return sorted(self._known(lease_id).keys or ())
 
     def keys_if_any(self, lease_id: int) -> Iterable[bytes]:
-        """The same in any order, and none for an unknown lease."""
+        """Return the lease's keys in no particular order, or nothing for an unknown lease."""
         lease = self._leases.get(lease_id)
         return () if lease is None or lease.keys is None else lease.keys
 
     def __len__(self) -> int:
         return len(self._leases)
 
-    # -- the primary's business ----------------------------------------------------------------
+    # -- expiry and renewal on the primary ---------------------------------------------------------
 
     @property
     def primary(self) -> bool:
-        """Whether this member lets leases expire and renews them."""
+        """Whether this member expires and renews leases."""
         return self._primary
 
     def promote(self, now_s: float, extend_s: float) -> None:
-        """Become primary: every lease starts again with its full time to live, or with its
-        checkpointed remainder, and `extend_s` on top (the election time-out).
+        """Become the primary and restart every lease's TTL.
 
-        When there are more leases than can be revoked in a second, expiries that coincide are
-        moved apart, to later times.
+        Each lease gets its full TTL, or its checkpointed remaining TTL, plus `extend_s` (the
+        election timeout). If there are more leases than can be revoked in one second, expiries that
+        coincide are spread out to later times.
         """
         self._forget_times()
         self._primary = True
@@ -266,16 +272,16 @@ class Lessor:
             self._spread = ExpirySpread(max(1, self._revoke_rate * 3 // 4))
 
     def demote(self) -> None:
-        """Stop being primary: no lease expires here any more."""
+        """Stop being the primary. This member no longer expires leases."""
         self._forget_times()
         self._primary = False
 
     def renew(self, lease_id: int, now_s: float) -> int:
-        """Start the lease's time again; returns its time to live, or 0 when it is unknown or past
-        its expiry. Raises NotPrimary.
+        """Renew a lease and return its TTL, or 0 if it is unknown or has expired.
 
-        When it `is_checkpointed` the caller first has a checkpoint of 0 committed: otherwise the
-        next leader would end the lease before the time that is promised here.
+        If the lease `is_checkpointed`, the caller must first commit a checkpoint of 0. Otherwise
+        the next leader could expire the lease earlier than this renewal promises. Raises
+        NotPrimary.
         """
         lease = self._settled(lease_id)
         if lease is None or now_s >= lease.expiry_s:
@@ -285,45 +291,44 @@ class Lessor:
         return lease.ttl_s
 
     def remainder(self, lease_id: int) -> int:
-        """The checkpointed remainder in seconds; 0 when there is none or no such lease."""
+        """Return the checkpointed remaining TTL in seconds, or 0 if there is none."""
         lease = self._leases.get(lease_id)
         return 0 if lease is None else max(0, lease.remaining_s)
 
     def is_checkpointed(self, lease_id: int) -> bool:
-        """Whether the next leader would go by a checkpointed remainder, or might when the one that
-        `checkpoints_due` returned last is applied."""
+        """Return whether the lease has a checkpoint, either applied or still being proposed."""
         lease = self._leases.get(lease_id)
         return lease is not None and (lease.remaining_s > 0 or lease.checkpoint_due)
 
     def expiring(self, lease_id: int, now_s: float) -> bool:
-        """Whether the lease is past its expiry and only waits for its revocation.
+        """Return whether the lease has expired and is awaiting revocation. Raises NotPrimary.
 
-        The answer to a renewal should wait until it is gone: told earlier, the client could still
-        find the keys, or the id taken. Raises NotPrimary.
+        The response to a renewal should wait for the revocation. If the client learned of the
+        expiry earlier, it could still see the lease's keys or find the lease ID in use.
         """
         lease = self._settled(lease_id)
         return lease is not None and now_s >= lease.expiry_s
 
     def time_to_live(self, lease_id: int, now_s: float) -> TimeToLive:
-        """What is left of a lease. Raises LeaseNotFound, NotPrimary."""
+        """Return a lease's remaining and granted TTL. Raises LeaseNotFound or NotPrimary."""
         self._known(lease_id)
         lease = self._settled(lease_id)
         assert lease is not None, lease_id
         return TimeToLive(max(0, int(lease.expiry_s - now_s)), lease.ttl_s)
 
     def leases(self) -> list[int]:
-        """Ids of all leases; on the primary by expiry, elsewhere by id."""
+        """Return all lease IDs, sorted by expiry on the primary and by ID on other members."""
         if not self._primary:
             return sorted(self._leases)
         self._settle(len(self._unsettled))
         return sorted(self._leases, key=lambda i: (self._leases[i].expiry_s, i))
 
     def expired(self, now_s: float, limit: int) -> list[int]:
-        """Up to `limit` leases whose revocation is to be proposed now, the earliest first.
+        """Return up to `limit` expired leases to propose for revocation, earliest first.
 
-        Each comes once; again only when the retry interval has passed and it still lives. A call
-        does a bounded amount of work: while `unfinished` is true afterwards, call again soon.
-        Empty when this member is not primary.
+        A lease is returned again only if it still exists after the retry interval. Each call does a
+        bounded amount of work; if `unfinished` is true afterwards, call again soon. The result is
+        empty if this member is not the primary.
         """
         self._settle(EXAMINED_MAX)
         self.unfinished = bool(self._unsettled)
@@ -346,17 +351,18 @@ class Lessor:
         return found
 
     def next_deadline_s(self) -> float | None:
-        """When `expired` should be called next; None when nothing can expire.
+        """Return when to call `expired` next, or None if no lease can expire.
 
-        Never later than the next expiry; it may be earlier, since renewals do not move it.
+        The time is never later than the next expiry. It may be earlier, because renewals do not
+        update it.
         """
         return self._promoted_s if self._unsettled else self._expiries.next_s()
 
     def checkpoints_due(self, now_s: float, limit: int) -> list[tuple[int, int]]:
-        """Up to `limit` pairs (id, remaining seconds, rounded up) to be proposed as a checkpoint.
+        """Return up to `limit` checkpoints to propose, as (ID, remaining seconds rounded up).
 
-        Of leases with more than the checkpoint interval left, once each interval. Empty when this
-        member is not primary.
+        A lease with more than the checkpoint interval remaining is returned once per interval. The
+        result is empty if this member is not the primary.
         """
         found: list[tuple[int, int]] = []
         for _ in range(EXAMINED_MAX + limit):
@@ -372,7 +378,7 @@ class Lessor:
         return found
 
     def skip(self, span_s: float) -> None:
-        """All leases have got so much older at once: tests turn the clock."""
+        """Age all leases by `span_s` seconds. Tests use this to advance the clock."""
         self._settle(len(self._unsettled))
         self._start_s -= span_s
         for lease in self._leases.values():
@@ -381,10 +387,10 @@ class Lessor:
         self._checkpoints.skip(span_s)
 
     def is_overdue(self, now_s: float) -> bool:
-        """Whether a lease is past its expiry and still there."""
+        """Return whether any lease has expired but has not been revoked yet."""
         return self._primary and any(each.expiry_s <= now_s for each in self._leases.values())
 
-    # -- inside --------------------------------------------------------------------------------
+    # -- internals ---------------------------------------------------------------------------------
 
     def _known(self, lease_id: int) -> _Lease:
         lease = self._leases.get(lease_id)
@@ -404,7 +410,7 @@ class Lessor:
         self._checkpoints.clear()
 
     def _settled(self, lease_id: int) -> _Lease | None:
-        """The lease, with an expiry of this reign. Raises NotPrimary."""
+        """Return the lease, with its expiry set for this epoch, or None. Raises NotPrimary."""
         if not self._primary:
             raise NotPrimary
         lease = self._leases.get(lease_id)
@@ -413,7 +419,7 @@ class Lessor:
         return lease
 
     def _settle(self, count_max: int) -> None:
-        """Give an expiry to some of the leases that this reign found."""
+        """Assign an expiry to up to `count_max` of the leases that predate this epoch."""
         unsettled = self._unsettled
         for _ in range(min(count_max, len(unsettled))):
             lease_id = unsettled.pop()
@@ -425,7 +431,7 @@ class Lessor:
 
     def _give_expiry(self, lease_id: int, lease: _Lease) -> None:
         lease.reign = self._reign
-        lease.checkpoint_due = False  # that of an earlier reign is applied, or never will be
+        lease.checkpoint_due = False  # an earlier epoch's checkpoint was applied or is lost
         expiry_s = self._start_s + lease.span_s()
         lease.expiry_s = expiry_s if self._spread is None else self._spread.place(expiry_s)
         self._expiries.set(lease_id, lease.expiry_s)

@@ -1,19 +1,19 @@
-"""Spreads expiries after a change of leader, so that leases do not all end in the same second.
+"""Spreads out lease expiries after a leader change, so that they do not all fall in one second.
 
-A new leader starts every lease afresh, and leases that were granted over an hour would end
-together. Seconds are counted; a lease that falls into a full one moves on to the next second
-with room, keeping its fraction.
+A new leader restarts every lease's TTL, so leases that were granted over the course of an hour
+would expire together. This module counts the expiries in each second. A lease that falls in a full
+second moves to the next second with spare capacity and keeps its fractional part.
 
-Invariants: a lease is never moved to an earlier time; no second takes more than
-`per_second_max`; placing is amortised O(1), in whatever order leases come.
+Invariants: an expiry never moves to an earlier time. No second gets more than `per_second_max`
+expiries. Placing an expiry takes amortized O(1), in any order.
 
-Source: the rule (three quarters of the revocation rate a second) is etcd's, the method is ours:
-etcd sorts all leases, which stops a member with a million of them.
+Source: the limit (three quarters of the revocation rate per second) is etcd's. The algorithm
+differs: etcd sorts all leases, which stalls a member that has a million of them.
 """
 
 
 class ExpirySpread:
-    """Places expiries, one call for each lease."""
+    """Assigns expiry times under a per-second limit. Call `place` once for each lease."""
 
     __slots__ = ("_counts", "_later", "_per_second_max")
 
@@ -21,10 +21,10 @@ class ExpirySpread:
         assert per_second_max > 0, per_second_max
         self._per_second_max = per_second_max
         self._counts: dict[int, int] = {}
-        self._later: dict[int, int] = {}  # a full second -> a later one that may have room
+        self._later: dict[int, int] = {}  # a full second -> a later second that may not be full
 
     def place(self, expiry_s: float) -> float:
-        """The expiry moved by whole seconds to one with room, which is now counted."""
+        """Delay the expiry by whole seconds until its second is not full, and count it there."""
         wanted = int(expiry_s)
         second = self._with_room(wanted)
         count = self._counts.get(second, 0) + 1
@@ -39,6 +39,6 @@ class ExpirySpread:
         while second in later:
             passed.append(second)
             second = later[second]
-        for full in passed:  # shorten the way for the next one
+        for full in passed:  # path compression, to speed up the next lookup
             later[full] = second
         return second
