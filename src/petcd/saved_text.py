@@ -10,6 +10,7 @@ It does not trim values or guess what they mean.
 from __future__ import annotations
 
 import codecs
+import os
 from collections.abc import Iterator, Mapping
 from io import BytesIO
 
@@ -77,3 +78,13 @@ def encoding_of(data: bytes) -> tuple[str, bytes]:
     if data[0:3:2] == b"\0\0":
         return "utf-16-be", data
     return "utf-8", data
+
+
+def from_os(text: str) -> str:
+    """Decode an argument, path or environment variable as UTF-8, whatever the locale is."""
+    return os.fsencode(text).decode("utf-8", "surrogateescape")
+
+
+def to_os(text: str) -> str:
+    """Convert a path or command so that the OS receives it as UTF-8, whatever the locale is."""
+    return os.fsdecode(text.encode("utf-8", "surrogateescape"))

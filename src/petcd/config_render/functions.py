@@ -13,14 +13,15 @@ import os
 import posixpath
 import re
 import socket
+import time
 from collections.abc import Callable, Mapping
-from datetime import datetime
 from typing import Any, Final
 
 from petcd.config_render.dates import go_time
 from petcd.go_template.values import ANY, Fault, Function, Record, kind_of
 from petcd.go_text.json_strings import replace_surrogates
 from petcd.go_text.numbers import NumberFault, parse_bool, parse_int
+from petcd.saved_text import from_os, to_os
 
 SEQUENCE_MAX: Final = 1_000_000
 _PATTERN: Final = re.compile(r"\*|\?|\[(\^?)((?:\\.|[^\]\\])+)\]|\\(.)|([^*?\[\\])", re.DOTALL)
@@ -119,15 +120,21 @@ class Keys:
 def _json(kind: type, text: str) -> Any:
     """JSON; numbers are floats, as in Go."""
     try:
-        found = _whole(json.loads(text, parse_int=float))
+        found = _whole(json.loads(text, parse_int=float, parse_constant=_reject_constant))
     except (ValueError, RecursionError) as error:
         raise Fault(f"this value is not JSON: {error}") from None
-    if found is not None and not isinstance(found, kind):
+    if found is None:
+        return kind()
+    if not isinstance(found, kind):
         name = (
             "json needs an object, jsonArray" if kind is list else "jsonArray needs an array, json"
         )
         raise Fault(f"{name} is for what this is: {kind_of(found)}")
     return found
+
+
+def _reject_constant(name: str) -> None:
+    raise ValueError(f"{name} is not a JSON number")
 
 
 def _whole(value: Any) -> Any:
@@ -149,6 +156,26 @@ def _map(*values: Any) -> dict[str, Any]:
 
 def _split(text: str, separator: str) -> list[str]:
     return text.split(separator) if separator else list(text)
+
+
+def _upper(text: str) -> str:
+    """Go's `ToUpper`, which maps each character to exactly one character: ß stays ß."""
+    if text.isascii():
+        return text.upper()
+    options = ((each.upper(), each.title(), each) for each in replace_surrogates(text))
+    return "".join([next(form for form in forms if len(form) == 1) for forms in options])
+
+
+def _lower(text: str) -> str:
+    """Go's `ToLower`, which maps each character to one character and ignores its context."""
+    if text.isascii():
+        return text.lower()
+    return "".join([each.lower()[0] for each in replace_surrogates(text)])
+
+
+def _int64(number: int) -> int:
+    """Wrap around on overflow, as Go's integers do."""
+    return (number + 2**63) % 2**64 - 2**63
 
 
 def _join(parts: list[Any], separator: str) -> str:
@@ -198,15 +225,24 @@ def _length(value: Any) -> int:
     return len(text.encode("utf-8", "surrogateescape"))
 
 
-def _reversed(values: Any) -> Any:
-    return values[::-1] if isinstance(values, list) else values
+def _sort_by_length(values: list[Any]) -> list[Any]:
+    """Sort in place, as confd does: a variable that holds the list sees the new order."""
+    values.sort(key=_length)
+    return values
+
+
+def _reverse(values: Any) -> Any:
+    """Reverse a list in place, as confd does. Return any other value unchanged."""
+    if isinstance(values, list):
+        values.reverse()
+    return values
 
 
 # -- this machine and the network ------------------------------------------------------------------
 
 
 def _variable(name: str, *default: str) -> str:
-    return os.environ.get(name) or (default[0] if default else "")
+    return from_os(os.environ.get(to_os(name), "")) or (default[0] if default else "")
 
 
 def _addresses(host: str) -> list[str]:
@@ -235,7 +271,7 @@ def _services(service: str, protocol: str, domain: str) -> list[Record]:
 
 
 FUNCTIONS: Final[Mapping[str, Function]] = {
-    "add": Function(lambda one, other: one + other, "int int"),
+    "add": Function(lambda one, other: _int64(one + other), "int int"),
     "atoi": Function(_number, "string"),
     "base": Function(
         lambda path: posixpath.basename(path.rstrip("/")) or path[:1] or ".", "string"
@@ -245,13 +281,13 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
         lambda text: base64.b64encode(text.encode("utf-8", "surrogateescape")).decode(), "string"
     ),
     "contains": Function(lambda text, part: part in text, "string string"),
-    "datetime": Function(lambda: go_time(datetime.now().astimezone())),
+    "datetime": Function(lambda: go_time(time.time_ns())),
     "dir": Function(
         lambda path: posixpath.normpath(path.rpartition("/")[0] + "/" * path.startswith("/")),
         "string",
     ),
     "div": Function(_divided, "int int"),
-    "fileExists": Function(os.path.exists, "string"),
+    "fileExists": Function(lambda path: os.path.exists(to_os(path)), "string"),
     "getenv": Function(_variable, "string", rest="string"),
     "join": Function(_join, "list string"),
     "json": Function(lambda text: _json(dict, text), "string"),
@@ -262,19 +298,19 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     "lookupSRV": Function(_services, "string string string"),
     "map": Function(_map, rest=ANY),
     "mod": Function(lambda one, other: one - other * _divided(one, other), "int int"),
-    "mul": Function(lambda one, other: one * other, "int int"),
+    "mul": Function(lambda one, other: _int64(one * other), "int int"),
     "parseBool": Function(_truth, "string"),
     "replace": Function(
         lambda text, old, new, most: text.replace(old, new, most), "string string string int"
     ),
-    "reverse": Function(_reversed, ANY),
+    "reverse": Function(_reverse, ANY),
     "seq": Function(_sequence, "int int"),
-    "sortByLength": Function(lambda values: sorted(values, key=_length), "list"),
-    "sortKVByLength": Function(lambda values: sorted(values, key=_length), "list"),
+    "sortByLength": Function(_sort_by_length, "list"),
+    "sortKVByLength": Function(_sort_by_length, "list"),
     "split": Function(_split, "string string"),
-    "sub": Function(lambda one, other: one - other, "int int"),
-    "toLower": Function(str.lower, "string"),
-    "toUpper": Function(str.upper, "string"),
+    "sub": Function(lambda one, other: _int64(one - other), "int int"),
+    "toLower": Function(_lower, "string"),
+    "toUpper": Function(_upper, "string"),
     "trimSuffix": Function(str.removesuffix, "string string"),
 }
 """All that need no keys."""

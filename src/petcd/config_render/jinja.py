@@ -40,8 +40,8 @@ def _line(error: Exception) -> int:
 
 def _plain(name: str, function: Function) -> Callable[..., Any]:
     def call(*arguments: Any) -> Any:
-        function.check(name, list(arguments))
-        return _value(function.call(*arguments))
+        copies = [list(each) if isinstance(each, list) else each for each in arguments]
+        return _value(function.apply(name, copies))  # only Go templates reverse and sort in place
 
     return call
 

@@ -215,8 +215,7 @@ class _Run:
         self, function: Function, name: str, command: nodes.Command, arguments: list[Any]
     ) -> Any:
         try:
-            function.check(name, arguments)
-            return function.call(*arguments)
+            return function.apply(name, _with_int_constants(function, command, arguments))
         except Fault as fault:
             self._fail(command.offset, str(fault))
 
@@ -247,3 +246,14 @@ class _Run:
             hint = "; it has " + ", ".join([f".{name}" for name in names]) if names else ""
             self._fail(member.offset, f"{kind_of(of)} has no .{member.name}{hint}")
         return of.fields[member.name]
+
+
+def _with_int_constants(function: Function, command: nodes.Command, values: list[Any]) -> list[Any]:
+    """Convert constants such as `1e3` that are passed to int parameters. Go's are untyped."""
+    for index, (kind, operand) in enumerate(
+        zip(function.kinds, command.operands[1:], strict=False)
+    ):
+        value = operand.value if isinstance(operand, nodes.Literal) else None
+        if kind == "int" and isinstance(value, float) and value.is_integer():
+            values[index] = int(value)
+    return values

@@ -9,7 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from petcd.go_template import printing
-from petcd.go_template.values import ANY, Fault, Function, Record, kind_of
+from petcd.go_template.values import ANY, Fault, Function, Record, converted, kind_of
 
 SHORT_CIRCUIT: Final = {"and": False, "or": True}
 """The truth of an argument that decides."""
@@ -17,35 +17,39 @@ SHORT_CIRCUIT: Final = {"and": False, "or": True}
 
 def is_true(value: Any) -> bool:
     """Go's rule for `if`: zero, nil and what is empty are false; a record is true."""
-    return isinstance(value, Record) or bool(value)
+    return value.number != 0 if isinstance(value, Record) else bool(value)
 
 
 # -- comparison ------------------------------------------------------------------------------------
 
 
-def _comparable(name: str, one: Any, other: Any) -> None:
+def _comparable(name: str, one: Any, other: Any) -> tuple[Any, Any]:
+    """Return both values, with named integers converted. Raises Fault if the types differ."""
+    kind = "string" if isinstance(one, str) or isinstance(other, str) else "int"
+    one, other = converted(one, kind), converted(other, kind)
     for value in (one, other):
         if isinstance(value, list | dict):
             raise Fault(f"{name} cannot compare a {kind_of(value)}")
     kinds = kind_of(one), kind_of(other)
     if kinds[0] != kinds[1] and "nil" not in kinds:
         raise Fault(f"{name} compares {kinds[0]} with {kinds[1]}; printf or atoi makes them alike")
+    return one, other
 
 
 def _equal(first: Any, second: Any, *others: Any) -> bool:
-    for other in (second, *others):
-        _comparable("eq", first, other)
-        if isinstance(first, Record) and isinstance(other, Record):
-            same = first.fields == other.fields
+    for each in (second, *others):
+        one, other = _comparable("eq", first, each)
+        if isinstance(one, Record) and isinstance(other, Record):
+            same = (one.fields, one.shown) == (other.fields, other.shown)
         else:
-            same = first == other
+            same = one == other
         if same:
             return True
     return False
 
 
 def _less(name: str, one: Any, other: Any) -> bool:
-    _comparable(name, one, other)
+    one, other = _comparable(name, one, other)
     if not isinstance(one, str | int | float) or isinstance(one, bool) or other is None:
         raise Fault(f"{name} is for numbers and strings, not for {kind_of(one)}")
     if isinstance(one, str):
@@ -122,6 +126,8 @@ def _js(*values: Any) -> str:
 def _js_character(character: str) -> str:
     if character in _JS:
         return _JS[character]
+    if 0xD800 <= ord(character) <= 0xDFFF or character == "\x7f":  # Go copies these bytes as is
+        return character
     if character in _JS_HIDDEN or not character.isprintable():
         return f"\\u{ord(character):04X}"
     return character

@@ -138,6 +138,8 @@ def formatted(form: Format, value: Any) -> str:
 
 
 def _record(form: Format, value: Record) -> str:
+    if value.number is not None and form.verb not in "vsqxX":
+        return formatted(form, value.number)
     if value.shown is not None:
         return formatted(form, value.shown)
     named = form.verb == "v" and "+" in form.flags
@@ -158,7 +160,7 @@ def _string(form: Format, value: str) -> str | None:
     if form.verb in "sv":
         text = quote(value) if form.verb == "v" and "#" in form.flags else value
     elif form.verb == "q":
-        text = f"`{value}`" if "#" in form.flags and "`" not in value else quote(value)
+        text = f"`{value}`" if "#" in form.flags and "`" not in value else _quoted(form, value)
     elif form.verb in "xX":
         raw = value.encode("utf-8", "surrogateescape")
         text = raw.hex(" ") if " " in form.flags else raw.hex()
@@ -166,6 +168,18 @@ def _string(form: Format, value: str) -> str | None:
     else:
         return None
     return _padded(form, text, "0" if "0" in form.flags else " ")
+
+
+def _quoted(form: Format, value: str) -> str:
+    """Format `%q`. With the `+` flag, escape every non-ASCII character."""
+    text = quote(value)
+    if "+" not in form.flags:
+        return text
+    return "".join([ch if ch.isascii() else _escaped(ord(ch)) for ch in text])
+
+
+def _escaped(code: int) -> str:
+    return f"\\u{code:04x}" if code < 0x10000 else f"\\U{code:08x}"
 
 
 def _boolean(form: Format, value: bool) -> str | None:
@@ -196,7 +210,7 @@ def _character(form: Format, value: int) -> str:
     character = chr(value) if is_character else "\ufffd"
     if form.verb == "c":
         return character
-    inside = quote(character)[1:-1]
+    inside = _quoted(form, character)[1:-1]
     return "'" + {'\\"': '"', "'": "\\'"}.get(inside, inside) + "'"
 
 

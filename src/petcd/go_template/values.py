@@ -30,9 +30,13 @@ class Source:
 
 
 class Record:
-    """A struct of Go: its fields in order, its methods, and how it is printed if it says so."""
+    """A value of a named Go type: its fields in order, and its methods.
 
-    __slots__ = ("fields", "kind", "methods", "shown")
+    `shown` is the result of the type's `String` method, if it has one. `number` is set for integer
+    types such as `time.Month`, which print as `shown` but compare and format as integers.
+    """
+
+    __slots__ = ("fields", "kind", "methods", "number", "shown")
 
     def __init__(
         self,
@@ -40,11 +44,14 @@ class Record:
         fields: Mapping[str, Any],
         methods: Mapping[str, Function] | None = None,
         shown: str | None = None,
+        *,
+        number: int | None = None,
     ) -> None:
         self.kind = kind
         self.fields = fields
         self.methods = methods or {}
         self.shown = shown
+        self.number = number
 
 
 ANY: Final = "any"
@@ -66,16 +73,25 @@ class Function:
         self.optional = optional
         self.rest = rest
 
-    def check(self, name: str, arguments: list[Any]) -> None:
-        """Raises Fault for a wrong number of arguments, or one of the wrong kind."""
+    def apply(self, name: str, arguments: list[Any]) -> Any:
+        """Call the function. Raises Fault if the number or type of the arguments is wrong."""
         least, most = len(self.kinds) - self.optional, len(self.kinds)
         if len(arguments) < least or (len(arguments) > most and not self.rest):
             wanted = f"at least {least}" if self.rest or self.optional else str(least)
             raise Fault(f"{name} takes {wanted} arguments, not {len(arguments)}")
         kinds = [*self.kinds, *[self.rest] * (len(arguments) - most)]
-        for number, (kind, value) in enumerate(zip(kinds, arguments, strict=False), 1):
+        values = [converted(value, kind) for kind, value in zip(kinds, arguments, strict=False)]
+        for number, (kind, value) in enumerate(zip(kinds, values, strict=False), 1):
             if kind not in (ANY, kind_of(value)):
                 raise Fault(f"{name}: argument {number} must be {kind}, not {kind_of(value)}")
+        return self.call(*values)
+
+
+def converted(value: Any, kind: str) -> Any:
+    """Convert a named integer to `kind` if that is "int" or "string". Keep any other value."""
+    if isinstance(value, Record) and value.number is not None:
+        return {"int": value.number, "string": value.shown}.get(kind, value)
+    return value
 
 
 def kind_of(value: Any) -> str:

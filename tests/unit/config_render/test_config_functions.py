@@ -1,12 +1,12 @@
 """The functions of confd's templates."""
 
-from datetime import UTC, datetime, timedelta, timezone
+from datetime import datetime, timedelta, timezone
 
 import dns.resolver
 import pytest
 from fake_dns import name_server
 
-from petcd.config_render.dates import go_time, laid_out
+from petcd.config_render.dates import go_time
 from petcd.config_render.functions import FUNCTIONS, Keys
 from petcd.go_template.execution import Template
 from petcd.go_template.values import Source, TemplateError
@@ -72,6 +72,8 @@ def test_functions_do_what_confd_documents(text: str, wanted: str) -> None:
         ('{{getv "/app/none"}}', 'there is no key /app/none; getv "/app/none" "..." has a default'),
         ('{{getv "/app"}}', 'there is no key /app; there are keys below it: gets "/app/*" has'),
         ('{{json "x"}}', "this value is not JSON"),
+        ('{{jsonArray "[NaN]"}}', "NaN is not a JSON number"),
+        ("{{mul 1.5 2}}", "argument 1 must be int, not float64"),
         ('{{json "[]"}}', "jsonArray"),
         ('{{atoi "x"}}', "atoi: 'x' is not a number"),
         ("{{div 1 0}}", "division by zero"),
@@ -96,17 +98,79 @@ def test_services_come_from_dns_in_a_fixed_order(monkeypatch: pytest.MonkeyPatch
         assert rendered('{{lookupSRV "none" "tcp" "example.com"}}') == "[]"
 
 
-def test_times_have_the_layouts_of_go() -> None:
-    zone = timezone(timedelta(hours=-8), "PST")
-    moment = datetime(2015, 1, 23, 13, 34, 56, 93250, zone)
-    shown = {
-        "Jan 2, 2006 at 3:04pm (MST)": "Jan 23, 2015 at 1:34pm (PST)",
-        "2006-01-02T15:04:05Z07:00": "2015-01-23T13:34:56-08:00",
-        "Monday, 02-Jan-06 15:04:05.000 -0700": "Friday, 23-Jan-15 13:34:56.093 -0800",
-        "January _2 03 PM 002": "January 23 01 PM 023",
-    }
-    assert {layout: laid_out(moment, layout) for layout in shown} == shown
-    assert go_time(moment).shown == "2015-01-23 13:34:56.09325 -0800 PST"
-    year = Template(Source("t", text="{{.Year}} {{.UTC}}"), {}).execute(go_time(moment))
-    assert year == "2015 2015-01-23 21:34:56.09325 +0000 UTC"
-    assert laid_out(moment.astimezone(UTC), "Z07:00") == "Z"
+PST = timezone(timedelta(hours=-8), "PST")
+MOMENT_NS = int(datetime(2015, 1, 31, 13, 34, 56, tzinfo=PST).timestamp()) * 10**9 + 93_250_001
+# The expected output of both tables was produced by Go 1.26 with confd's function definitions.
+TIME_CASES = [
+    (
+        "{{.}} {{.UTC}}",
+        "2015-01-31 13:34:56.093250001 -0800 PST 2015-01-31 21:34:56.093250001 +0000 UTC",
+    ),
+    ('{{.Format "Jan 2, 2006 at 3:04pm (MST)"}}', "Jan 31, 2015 at 1:34pm (PST)"),
+    (
+        '{{.Format "2006-01-02T15:04:05Z07:00"}} {{.UTC.Format "Z07:00"}}',
+        "2015-01-31T13:34:56-08:00 Z",
+    ),
+    (
+        '{{.Format "Monday, 02-Jan-06 15:04:05.000 -0700"}}',
+        "Saturday, 31-Jan-15 13:34:56.093 -0800",
+    ),
+    (
+        '{{.Format "January _2 03 PM 002 -07:00:00 Z070000 -07 .999999999"}}',
+        "January 31 01 PM 031 -08:00:00 -080000 -08 .093250001",
+    ),
+    (
+        '{{.Month}} {{printf "%02d %s %v %d" .Month .Month .Weekday .Weekday}}',
+        "January 01 January Saturday 6",
+    ),
+    ("{{eq .Month 1}} {{lt .Weekday 6}} {{.Month.String}} {{.Location}}", "true false January PST"),
+    ("{{if (.AddDate 0 0 1).Weekday}}not {{end}}Sunday", "Sunday"),
+    (
+        "{{.Year}} {{.Unix}} {{.UnixMilli}} {{.UnixMicro}} {{.UnixNano}}",
+        "2015 1422740096 1422740096093 1422740096093250 1422740096093250001",
+    ),
+    ("{{.AddDate 0 1 0}}", "2015-03-03 13:34:56.093250001 -0800 PST"),
+    ("{{.AddDate -1 -13 -40}}", "2012-11-21 13:34:56.093250001 -0800 PST"),
+    ("{{.Add 3.6e12}}", "2015-01-31 14:34:56.093250001 -0800 PST"),
+    (
+        "{{.Truncate 864e11}} {{.Round 6e10}}",
+        "2015-01-30 16:00:00 -0800 PST 2015-01-31 13:35:00 -0800 PST",
+    ),
+    ("{{$d := (.Add 54e11).Sub .}}{{$d}} {{$d.Hours}} {{$d.Milliseconds}}", "1h30m0s 1.5 5400000"),
+    (
+        "{{.Before (.Add 1)}} {{.After .}} {{.Equal .UTC}} {{.Compare (.Add 5)}}",
+        "true false true -1",
+    ),
+    ("{{eq . (.Add 1)}} {{.IsZero}}", "false false"),
+]
+GO_CASES = [
+    ('{{$x := split "b,aa,c" ","}}{{$_ := reverse $x}}{{$x}}', "[c aa b]"),
+    ('{{$x := split "ccc,a,bb" ","}}{{$_ := sortByLength $x}}{{$x}}', "[a bb ccc]"),
+    ('{{toUpper "Straße ﬁ ᾳ ǆ é"}}', "STRAßE ﬁ ᾼ Ǆ É"),
+    ('{{toLower "İ ΟΔΟΣ É"}}', "i οδοσ é"),
+    ('{{printf "%+q %q %+q" "é😀" "é" 233}}', '"\\u00e9\\U0001f600" "é" \'\\u00e9\''),
+    ('{{len (json "null")}} {{json "null"}} {{jsonArray "null"}}', "0 map[] []"),
+    ("{{mul 1e3 2}} {{seq 1 2.0}}", "2000 [1 2]"),
+    ("{{add 9223372036854775807 1}} {{mul 4294967296 4294967296}}", "-9223372036854775808 0"),
+]
+
+
+@pytest.mark.parametrize(("text", "wanted"), TIME_CASES)
+def test_times_behave_as_in_go(text: str, wanted: str) -> None:
+    assert Template(Source("t", text=text), {}).execute(go_time(MOMENT_NS, PST)) == wanted
+
+
+@pytest.mark.parametrize(("text", "wanted"), GO_CASES)
+def test_functions_give_the_results_of_go(text: str, wanted: str) -> None:
+    assert rendered(text) == wanted
+
+
+def test_a_month_can_also_be_used_as_its_name() -> None:
+    template = Template(Source("t", text='{{toUpper .Month}} {{eq .Month "January"}}'), FUNCTIONS)
+    assert template.execute(go_time(MOMENT_NS, PST)) == "JANUARY true"
+
+
+@pytest.mark.parametrize("text", ["{{datetime.AddDate 9000 0 0}}", "{{datetime.Add 1e30}}"])
+def test_a_time_out_of_range_is_a_template_error(text: str) -> None:
+    with pytest.raises(TemplateError, match="outside the years 1 to 9999"):
+        rendered(text)
