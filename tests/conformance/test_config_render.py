@@ -11,6 +11,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from confd_site import Site
 from etcdctl_runs import StartServer
 
 import petcd
@@ -116,3 +117,44 @@ def test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_their_keys
             program.terminate()
             program.wait()
     assert [program.returncode for program in programs] == [0, 0]
+
+
+@pytest.mark.parametrize("program", ["etcd", "petcd"])
+def test_a_user_needs_permission_only_for_the_configured_keys(
+    start_server: StartServer, tmp_path: Path, program: str
+) -> None:
+    endpoint = f"http://127.0.0.1:{start_server(program, '--bcrypt-cost=4').port}"
+    with petcd.Client(endpoint) as client:
+        for key in ("/app/a", "/single", "services/web/a", "/secret/a"):
+            client.put(key, "1")
+        client.roles.add("app")
+        client.roles.grant("app", "readwrite", prefix="/app/")
+        client.roles.grant("app", "readwrite", prefix="services/")
+        client.roles.grant("app", "readwrite", key="/single")
+        for user, role in (("root", "root"), ("ann", "app")):
+            client.users.add(user, "pw")
+            client.users.grant(user, role)
+        client.users.enable()
+    site = Site(tmp_path, endpoint)
+    (tmp_path / "confd.toml").write_text('basic_auth = true\nusername = "ann"\npassword = "pw"\n')
+    site.template('{{getv "/app/a"}}{{getv "/single"}}{{getv "services/web/a"}}')
+    site.resource(prefix='""', keys='["/app/", "/single", "services/web", "/secret"]')
+    code, _, err = site.render("--onetime")
+    assert code == 1 and "cannot read /secret: permission denied" in err
+    assert not site.dest.exists()
+
+    site.resource(prefix='""', keys='["/app/", "/single", "services/web"]')
+    words = ("config", "render", f"--confdir={tmp_path}", f"--endpoints={endpoint}")
+    command = [sys.executable, "-m", "petcd.cli.petcd", *words, "--debounce=0s"]
+    with (
+        petcd.Client(endpoint, user="ann", password="pw") as client,
+        subprocess.Popen(command, stderr=subprocess.PIPE) as process,
+    ):
+        try:
+            wait_for(site.dest.exists, "the first file")
+            for key, wanted in (("/app/a", "211"), ("/single", "221"), ("services/web/a", "222")):
+                client.put(key, "2")
+                wait_for(lambda: site.dest.read_text() == wanted, wanted)  # noqa: B023
+        finally:
+            process.terminate()
+        assert process.communicate()[1] == b""

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+import os
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from dataclasses import replace
 
 from petcd.cli.commands import Command
+from petcd.cli.ctl.environment import variable_of
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, DURATION, STRING, UINT, Flag
 from petcd.cli.keys.cluster import LATER_TIMEOUT_S
 from petcd.cli.keys.nodes import open_keys
+from petcd.client.errors import ClientError
 from petcd.config_render.readers import (
     Outage,
     OutageTooLong,
@@ -22,8 +26,13 @@ from petcd.config_render.readers import (
     WatchCanceled,
 )
 from petcd.config_render.renderer import Renderer, keep_updated
-from petcd.config_render.resources import BadResource, resources
+from petcd.config_render.resources import BadResource, Resource, resources
+from petcd.config_render.settings import flag_values
 from petcd.go_text.units import SECOND
+from petcd.saved_text import from_os, to_os
+
+CONFDIR = "/etc/confd"
+CONFIG_FILE = "confd.toml"
 
 
 def run(session: Session) -> None:
@@ -33,7 +42,7 @@ def run(session: Session) -> None:
     if flags.integer("api") not in (2, 3):
         raise CommandError(BAD_ARGUMENTS, f"--api {flags.integer('api')}: there are 2 and 3")
     try:
-        wanted = resources(flags.string("confdir"), flags.string("prefix"), report)
+        wanted = _load(session)
     except BadResource as error:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
     keys = [key for resource in wanted for key in resource.keys]
@@ -47,6 +56,44 @@ def run(session: Session) -> None:
         interval_s, debounce_s = flags.seconds("interval"), flags.seconds("debounce")
         with suppress(KeyboardInterrupt):  # Ctrl-C or SIGTERM is the normal way to stop
             keep_updated(reader, renderer, outage, interval_s=interval_s, debounce_s=debounce_s)
+
+
+def _load(session: Session) -> list[Resource]:
+    """Apply confd.toml to the unset flags, and read the resources. Raises BadResource."""
+    flags = session.flags
+
+    def warn(text: str) -> None:
+        session.console.error_line(f"Warning: {text}")
+
+    def is_set(name: str) -> bool:
+        is_global = any(flag.name == name for flag in session.inherited)
+        return name in flags.given or (is_global and bool(session.env.get(variable_of(name))))
+
+    path = from_os(_config_file(session, warn))
+    values = flag_values(path, is_set=is_set, warn=warn) if path else {}
+    for name, value in values.items():
+        try:
+            flags.set(flags.flags[name], to_os(value))
+        except ValueError as error:
+            raise BadResource(f"{path}: invalid value for --{name}: {error}") from None
+    confdir, prefix = from_os(flags.string("confdir")), from_os(flags.string("prefix"))
+    found = resources(confdir, prefix, warn, prefix_file=path if "prefix" in values else "")
+    if flags.boolean("sync-only"):
+        return [replace(each, check_cmd="", reload_cmd="") for each in found]
+    return found
+
+
+def _config_file(session: Session, warn: Callable[[str], None]) -> str:
+    """Return the path of confd.toml, or "" if there is none to read."""
+    if "config-file" in session.flags.given:
+        return session.flags.string("config-file")
+    path = os.path.join(session.flags.string("confdir"), CONFIG_FILE)
+    if os.path.lexists(path):
+        return path
+    default = os.path.join(CONFDIR, CONFIG_FILE)
+    if os.path.exists(default):  # confd would read this file whatever its -confdir is
+        warn(f"ignoring {default}: it is outside --confdir; pass --config-file to read it")
+    return ""
 
 
 @contextmanager
@@ -63,17 +110,23 @@ def _exit_codes() -> Iterator[None]:
 
 
 @contextmanager
-def _open_reader(session: Session, keys: Sequence[str], outage: Outage) -> Iterator[Reader]:
+def _open_reader(
+    session: Session, keys: Sequence[Sequence[str]], outage: Outage
+) -> Iterator[Reader]:
     """Connect to the API that `--api` selects. Raises CommandError."""
     timeout_s = session.timeout_s
     if session.flags.integer("api") == 2:
         with open_keys(session) as api:
-            yield V2Reader(api, timeout_s, keys)
+            yield V2Reader(api, timeout_s, [spellings[0] for spellings in keys])
         return
     page_timeout_s = timeout_s if "command-timeout" in session.flags.given else LATER_TIMEOUT_S
-    yield V3Reader(
-        session.channel, keys, outage, timeout_s=timeout_s, page_timeout_s=page_timeout_s
-    )
+    try:
+        # Without a logger, because the reader expects some requests to be denied.
+        channel = session.open_channel(session.endpoint_texts, "")
+    except ClientError as error:
+        raise CommandError(BAD_CONNECTION, str(error)) from None
+    with closing(channel):
+        yield V3Reader(channel, keys, outage, timeout_s=timeout_s, page_timeout_s=page_timeout_s)
 
 
 RENDER = Command(
@@ -89,12 +142,14 @@ programs reload them.  Reads what confd reads: conf.d/*.toml and templates/ belo
     ),
     (
         Flag("api", UINT, 3, "3, or 2 for the nodes of API 2"),
-        Flag("confdir", STRING, "/etc/confd", "the folder with conf.d and templates"),
+        Flag("confdir", STRING, CONFDIR, "the folder with conf.d and templates"),
+        Flag("config-file", STRING, "", "confd.toml to read (default: in --confdir); '' for none"),
         Flag("debounce", DURATION, SECOND // 5, "wait so long for more changes after one"),
         Flag("interval", DURATION, 0, "look at the keys so often, in place of watching them"),
         Flag("lost-after", DURATION, 0, "end when no member has answered for so long; 0: never"),
         Flag("noop", BOOL, False, "only show what would change"),
         Flag("onetime", BOOL, False, "write the files once and end"),
         Flag("prefix", STRING, "", "in front of all keys, in place of the resources' prefix"),
+        Flag("sync-only", BOOL, False, "write the files without running check_cmd or reload_cmd"),
     ),
 )

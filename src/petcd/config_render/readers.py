@@ -11,21 +11,27 @@ missed show as a newer revision, at which everything is read again.
 
 from __future__ import annotations
 
-import os
 import posixpath
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from typing import Final, Protocol
 
 from petcd.client.blocking.calls import Calls
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.watcher import Watcher
 from petcd.client.codecs import BYTES
-from petcd.client.errors import COMPACTED, Compacted, DeadlineExceeded, Unavailable
+from petcd.client.errors import (
+    COMPACTED,
+    Compacted,
+    DeadlineExceeded,
+    PermissionDenied,
+    Unavailable,
+)
 from petcd.client.ranges import prefix_end
-from petcd.client.requests import kv
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
+from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
 from petcd.client.v2.errors import ClusterUnavailable, KeysError, V2Failure, is_connecting
 from petcd.client.v2.keys import Keys, Node
@@ -35,9 +41,13 @@ from petcd.wire.watch import WatchCreateRequest
 
 NOT_FOUND: Final = 100
 """The v2 error code for a key that does not exist."""
+UNAUTHORIZED: Final = 110
+"""The v2 error code for a request that the user has no permission for."""
 INDEX_CLEARED: Final = 401
 """etcd's number for a wait that begins before the history it keeps."""
 RETRY_S: Final = 1.0
+POLL_S: Final = 2.0
+"""The polling interval for a v2 user who may read the keys but not watch their common parent."""
 
 
 class Unreachable(Exception):
@@ -91,56 +101,109 @@ class Outage:
         self._since = None
 
 
+class _Snapshot:
+    """One read of several key ranges, all at the revision of the first response."""
+
+    def __init__(self, calls: Calls, page_timeout_s: float) -> None:
+        self._calls = calls
+        self._page_timeout_s = page_timeout_s
+        self._timeout_s = calls.timeout_s
+        self.revision = 0
+        self.values: dict[str, str] = {}
+        self.ranges: list[tuple[bytes, bytes]] = []
+        """The `key` and `range_end` of each range that the user was permitted to read."""
+
+    def read(self, root: str, *, children: bool) -> bool:
+        """Read the key `root`, or the keys under it. Return False if permission is denied."""
+        key = (root.rstrip("/") + "/" if children else root).encode("utf-8", "surrogateescape")
+        end = prefix_end(key) if children else b""
+        wanted = Get(prefix=key) if children else Get(key)
+        scan = Scan(View(BYTES), replace(wanted, revision=self.revision))
+        try:
+            while scan.call is not None:
+                timeout_s, self._timeout_s = self._timeout_s, self._page_timeout_s
+                page = self._calls.send(scan.call, timeout_s)
+                scan.received(page)
+                self.revision = self.revision or page.revision
+                self.values.update(map(_decoded, page))
+        except PermissionDenied:
+            return False
+        self.ranges.append((key, end))
+        return True
+
+
+def _decoded(pair: KeyValue[bytes]) -> tuple[str, str]:
+    key, value = pair.raw_key, pair.raw_value
+    return key.decode("utf-8", "surrogateescape"), value.decode("utf-8", "surrogateescape")
+
+
 class V3Reader:
-    """Keys of API 3."""
+    """Reads and watches keys through the v3 API.
+
+    The key `/app` and the keys under `/app/` are requested separately, because a role usually
+    covers only one of the two. A configured key is readable if the user may read the keys under it,
+    or if the key itself exists and is readable. Anything less is an error, so that a missing
+    permission cannot produce an empty file.
+    """
 
     def __init__(
         self,
         channel: Channel,
-        keys: Sequence[str],
+        keys: Sequence[Sequence[str]],
         outage: Outage,
         *,
         timeout_s: float,
         page_timeout_s: float,
     ) -> None:
-        """`timeout_s` limits the first request of a read, and `page_timeout_s` each later one."""
+        """`keys` are as in `Resource.keys`: one spelling of each key must be readable.
+
+        `timeout_s` limits the first request of a read, and `page_timeout_s` each later request.
+        """
         self._channel = channel
         self._calls = Calls(channel, timeout_s)
         self._page_timeout_s = page_timeout_s
-        self._keys = outermost(keys)
+        self._keys = keys
         self._outage = outage
         self._revision = 0
+        self._ranges: list[tuple[bytes, bytes]] = []
         self._watcher: Watcher | None = None
 
     def read(self) -> dict[str, str]:
         while True:
             try:
                 return self._read()
-            except Compacted:  # the revision that the first keys were read at: all again
+            except Compacted:  # the revision of the first response is gone, so start over
                 continue
             except (DeadlineExceeded, Unavailable) as error:
                 raise Unreachable(str(error)) from None
 
     def _read(self) -> dict[str, str]:
-        view = View(BYTES)
-        values: dict[str, str] = {}
-        revision = 0
-        for key in self._keys:
-            raw = os.fsencode(key)
-            if not revision:
-                revision = self._calls.send(
-                    kv.page(view, Get(prefix=raw, count_only=True))
-                ).revision
-            scan = Scan(view, Get(prefix=raw, revision=revision))
-            while scan.call is not None:
-                page = self._calls.send(scan.call, self._page_timeout_s)
-                scan.received(page)
-                for pair in page:
-                    name = pair.raw_key.decode("utf-8", "surrogateescape")
-                    if is_below(name, key):
-                        values[name] = pair.raw_value.decode("utf-8", "surrogateescape")
-        self._revision = revision
-        return values
+        snapshot = _Snapshot(self._calls, self._page_timeout_s)
+        trees: list[str] = []
+        for root in sorted({root for spellings in self._keys for root in spellings}):
+            if not any(is_below(root, tree) for tree in trees):
+                snapshot.read(root, children=False)
+                if snapshot.read(root, children=True):
+                    trees.append(root)
+        for spellings in self._keys:
+            if not any(
+                root in snapshot.values or any(is_below(root, tree) for tree in trees)
+                for root in spellings
+            ):
+                prefixes = " or ".join([root.rstrip("/") + "/" for root in spellings])
+                raise ReadFailed(
+                    f"cannot read {spellings[-1]}: permission denied; "
+                    f"grant the user read permission on the prefix {prefixes}"
+                )
+        if snapshot.ranges != self._ranges:  # the user's permissions have changed
+            self._close_watcher()
+        self._revision, self._ranges = snapshot.revision, snapshot.ranges
+        return snapshot.values
+
+    def _close_watcher(self) -> None:
+        if self._watcher is not None:
+            self._watcher.close()
+        self._watcher = None
 
     def wait(self) -> None:
         watcher, was_lost = self._watcher or self._begun(), False
@@ -150,14 +213,12 @@ class V3Reader:
                 was_lost = True
                 continue
             if was_lost:  # what came back may be a backup, with lower revisions
-                watcher.close()
-                self._watcher = None
+                self._close_watcher()
                 return
             updates = watcher.wait()
             for update in updates:
                 if update.canceled:
-                    watcher.close()
-                    self._watcher = None
+                    self._close_watcher()
                     if update.reason == COMPACTED:
                         return
                     raise WatchCanceled(update.reason)
@@ -171,13 +232,9 @@ class V3Reader:
 
     def _begun(self) -> Watcher:
         self._watcher = Watcher(self._channel, persistent=True)
-        for key in self._keys:
-            raw = os.fsencode(key)
-            self._watcher.create(
-                WatchCreateRequest(
-                    key=raw, range_end=prefix_end(raw), start_revision=self._revision + 1
-                )
-            )
+        for key, end in self._ranges:
+            request = WatchCreateRequest(key=key, range_end=end, start_revision=self._revision + 1)
+            self._watcher.create(request)
         return self._watcher
 
 
@@ -233,6 +290,9 @@ class V2Reader:
                 event = self._api.next_event(self._folder, index, True)
             except KeysError as error:
                 if error.code == INDEX_CLEARED:
+                    return
+                if error.code == UNAUTHORIZED:
+                    time.sleep(POLL_S)
                     return
                 raise WatchCanceled(str(error)) from None
             except V2Failure:  # what comes back may be a backup, with lower indexes

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import sys
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final, NoReturn, Protocol
 
 from petcd.config_render.functions import FUNCTIONS, Keys
@@ -35,13 +35,13 @@ class Output(Protocol):
 
 
 def rendered(resource: Resource, values: Mapping[str, str]) -> str:
-    """The text of a resource's file. Raises BadResource."""
+    """Execute a resource's template on the keys that it may see. Raises BadResource."""
     try:
         text = read_text(resource.template)
         if not text:  # what a failed copy leaves would empty the file of a program that runs
             raise BadResource(f"{resource.template} is empty")
         source = Source(resource.template, text=text)
-        functions = {**FUNCTIONS, **Keys(resource.names(values)).functions()}
+        functions = {**FUNCTIONS, **Keys(values).functions()}
         if resource.template.endswith(".j2"):
             return _jinja(source, functions)
         return Template(source, functions).execute()
@@ -73,20 +73,32 @@ class Renderer:
         self._wanted = wanted
         self._unloaded: set[str] = set()
         """Files that were replaced and whose reload failed."""
+        self._warnings: dict[str, list[str]] = {}
+        """The warnings of each resource's last update, which are not repeated."""
 
     def update(self, values: Mapping[str, str]) -> int:
         """Write what has changed; returns how many resources failed."""
         failed = 0
         for resource in self._wanted:
+            warnings: list[str] = []
             try:
-                self._one(resource, values)
+                self._one(resource, resource.visible(values), warnings.append)
             except BadResource as error:
                 self._output.error_line(f"Error: {error}")
                 failed += 1
+            for text in dict.fromkeys(warnings):
+                if text not in self._warnings.get(resource.path, ()):
+                    self._output.error_line(f"Warning: {text}")
+            self._warnings[resource.path] = warnings
         self._output.flush()
         return failed
 
-    def _one(self, resource: Resource, values: Mapping[str, str]) -> None:
+    def _one(
+        self, resource: Resource, values: Mapping[str, str], warn: Callable[[str], None]
+    ) -> None:
+        if resource.keys and not values:
+            roots = ", ".join([root for spellings in resource.keys for root in spellings])
+            warn(f"{resource.path}: found no keys at or under {roots}")
         staged = Staged(resource, rendered(resource, values))
         if self._shows_only:
             difference = staged.difference()
@@ -94,8 +106,7 @@ class Renderer:
                 difference = f"{resource.dest}: mode or owner would change\n"
             self._output.write(difference.encode("utf-8", "surrogateescape"))
             return
-        if staged.is_new:
-            staged.install()
+        if staged.is_new and staged.install(warn):
             self._output.line(f"{resource.dest}: written")
         elif resource.dest not in self._unloaded:
             return

@@ -1,11 +1,14 @@
-"""Resource files: `conf.d/*.toml`, one for each file that is written.
+"""Reads template resources: one `conf.d/*.toml` file for each generated file.
 
 ```
 [template]
-src = "nginx.conf.tmpl"          below templates/
+src = "nginx.conf.tmpl"          relative to templates/
 dest = "/etc/nginx/nginx.conf"
-keys = ["/nginx"]                keys, and all below them
+keys = ["/nginx"]                these keys and all keys under them
 ```
+
+Paths, commands and keys are UTF-8 in every locale, as they are for confd. Convert them with
+`to_os` when passing them to the operating system.
 """
 
 from __future__ import annotations
@@ -18,9 +21,9 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from petcd.saved_text import encoding_of
+from petcd.saved_text import encoding_of, from_os, to_os
 
-KINDS: Final[Mapping[str, type]] = {
+TYPES: Final[Mapping[str, type]] = {
     "src": str,
     "dest": str,
     "keys": list,
@@ -33,23 +36,35 @@ KINDS: Final[Mapping[str, type]] = {
     "reload_cmd": str,
 }
 REQUIRED: Final = ("src", "dest")
-ID_END: Final = (1 << 32) - 1
-"""Of users and groups: to the system it means that a file keeps what it has."""
+ID_MAX: Final = (1 << 32) - 2
+"""The highest user or group ID. `chown` treats the next number as "do not change"."""
+ID_UNSET: Final = -1
+"""confd treats this `uid` or `gid` as not set."""
+_TYPE_NAMES: Final = {
+    str: "a quoted string",
+    int: "an integer without quotes",
+    bool: "true or false without quotes",
+    list: "a list in square brackets",
+}
 
 
 class BadResource(Exception):
-    """A resource or template that cannot be used; the text names the file and says why."""
+    """A configuration file, template or destination is unusable. The message names the file."""
 
 
 @dataclass(frozen=True, slots=True)
 class Resource:
-    """What one resource file says. `keys` are whole, with the prefix; `mode`, `uid` and `gid` are
-    None where the file keeps what it has."""
+    """One parsed resource file.
+
+    `keys` has one tuple for each configured key: the names, including the prefix, under which the
+    key is looked up in the store. `mode`, `uid` and `gid` are None if the destination file keeps
+    its current value.
+    """
 
     path: str
     template: str
     dest: str
-    keys: tuple[str, ...]
+    keys: tuple[tuple[str, ...], ...]
     prefix: str
     mode: int | None = None
     uid: int | None = None
@@ -57,94 +72,158 @@ class Resource:
     check_cmd: str = ""
     reload_cmd: str = ""
 
-    def names(self, values: Mapping[str, str]) -> dict[str, str]:
-        """Those of the values that belong to the resource, by their names in its template."""
+    def visible(self, values: Mapping[str, str]) -> dict[str, str]:
+        """Select this resource's keys from `values`, under the names that its template uses.
+
+        A name is the key without the prefix, and starts with a slash. A key that is stored without
+        a leading slash is also visible without one. If both `/a` and `a` exist, `/a` names `/a`.
+        """
+        roots = [root for spellings in self.keys for root in spellings]
         start = len(self.prefix.rstrip("/"))
-        return {
-            posixpath.normpath("/" + key[start:].lstrip("/")): value
-            for key, value in values.items()
-            if any(is_below(key, above) for above in self.keys)
-        }
+        absolute, relative = {}, {}
+        for key, value in values.items():
+            if not any(is_below(key, root) for root in roots):
+                continue
+            if key.startswith("/"):
+                absolute[_cleaned(key[start:])] = value
+            else:
+                name = _cleaned(f"/{key}"[start:])
+                relative[name] = relative[name[1:] or name] = value
+        return relative | absolute
 
 
-def is_below(key: str, above: str) -> bool:
-    """Whether a key is `above` or lies below it."""
-    return key == above or key.startswith(above.rstrip("/") + "/")
+def is_below(key: str, root: str) -> bool:
+    """Return whether `key` is `root` or starts with `root` and a slash."""
+    return key == root or key.startswith(root.rstrip("/") + "/")
+
+
+def _cleaned(path: str) -> str:
+    return posixpath.normpath("/" + path.lstrip("/"))
+
+
+def _spellings(prefix: str, key: str) -> tuple[str, ...]:
+    """Return the names under which a configured key is looked up in the store.
+
+    confd always adds a leading slash. v3 keys need not have one (`petcd register` writes
+    `services/...`), so a key that is configured without the slash is also looked up without it.
+    """
+    absolute = _cleaned(f"{prefix}/{key}")
+    if (prefix or key).startswith("/") or absolute == "/":
+        return (absolute,)
+    return absolute, absolute[1:]
+
+
+# -- files -----------------------------------------------------------------------------------------
 
 
 def read_text(path: str) -> str:
-    """A file of a user, in any encoding of Unicode. Where it is UTF-8, other bytes are kept as
-    surrogates. Raises OSError."""
-    with open(path, "rb") as file:
+    """Read a UTF-8, UTF-16 or UTF-32 file. Invalid UTF-8 is kept as surrogates. Raises OSError."""
+    with open(to_os(path), "rb") as file:
         encoding, text = encoding_of(file.read())
     return text.decode(encoding, "surrogateescape" if encoding == "utf-8" else "replace")
 
 
-def resources(folder: str, prefix: str, warn: Callable[[str], None]) -> list[Resource]:
-    """All resources below `folder`/conf.d, in the order of their paths. `prefix` takes the place of
-    theirs. Raises BadResource."""
-    top = os.path.join(folder, "conf.d")
-    if not os.path.isdir(top):
-        raise BadResource(f"{top}: no such folder; --confdir names the one that conf.d is in")
+def read_toml(path: str) -> dict[str, Any]:
+    """Parse a TOML file with LF, CRLF or CR line endings. Raises BadResource."""
+    try:
+        return tomllib.loads(read_text(path).replace("\r\n", "\n").replace("\r", "\n"))
+    except OSError as error:
+        raise BadResource(f"{path}: {(error.strerror or str(error)).lower()}") from None
+    except (ValueError, RecursionError) as error:
+        raise BadResource(f"{path} is not valid TOML: {error}") from None
+
+
+def lowercased(path: str, table: Mapping[str, Any]) -> dict[str, Any]:
+    """Lowercase a table's names, which confd matches case-insensitively. Raises BadResource."""
+    found: dict[str, Any] = {}
+    for name, value in table.items():
+        if name.lower() in found:
+            raise BadResource(f"{path}: {name.lower()} is set twice; remove one of the two")
+        found[name.lower()] = value
+    return found
+
+
+def check_type(path: str, name: str, value: object, wanted: type) -> None:
+    """Raise BadResource if a setting has the wrong type or contains a NUL character."""
+    if type(value) is not wanted:
+        found = "" if name == "password" else f", not {value!r}"
+        raise BadResource(f"{path}: {name} must be {_TYPE_NAMES[wanted]}{found}")
+    if isinstance(value, str) and "\0" in value:
+        raise BadResource(f"{path}: {name} must not contain a NUL character")
+
+
+# -- resources -------------------------------------------------------------------------------------
+
+
+def resources(
+    confdir: str, prefix: str, warn: Callable[[str], None], prefix_file: str = ""
+) -> list[Resource]:
+    """Read all resources under `confdir`/conf.d, sorted by path. Raises BadResource.
+
+    A non-empty `prefix` replaces the prefix of each resource. If `prefix` comes from a file,
+    `prefix_file` is that file's path, and each replaced prefix produces a warning.
+    """
+    top = os.path.join(confdir, "conf.d")
+    if not os.path.isdir(to_os(top)):
+        raise BadResource(f"{top}: no such directory; set --confdir to the parent of conf.d")
     paths = [
-        os.path.join(where, name)
-        for where, _, names in os.walk(top)
+        from_os(os.path.join(where, name))
+        for where, _, names in os.walk(to_os(top))
         for name in names
         if name.endswith(".toml")
     ]
     if not paths:
-        raise BadResource(f"{top}: there is no .toml file in it")
-    return [resource(path, folder, prefix, warn) for path in sorted(paths)]
+        raise BadResource(f"{top} contains no .toml files")
+    found = []
+    for path in sorted(paths):
+        fields = _fields(path, warn)
+        own = fields.get("prefix", "")
+        if prefix_file and own and _cleaned(own) != _cleaned(prefix):
+            warn(f"{path}: ignoring prefix {own!r}: {prefix_file} overrides it with {prefix!r}")
+        found.append(_resource(path, fields, confdir, prefix or own, warn))
+    return found
 
 
-def resource(path: str, folder: str, prefix: str, warn: Callable[[str], None]) -> Resource:
-    """Read one resource file. Raises BadResource."""
-    fields = _fields(path, warn)
-    own = prefix or fields.get("prefix", "")
-    whole = posixpath.normpath("/" + own.strip("/"))
-    keys = [posixpath.normpath(f"{whole}/{key}").replace("//", "/") for key in fields["keys"]]
+def _resource(
+    path: str, fields: Mapping[str, Any], confdir: str, prefix: str, warn: Callable[[str], None]
+) -> Resource:
+    uid, gid = (fields.get(name, ID_UNSET) for name in ("uid", "gid"))
     return Resource(
         path=path,
-        template=os.path.join(folder, "templates", fields["src"]),
+        template=os.path.join(confdir, "templates", fields["src"]),
         dest=fields["dest"],
-        keys=tuple(keys),
-        prefix=whole,
+        keys=tuple(_spellings(prefix, key) for key in fields["keys"]),
+        prefix=_cleaned(prefix),
         mode=_mode(path, fields),
-        uid=_uid(path, fields),
-        gid=fields.get("gid"),
+        uid=_owner_uid(path, fields, warn) if uid == ID_UNSET else uid,
+        gid=None if gid == ID_UNSET else gid,
         check_cmd=fields.get("check_cmd", ""),
         reload_cmd=fields.get("reload_cmd", ""),
     )
 
 
 def _fields(path: str, warn: Callable[[str], None]) -> dict[str, Any]:
-    try:
-        table = tomllib.loads(read_text(path)).get("template")
-    except OSError as error:
-        raise BadResource(f"{path}: {(error.strerror or str(error)).lower()}") from None
-    except tomllib.TOMLDecodeError as error:
-        raise BadResource(f"{path} is not TOML: {error}") from None
+    document = lowercased(path, read_toml(path))
+    table = document.pop("template", None)
     if not isinstance(table, dict):
         raise BadResource(f"{path}: the table [template] is missing")
-    fields = {name.lower(): value for name, value in table.items()}
+    for name in document:
+        warn(f"{path}: ignoring {name}: it is outside the table [template]")
+    fields = lowercased(path, table)
     for name, value in fields.items():
-        kind = KINDS.get(name)
-        if kind is None:
-            warn(f"{path}: {name} means nothing here; there are {', '.join(KINDS)}")
-        elif type(value) is not kind:
-            raise BadResource(f"{path}: {name} must be {_WANTED[kind]}, not {value!r}")
+        if name in TYPES:
+            check_type(path, name, value, TYPES[name])
+        else:
+            warn(f"{path}: ignoring {name}: the supported fields are {', '.join(TYPES)}")
     for name in ("uid", "gid"):
-        if not 0 <= fields.get(name, 0) < ID_END:
-            raise BadResource(f"{path}: {name} must be a number from 0 to {ID_END - 1}")
+        if not ID_UNSET <= fields.get(name, 0) <= ID_MAX:
+            raise BadResource(f"{path}: {name} must be a number from 0 to {ID_MAX}")
     for name in REQUIRED:
         if not fields.get(name):
             raise BadResource(f"{path}: {name} is missing")
     if not all(isinstance(key, str) for key in fields.setdefault("keys", [])):
-        raise BadResource(f"{path}: keys must be texts in quotes")
+        raise BadResource(f"{path}: keys must be quoted strings")
     return fields
-
-
-_WANTED: Final = {str: "text in quotes", int: "a number", list: "a list"}
 
 
 def _mode(path: str, fields: Mapping[str, Any]) -> int | None:
@@ -160,11 +239,13 @@ def _mode(path: str, fields: Mapping[str, Any]) -> int | None:
     return mode
 
 
-def _uid(path: str, fields: Mapping[str, Any]) -> int | None:
+def _owner_uid(path: str, fields: Mapping[str, Any], warn: Callable[[str], None]) -> int | None:
+    """Look up `owner`. confd ignores this field, so an unknown user is only a warning."""
     owner = fields.get("owner")
-    if "uid" in fields or not owner:
-        return fields.get("uid")
+    if not owner:
+        return None
     try:
-        return pwd.getpwnam(owner).pw_uid
+        return pwd.getpwnam(to_os(owner)).pw_uid
     except KeyError:
-        raise BadResource(f"{path}: there is no user {owner!r} on this machine") from None
+        warn(f"{path}: ignoring owner: there is no user {owner!r} on this machine")
+        return None

@@ -16,18 +16,23 @@ import os
 import stat
 import subprocess
 import tempfile
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
 from petcd.config_render.resources import BadResource, Resource
 from petcd.go_template.execution import Template
 from petcd.go_template.values import Source, TemplateError
+from petcd.saved_text import from_os, to_os
 from petcd.storage.files import sync_directory
 
 OUTPUT_BYTES_MAX: Final = 10_000
 """Of a failed command, to show."""
 MODE: Final = 0o644
 """Of a new file whose resource names none."""
+NOT_ALLOWED: Final = (errno.EPERM, errno.EACCES, errno.EINVAL, errno.ENOTSUP)
+"""Errors of `chown` and `chmod` that are only warnings. EINVAL is an ID that the user namespace
+does not map."""
 
 
 class Staged:
@@ -36,6 +41,7 @@ class Staged:
     def __init__(self, resource: Resource, text: str) -> None:
         """Raises BadResource."""
         self._resource = resource
+        self._path = to_os(resource.dest)
         self._old: bytes | None = None
         self._status: os.stat_result | None = None
         try:
@@ -43,9 +49,9 @@ class Staged:
         except UnicodeEncodeError:
             raise BadResource(f"{resource.template} writes half a surrogate pair") from None
         try:
-            if not stat.S_ISREG(os.stat(resource.dest).st_mode):  # /dev/null, a pipe
+            if not stat.S_ISREG(os.stat(self._path).st_mode):  # /dev/null, a pipe
                 raise BadResource(f"{resource.dest} stays as it is: it is not a regular file")
-            with open(resource.dest, "rb") as file:
+            with open(self._path, "rb") as file:
                 self._old, self._status = file.read(), os.fstat(file.fileno())
         except FileNotFoundError:
             pass
@@ -57,11 +63,7 @@ class Staged:
         """Whether the file has another text, mode or owner, or is not there."""
         if self._status is None:
             return True
-        return self._new != self._old or self._rights() != (
-            self._status.st_mode & 0o7777,
-            self._status.st_uid,
-            self._status.st_gid,
-        )
+        return self._new != self._old or self._rights() != _permissions(self._status)
 
     def _rights(self) -> tuple[int, int, int]:
         """Mode, owner and group that the file is to have."""
@@ -91,35 +93,63 @@ class Staged:
             ]
         )
 
-    def install(self) -> None:
-        """Check the new text and put it in place. Raises BadResource."""
-        dest = self._resource.dest
-        folder, name = os.path.split(dest)
+    def install(self, warn: Callable[[str], None]) -> bool:
+        """Validate the new content with `check_cmd` and replace the file. Raises BadResource.
+
+        As in confd, an owner that cannot be set does not stop the update; `warn` reports it.
+        Returns False, and leaves the file alone, if such an owner is the only difference.
+        """
+        directory, name = os.path.split(self._path)
         try:
-            handle, path = tempfile.mkstemp(prefix=f".{name}.", dir=folder or ".")
+            handle, path = tempfile.mkstemp(prefix=f".{name}.", dir=directory or ".")
         except OSError as error:
-            raise _failed(folder or ".", error) from None
+            raise _failed(from_os(directory) or ".", error) from None
         try:
             with os.fdopen(handle, "wb") as file:
-                self._write(file.fileno())
-            self._check(path)
-            self._replace(path)
+                self._write(file.fileno(), warn)
+                staged = _permissions(os.fstat(file.fileno()))
+            if self._status and (self._new, staged) == (self._old, _permissions(self._status)):
+                return False
+            self._check(from_os(path))
+            return self._replace(path, warn)
         except OSError as error:
-            raise _failed(dest, error) from None
+            raise _failed(self._resource.dest, error) from None
         finally:
             with suppress(FileNotFoundError):
                 os.unlink(path)
 
-    def _write(self, handle: int) -> None:
-        mode, uid, gid = self._rights()
+    def _write(self, handle: int, warn: Callable[[str], None]) -> None:
         rest = memoryview(self._new)
         while rest:
             rest = rest[os.write(handle, rest) :]
-        status = os.fstat(handle)
-        if (uid, gid) != (status.st_uid, status.st_gid):
-            os.fchown(handle, uid, gid)
-        os.fchmod(handle, mode)
+        self._set_permissions(handle, warn)
         os.fsync(handle)
+
+    def _set_permissions(self, handle: int, warn: Callable[[str], None]) -> None:
+        mode, uid, gid = self._rights()
+        status = os.fstat(handle)
+        # The group is set separately: an unprivileged user may change it, but not the owner.
+        if gid != status.st_gid and not self._tried(
+            f"group to {gid}", lambda: os.fchown(handle, -1, gid), warn
+        ):
+            mode &= ~stat.S_ISGID
+        if uid != status.st_uid and not self._tried(
+            f"owner to {uid}", lambda: os.fchown(handle, uid, -1), warn
+        ):
+            mode &= ~stat.S_ISUID
+        if mode != stat.S_IMODE(os.fstat(handle).st_mode):
+            self._tried(f"mode to {mode:04o}", lambda: os.fchmod(handle, mode), warn)
+
+    def _tried(self, what: str, change: Callable[[], None], warn: Callable[[str], None]) -> bool:
+        """Run `change`. If this user or file system does not allow it, warn and return False."""
+        try:
+            change()
+        except OSError as error:
+            if error.errno not in NOT_ALLOWED:
+                raise
+            warn(str(_failed(f"{self._resource.dest}: cannot set the {what}", error)))
+            return False
+        return True
 
     def _check(self, path: str) -> None:
         command = self._resource.check_cmd
@@ -131,17 +161,24 @@ class Staged:
                 raise BadResource(str(error)) from None
             run(command, f"{self._resource.dest} stays as it is: the check failed")
 
-    def _replace(self, path: str) -> None:
-        dest = self._resource.dest
+    def _replace(self, path: str, warn: Callable[[str], None]) -> bool:
+        """Move the staged file into place. Returns whether the destination changed."""
         try:
-            os.replace(path, dest)
+            os.replace(path, self._path)
         except OSError as error:
             if error.errno != errno.EBUSY:
                 raise
-            with open(dest, "wb") as file:  # a file that is mounted there can only be written
-                self._write(file.fileno())
-            return
-        sync_directory(os.path.dirname(dest))
+            # A bind-mounted file cannot be renamed over, so write it in place.
+            with open(self._path, "r+b" if self._new == self._old else "wb") as file:
+                self._write(file.fileno(), warn)
+                after = _permissions(os.fstat(file.fileno()))
+            return not self._status or (self._new, after) != (self._old, _permissions(self._status))
+        sync_directory(os.path.dirname(self._path))
+        return True
+
+
+def _permissions(status: os.stat_result) -> tuple[int, int, int]:
+    return stat.S_IMODE(status.st_mode), status.st_uid, status.st_gid
 
 
 def run(command: str, complaint: str) -> None:
@@ -159,7 +196,7 @@ def _ended(command: str) -> tuple[int, str]:
     """Exit code and output of a shell's command. Raises OSError."""
     with tempfile.TemporaryFile() as output:  # a pipe would stay open in services it has started
         done = subprocess.run(
-            ["/bin/sh", "-c", command],
+            ["/bin/sh", "-c", to_os(command)],
             stdin=subprocess.DEVNULL,
             stdout=output,
             stderr=subprocess.STDOUT,

@@ -4,84 +4,30 @@ import errno
 import io
 import os
 import socket
+import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
-from pathlib import Path
 
 import pytest
-from commands import run
+from confd_site import KEYS, TEMPLATE, WANTED, Site
 
 import petcd
 from petcd import config_render
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import FlagSet
-from petcd.cli.keys import program
 from petcd.cli.keys.table import ROOT
 from petcd.client.blocking.watcher import Watcher
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View
 from petcd.client.transactions import Get
-from petcd.client.v2.errors import ClusterUnavailable, EndpointFailure
+from petcd.client.v2.errors import ClusterUnavailable, EndpointFailure, KeysError
 from petcd.config_render import readers
 from petcd.config_render import renderer as renderer_module
 from petcd.config_render.readers import Outage, Unreachable, V2Reader, V3Reader
 from petcd.config_render.resources import resources
-
-TEMPLATE = """worker_processes {{getv "/workers"}};
-{{- range getvs "/upstream/*"}}
-server {{.}};
-{{- end}}
-"""
-WANTED = "worker_processes 2;\nserver 10.0.1.100:80;\nserver 10.0.1.101:80;\n"
-KEYS = {"workers": "2", "upstream/b": "10.0.1.101:80", "upstream/a": "10.0.1.100:80"}
-
-
-class Site:
-    """A folder as confd has it, with one resource, and the command on it."""
-
-    def __init__(self, folder: Path, endpoint: str) -> None:
-        self.folder, self.endpoint = folder, endpoint
-        self.dest = folder / "nginx.conf"
-        for name in ("conf.d", "templates"):
-            (folder / name).mkdir()
-        self.template(TEMPLATE)
-        self.resource()
-
-    def template(self, text: str | bytes) -> None:
-        raw = text if isinstance(text, bytes) else text.encode()
-        (self.folder / "templates" / "nginx.tmpl").write_bytes(raw)
-
-    def resource(self, **more: str) -> None:
-        fields = {
-            "src": '"nginx.tmpl"',
-            "dest": f'"{self.dest}"',
-            "prefix": '"/web"',
-            "keys": '["/workers", "/upstream"]',
-            **more,
-        }
-        lines = [f"{name} = {value}\n" for name, value in fields.items()]
-        (self.folder / "conf.d" / "nginx.toml").write_text("[template]\n" + "".join(lines))
-
-    def render(self, *words: str) -> tuple[int, str, str]:
-        command = ("config", "render", f"--confdir={self.folder}", *words)
-        return run(program, *command, env={"ETCDCTL_ENDPOINTS": self.endpoint})
-
-
-@pytest.fixture
-def client(petcd_server: petcd.Server) -> Iterator[petcd.Client[str]]:
-    with petcd.Client(petcd_server.endpoint) as client:
-        for name, value in KEYS.items():
-            client.put(f"/web/{name}", value)
-        client.put("/web/upstreams", "not below /web/upstream")
-        yield client
-
-
-@pytest.fixture
-def site(tmp_path: Path, petcd_server: petcd.Server, client: petcd.Client[str]) -> Site:
-    return Site(tmp_path, petcd_server.endpoint)
 
 
 def test_a_file_is_written_once_and_then_left_alone(site: Site) -> None:
@@ -183,12 +129,13 @@ def test_one_bad_template_does_not_hinder_the_others(site: Site) -> None:
     ("fields", "complaint"),
     [
         ({"mode": '"rw"'}, "mode must be an octal number such as \"0644\", not 'rw'"),
-        ({"mode": "420"}, "mode must be text in quotes, not 420"),
+        ({"mode": "420"}, "mode must be a quoted string, not 420"),
         ({"dest": '""'}, "dest is missing"),
-        ({"keys": "[1]"}, "keys must be texts in quotes"),
-        ({"owner": '"no such user"'}, "there is no user 'no such user' on this machine"),
-        ({"gid": "-1"}, "gid must be a number from 0 to 4294967294"),
-        ({"uid": "0 0"}, "is not TOML: "),
+        ({"keys": "[1]"}, "keys must be quoted strings"),
+        ({"dest": r'"a\u0000"'}, "dest must not contain a NUL character"),
+        ({"Dest": '"b"'}, "dest is set twice"),
+        ({"gid": "-2"}, "gid must be a number from 0 to 4294967294"),
+        ({"uid": "0 0"}, "is not valid TOML: "),
     ],
 )
 def test_a_bad_resource_is_refused_by_name(
@@ -259,7 +206,13 @@ def v3_reader(server: petcd.Server, keys: list[str]) -> Iterator[V3Reader]:
     flags.parse([f"--endpoints={server.endpoint}"])
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     with closing(Session(flags, ROOT.flags, {}, console)) as session:
-        yield V3Reader(session.channel, keys, Outage(0, print), timeout_s=5, page_timeout_s=5)
+        yield V3Reader(
+            session.channel,
+            [[key] for key in keys],
+            Outage(0, print),
+            timeout_s=5,
+            page_timeout_s=5,
+        )
 
 
 def test_a_change_that_was_compacted_before_it_was_seen_still_counts(
@@ -279,9 +232,9 @@ def test_keys_are_read_again_when_their_revision_is_compacted_meanwhile(
     revisions: set[int] = set()
 
     def compacted_once(view: View[bytes], wanted: Get) -> Scan[bytes]:
-        if not revisions:
+        if wanted.revision and not revisions:
             client.compact(client.put("/web/workers", "3").revision)
-        revisions.add(wanted.revision)
+        revisions.update({wanted.revision} - {0})
         return Scan(view, wanted)
 
     monkeypatch.setattr(readers, "Scan", compacted_once)
@@ -332,3 +285,121 @@ def test_it_ends_when_no_member_has_answered_for_too_long(
         assert "no member answers, so changes are not seen: " in err
         assert site.render(*words, "--onetime")[0] == 2
     assert not site.dest.exists()
+
+
+# -- ownership -------------------------------------------------------------------------------------
+
+
+def test_an_unknown_owner_is_a_warning(site: Site) -> None:
+    site.resource(owner='"no-such-user"', gid="-1")
+    code, _, err = site.render("--onetime")
+    assert (code, site.dest.read_text()) == (0, WANTED)
+    assert "ignoring owner: there is no user 'no-such-user' on this machine" in err
+
+
+def test_an_owner_that_cannot_be_set_stops_no_update_and_causes_no_extra_reload(
+    site: Site, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def denied(*_: int) -> None:
+        raise PermissionError(errno.EPERM, "Operation not permitted")
+
+    monkeypatch.setattr(os, "fchown", denied)
+    uid, reloads = os.geteuid() + 1, site.folder / "reloads"
+    site.resource(uid=str(uid), mode='"4755"', reload_cmd=f'"echo x >> {reloads}"')
+    warning = f"Warning: {site.dest}: cannot set the owner to {uid}: operation not permitted\n"
+    assert site.render("--onetime") == (0, f"{site.dest}: written\n", warning)
+    assert site.dest.stat().st_mode & 0o7777 == 0o755  # not setuid to the wrong user
+    assert site.render("--onetime") == (0, "", warning)
+    assert (site.dest.read_text(), reloads.read_text()) == (WANTED, "x\n")
+
+
+def test_a_mounted_file_is_written_in_place(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
+    def busy(*_: str) -> None:
+        raise OSError(errno.EBUSY, "Device or resource busy")
+
+    site.dest.write_text("old" * 100)
+    monkeypatch.setattr(os, "replace", busy)
+    assert site.render("--onetime") == (0, f"{site.dest}: written\n", "")
+    assert site.dest.read_text() == WANTED
+
+
+# -- which keys are read ---------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(
+    ("prefix", "key", "pattern"),
+    [
+        ("", "services/web", "services/web/*"),
+        ("", "services/web/", "/services/web/*"),
+        ("services", "/web", "/web/*"),
+    ],
+)
+def test_templates_see_registered_services(
+    site: Site, client: petcd.Client[str], prefix: str, key: str, pattern: str
+) -> None:
+    site.resource(prefix=f'"{prefix}"', keys=f'["{key}"]')
+    site.template('{{range gets "' + pattern + '"}}{{(json .Value).Addr}};{{end}}')
+    with client.registry().register("web", "10.0.0.7:80"):
+        assert site.render("--onetime") == (0, f"{site.dest}: written\n", "")
+    assert site.dest.read_text() == "10.0.0.7:80;"
+
+
+def test_a_key_without_a_leading_slash_still_finds_what_confd_finds(
+    site: Site, client: petcd.Client[str]
+) -> None:
+    client.put("web/workers", "without the slash")
+    site.resource(prefix='"web"')
+    assert site.render("--onetime")[0] == 0
+    assert site.dest.read_text() == WANTED
+
+
+def test_a_resource_that_matches_no_key_is_reported(site: Site) -> None:
+    site.resource(prefix='"/wbe"')
+    site.template("empty")
+    code, _, err = site.render("--onetime")
+    assert code == 0 and "found no keys at or under /wbe/workers, /wbe/upstream" in err
+
+
+def test_a_setting_outside_the_table_is_reported(site: Site) -> None:
+    path = site.folder / "conf.d" / "nginx.toml"
+    path.write_text('mode = "0600"\n' + path.read_text())
+    assert "ignoring mode: it is outside the table [template]" in site.render("--onetime")[2]
+
+
+def test_a_v2_user_who_may_not_watch_the_common_parent_polls(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    class Denying:
+        def next_event(self, *_: object) -> None:
+            raise KeysError(110, "The request requires user authentication", "", 0)
+
+    monkeypatch.setattr(readers, "POLL_S", 0.0)
+    V2Reader(Denying(), 1.0, ["/app", "/db"]).wait()
+
+
+def test_text_is_utf8_in_an_ascii_locale(site: Site, client: petcd.Client[str]) -> None:
+    client.put("/größe/schlüssel", "wert €")
+    folder = site.folder / "bücher"
+    folder.mkdir()
+    (site.folder / "templates" / "é.tmpl").write_bytes(
+        '{{getv "/schlüssel"}} {{toUpper (getenv "GRUSS")}} {{fileExists "bücher"}}'.encode()
+    )
+    site.resource(
+        src='"é.tmpl"',
+        dest='"bücher/ü"',
+        keys='["/schlüssel"]',
+        check_cmd='"grep -q € {{.src}}"',
+        reload_cmd='"echo ö > bücher/reloaded"',
+    )
+    words = ("config", "render", "--onetime", "--confdir=.", "--prefix=/größe")
+    locale = {"LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    done = subprocess.run(
+        [sys.executable, "-m", "petcd.cli.petcd", *words, f"--endpoints={site.endpoint}"],
+        env={**os.environ, **locale, "GRUSS": "grün"},
+        cwd=site.folder,
+        capture_output=True,
+        check=False,
+    )
+    assert (done.returncode, done.stdout, done.stderr) == (0, "bücher/ü: written\n".encode(), b"")
+    assert (folder / "ü").read_bytes() == "wert € GRÜN true".encode()
+    assert (folder / "reloaded").read_bytes() == "ö\n".encode()
