@@ -7,7 +7,7 @@ from dataclasses import replace
 import pytest
 
 from petcd.auth.password_hashes import unmatchable_hash
-from petcd.server.config.settings import default_config
+from petcd.server.config.settings import default_config, load_config
 from petcd.server.passwords import hash_at
 
 ENCODED = base64.b64encode(hash_at("second", 4)).decode()
@@ -107,3 +107,10 @@ def test_the_v2_api_rejects_a_long_password_too(api: Api, name: str) -> None:
     basic = "Basic " + base64.b64encode(b"root:first").decode()
     response = api.send(f"PUT /v2/auth/users/{name}", basic, {"user": name, "password": "x" * 73})
     assert response == (400, {"message": TOO_LONG})
+
+
+def test_an_empty_auth_token_flag_disables_tokens(start, api: Api) -> None:
+    api.member.stop()
+    api.member = start(auth=load_config(["--auth-token="], {}).auth)
+    assert api.accepted("root", "first") == []
+    assert api.post("user/list")[1]["message"] == "etcdserver: invalid auth token"

@@ -32,6 +32,7 @@ class AuthConfig:
     bcrypt_cost: int
     token_ttl_s: float
     jwt: JwtConfig | None
+    issues_tokens: bool = True
 
 
 def auth_config(settings: Settings) -> AuthConfig:
@@ -40,19 +41,29 @@ def auth_config(settings: Settings) -> AuthConfig:
         bcrypt_cost=settings.value("bcrypt-cost"),
         token_ttl_s=float(settings.value("auth-token-ttl")) or TTL_S,
         jwt=_jwt_config(settings.text("auth-token")),
+        issues_tokens=bool(settings.text("auth-token").partition(",")[0]),
     )
+
+
+def notes_on_tokens(settings: Settings) -> list[str]:
+    """Return warnings for an --auth-token value that etcd accepts but that may be a mistake."""
+    kind, *pairs = settings.text("auth-token").split(",")
+    if not kind:
+        return ["--auth-token is empty: this member issues no tokens and accepts none"]
+    unknown = [name for pair in pairs if (name := pair.partition("=")[0]) not in OPTIONS]
+    return [f"unknown JWT options: {', '.join(unknown)}"] if kind == "jwt" and unknown else []
 
 
 def _jwt_config(text: str) -> JwtConfig | None:
     kind, *pairs = text.split(",")
-    if kind == "simple":
+    if kind in ("simple", ""):
         return None
     if kind != "jwt":
         raise ConfigError(f"--auth-token: unknown kind '{kind}': it is 'simple' or 'jwt,...'")
     options: dict[str, str] = {}
     for pair in pairs:
-        name, _, value = pair.partition("=")
-        if name not in OPTIONS or not value or name in options:
+        name, equals, value = pair.partition("=")
+        if not equals or name in options:
             names = " ".join(f"{option}=..." for option in OPTIONS)
             raise ConfigError(f"--auth-token: '{pair}' cannot be used; give {names}")
         options[name] = value
@@ -70,7 +81,7 @@ def _jwt_config(text: str) -> JwtConfig | None:
 
 
 def _ttl_s(text: str | None) -> float:
-    if text is None:
+    if not text:
         return TTL_S
     try:
         ttl_s = read_duration_s(text)

@@ -45,6 +45,11 @@ class Settings:
         self._texts[flag.name] = text
         self.given.add(flag.name)
 
+    def reset(self, name: str) -> None:
+        """Restore the flag's default, as if the flag had not been given."""
+        self._texts[name] = FLAGS[name].default
+        self.given.discard(name)
+
     def text(self, name: str) -> str:
         """The text as given or defaulted."""
         return self._texts[name]

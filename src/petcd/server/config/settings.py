@@ -12,7 +12,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 from urllib.parse import urlsplit
 
-from petcd.server.config.auth_token import AuthConfig, auth_config
+from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
 from petcd.server.config.checks import check, refuse_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.config_file import read_file
@@ -21,7 +21,9 @@ from petcd.server.config.environment import (
     config_file_variable,
     known_variables,
 )
+from petcd.server.config.fallbacks import apply_fallbacks
 from petcd.server.config.feature_gates import GATES, apply_gates
+from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import Settings
 from petcd.server.config.log_flags import Rotation, log_rotation
 from petcd.server.config.tls_checks import makes_certificates, notes_on_tls
@@ -184,17 +186,34 @@ def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> Ser
     settings, notes = parse_arguments(arguments)
     path = settings.text("config-file") or config_file_variable(environment)
     if path:
-        beside = [f"--{name}" for name in sorted(settings.given - {"config-file"})]
-        beside += known_variables(environment)
-        settings, notes = read_file(path)
-        if beside:
-            notes.append(f"{path} alone counts; ignored beside it: {' '.join(beside)}")
+        settings, notes = _from_file(path, settings, environment)
     else:
         notes += apply_environment(settings, environment)
-    notes += apply_gates(settings)
+    notes += apply_gates(settings) + apply_fallbacks(settings)
+    notes += notes_on_tokens(settings)
     notes += refuse_unsupported(settings) + notes_on_tls(settings)
     check(settings)
     return build(settings, notes)
+
+
+def _from_file(
+    path: str, command_line: Settings, environment: Mapping[str, str]
+) -> tuple[Settings, list[str]]:
+    """Read the configuration file, and return its settings and the warnings to log.
+
+    As in etcd, other flags and variables are ignored. The exception is --take-over, a one-time
+    action that should not require editing the file.
+    """
+    take_over = FLAGS["take-over"]
+    ignored = [f"--{name}" for name in sorted(command_line.given - {"config-file", take_over.name})]
+    ignored += [name for name in known_variables(environment) if name != take_over.variable]
+    apply_environment(command_line, {take_over.variable: environment.get(take_over.variable, "")})
+    settings, notes = read_file(path)
+    if take_over.name in command_line.given:
+        settings.set(take_over, command_line.text(take_over.name))
+    if ignored:
+        notes.append(f"ignoring {' '.join(ignored)}: the configuration is read only from {path}")
+    return settings, notes
 
 
 def build(settings: Settings, notes: list[str]) -> ServerConfig:

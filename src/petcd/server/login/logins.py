@@ -9,7 +9,7 @@ from petcd.member import Member
 from petcd.server.config.auth_token import AuthConfig
 from petcd.server.login.crowds import Crowds
 from petcd.server.login.password_checks import PasswordChecks
-from petcd.server.login.tokens import SimpleTokenKind, Tokens
+from petcd.server.login.tokens import NoTokens, SimpleTokenKind, Tokens
 from petcd.server.loop_and_clocks import Environment
 
 
@@ -34,7 +34,8 @@ class Logins:
         )
         crowds = Crowds(environment.loop, environment.stopwatch_s)
         self.gather, self.spread = crowds.gather, crowds.spread
-        self._tokens = signed or SimpleTokenKind(environment, member)
+        unsigned = SimpleTokenKind(environment, member) if config.issues_tokens else NoTokens()
+        self._tokens: Tokens = signed or unsigned
 
     def check(self, login: PasswordLogin) -> None:
         """See `petcd.api.service_host.Logins`."""

@@ -8,7 +8,7 @@ import string
 from typing import Final, Protocol
 
 from petcd.auth import Identity
-from petcd.auth.errors import InvalidToken
+from petcd.auth.errors import InvalidToken, LoginFailed
 from petcd.auth.store import Login
 from petcd.member import Member
 from petcd.server.loop_and_clocks import Environment
@@ -32,6 +32,22 @@ class Tokens(Protocol):
     def identity(self, token: str) -> Identity:
         """Whose token this is. Raises InvalidToken."""
         ...
+
+
+class NoTokens:
+    """The token provider for an empty --auth-token. Clients must use certificates instead."""
+
+    def letters(self) -> str:
+        """Return an empty string, so that no member stores a token for the login."""
+        return ""
+
+    def issue(self, user: str, login: Login) -> str:
+        """Always raise LoginFailed."""
+        raise LoginFailed
+
+    def identity(self, token: str) -> Identity:
+        """Always raise InvalidToken."""
+        raise InvalidToken
 
 
 class SimpleTokenKind:

@@ -122,8 +122,8 @@ def test_flags_of_old_scripts_are_accepted_with_a_note():
             1,
         ),
         (
-            ["--auto-compaction-mode=revision", "--auto-compaction-retention=5m"],
-            '--auto-compaction-retention: "5m" is not a number of revisions',
+            ["--auto-compaction-mode=revision", "--auto-compaction-retention=many"],
+            '--auto-compaction-retention: "many" is not a number of revisions',
             1,
         ),
         (
@@ -238,9 +238,20 @@ def test_a_configuration_file_counts_alone(tmp_path):
     assert config.reuse_port and config.log_outputs == ("stdout",)
     assert config.notes == (
         f"unknown key in {path}: mystery",
-        f"{path} alone counts; ignored beside it: --name ETCD_DATA_DIR",
+        f"ignoring --name ETCD_DATA_DIR: the configuration is read only from {path}",
     )
     assert load(ETCD_CONFIG_FILE=str(path)).name == "filed"
+
+
+def test_take_over_is_honored_together_with_a_configuration_file(tmp_path):
+    path = tmp_path / "etcd.yml"
+    path.write_text("name: filed\n")
+    assert not load(f"--config-file={path}").take_over
+    for config in (
+        load(f"--config-file={path}", "--take-over"),
+        load(ETCD_CONFIG_FILE=str(path), ETCD_TAKE_OVER="true"),
+    ):
+        assert (config.take_over, config.name, config.notes) == (True, "filed", ())
 
 
 def test_a_configuration_file_may_use_the_experimental_names_of_3_5(tmp_path):
@@ -272,8 +283,14 @@ def test_traces_are_off_by_default_and_have_a_rate_of_a_million():
     config = load("--experimental-enable-distributed-tracing", "--name=m1")
     assert config.tracing == TracingConfig("localhost:4317", "etcd", "", 0)
     rate = "--distributed-tracing-sampling-rate"
-    assert refused(f"{rate}=-1") == "tracing sampling rate must be positive"
-    assert refused(f"{rate}=1000001") == "tracing sampling rate must be less than 1000000"
+    assert (
+        refused("--enable-distributed-tracing", f"{rate}=-1")
+        == "tracing sampling rate must be positive"
+    )
+    assert (
+        refused("--enable-distributed-tracing", f"{rate}=1000001")
+        == "tracing sampling rate must be less than 1000000"
+    )
 
 
 def test_a_configuration_file_need_not_say_what_to_advertise(tmp_path):
@@ -365,10 +382,10 @@ def test_a_number_with_a_unit_is_told_what_to_write(flag, text, way_out):
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("", "unknown kind ''"),
+        ("signed", "unknown kind 'signed'"),
         ("jwt", "sign-method '' is none of RS256"),
         ("jwt,sign-method=none", "sign-method 'none' is none of"),
-        ("jwt,sign-method=RS256,priv_key=x", "'priv_key=x' cannot be used"),
+        ("jwt,sign-method=RS256,priv-key", "'priv-key' cannot be used"),
         ("jwt,ttl=1m,ttl=2m", "'ttl=2m' cannot be used"),
         ("jwt,sign-method=RS256,ttl=5", "ttl: "),
         ("jwt,sign-method=RS256,ttl=-5s", "ttl must be longer than 0"),
