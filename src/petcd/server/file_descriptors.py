@@ -1,12 +1,13 @@
-"""Who may have how many of the process's file descriptors.
+"""The limit on client connections, derived from the process's file descriptor limit.
 
-Clients get what the system allows, less what the member needs for itself: its files, the other
-members, copies of the database. So no crowd of clients makes a cut of the log fail, which would end
-the process, or keeps the other members out. The numbers are etcd's.
+Clients get the descriptors that the system allows, minus a reserve for the member's own files, peer
+connections and database copies. Without the reserve, many clients could make a WAL segment rotation
+fail, which is fatal, or lock out the peers. The size of the reserve is etcd's.
 """
 
+import ctypes
 import resource
-from contextlib import suppress
+import sys
 
 from petcd.server.config.flag_texts import ConfigError
 
@@ -15,15 +16,51 @@ _UNLIMITED = 1 << 20
 
 
 def connections_max() -> int:
-    """How many clients may be connected at a time. Raises ConfigError when that is nobody."""
-    _, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
-    with suppress(OSError, ValueError):  # some systems call it unlimited and mean less
-        resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
+    """Raise the descriptor limit as far as possible and return the maximum number of clients.
+
+    Raises ConfigError if the limit leaves no descriptors for clients.
+    """
+    _raise_soft_limit()
     return for_clients(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
 
 
+def _raise_soft_limit() -> None:
+    """Raise the soft limit to the hard limit, or to the highest value that the kernel accepts.
+
+    macOS reports an unlimited hard limit, but allows only kern.maxfilesperproc descriptors. Some
+    releases reject a higher soft limit, and others accept it without effect.
+    """
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    ceiling = _UNLIMITED if hard == resource.RLIM_INFINITY else hard
+    ceiling = min(ceiling, _kernel_ceiling() or ceiling)
+    if soft == resource.RLIM_INFINITY or soft >= ceiling or _try_limit(ceiling, hard):
+        return
+    accepted, rejected = soft, ceiling
+    while rejected - accepted > 1:
+        middle = (accepted + rejected) // 2
+        accepted, rejected = (middle, rejected) if _try_limit(middle, hard) else (accepted, middle)
+
+
+def _try_limit(soft: int, hard: int) -> bool:
+    try:
+        resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+    except (OSError, ValueError):
+        return False
+    return True
+
+
+def _kernel_ceiling() -> int:
+    """Return kern.maxfilesperproc on macOS; 0 on other systems or if it cannot be read."""
+    value = ctypes.c_int(0)
+    if sys.platform == "darwin":
+        size = ctypes.c_size_t(ctypes.sizeof(value))
+        name, no_new_value = b"kern.maxfilesperproc", (None, ctypes.c_size_t(0))
+        ctypes.CDLL(None).sysctlbyname(name, ctypes.byref(value), ctypes.byref(size), *no_new_value)
+    return value.value
+
+
 def for_clients(limit: int) -> int:
-    """What a limit of so many leaves for clients. Raises ConfigError."""
+    """Return how many of `limit` descriptors clients may use. Raises ConfigError if none."""
     if limit == resource.RLIM_INFINITY:
         return _UNLIMITED
     if limit <= RESERVED:

@@ -4,6 +4,7 @@ import resource
 
 import pytest
 
+from petcd.server import file_descriptors
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.file_descriptors import connections_max, for_clients
 
@@ -27,3 +28,19 @@ def test_all_that_the_system_allows_is_used():
         assert resource.getrlimit(resource.RLIMIT_NOFILE) == (hard, hard)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.parametrize(("sysctl", "accepted"), [(0, 24_576), (24_576, 24_576), (24_576, 1 << 62)])
+def test_an_unlimited_hard_limit_gives_what_the_kernel_allows(monkeypatch, sysctl, accepted):
+    """As on macOS, which rejects a soft limit above kern.maxfilesperproc or ignores the excess."""
+    limits = [256, resource.RLIM_INFINITY]
+
+    def setrlimit(which, wanted):
+        if not 0 <= wanted[0] <= accepted:
+            raise ValueError("current limit exceeds maximum limit")
+        limits[:] = wanted
+
+    monkeypatch.setattr(resource, "getrlimit", lambda which: tuple(limits))
+    monkeypatch.setattr(resource, "setrlimit", setrlimit)
+    monkeypatch.setattr(file_descriptors, "_kernel_ceiling", lambda: sysctl)
+    assert connections_max() == 24_576 - 150
