@@ -80,7 +80,7 @@ class Meta(NamedTuple):
             data
         )
         if magic == LMDB_MAGIC:
-            raise ValueError("invalid database: petcd's own file, which `etcdctl backup` copies")
+            raise ValueError("invalid database: this is petcd's member/snap/db, not a snapshot")
         if magic != MAGIC:
             raise ValueError("invalid database")
         if version != VERSION:

@@ -63,6 +63,12 @@ _SUBTREE: Final = 2
 _INTEGER_KEYS: Final = 8
 
 
+def is_lmdb(path: str) -> bool:
+    """Whether the file begins with LMDB's magic number. Raises OSError."""
+    with open(path, "rb") as file:
+        return file.read(_HEAD_BYTES + 4)[_HEAD_BYTES:] == _MAGIC.to_bytes(4, "little")
+
+
 def check_pages(path: str) -> None:
     """Return if the file is sound; nobody may have it open for writing.
 

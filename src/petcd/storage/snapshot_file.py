@@ -89,10 +89,11 @@ def _exported(view: View) -> Iterator[Bucket]:
     for name in sorted(BUCKETS):
         if name in ETCD_BUCKETS or any(True for _ in view.scan(name, b"", None)):
             chunks = view.scan_chunks(name, b"", None)
-            yield name, _without_local(chunks) if name == META else chunks
+            yield name, without_local_keys(chunks) if name == META else chunks
 
 
-def _without_local(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
+def without_local_keys(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
+    """Drop the rows of the meta bucket that are meaningful only to the member that wrote them."""
     for rows in chunks:
         yield [row for row in rows if row[0] not in LOCAL_KEYS]
 
@@ -102,7 +103,7 @@ def read_buckets(file: BoltFile) -> Iterator[Bucket]:
     for name in file.names:
         if name in BUCKETS:
             chunks = _checked(file, name)
-            yield name, _without_local(chunks) if name == META else chunks
+            yield name, without_local_keys(chunks) if name == META else chunks
 
 
 def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
@@ -130,15 +131,25 @@ def read_status(path: str) -> Status:
         except BoltDamaged as error:
             text = f"snapshot file integrity check failed. 1 errors found.\n{error.why}"
             raise BoltDamaged(path, text) from None
-        crc = revision = total = 0
-        for name in file.names:
-            crc = google_crc32c.extend(crc, name)
-            for rows in file.scan_chunks(name):
-                crc = google_crc32c.extend(crc, b"".join([part for row in rows for part in row]))
-                total += len(rows)
-                if name == KEY and rows:
-                    revision = int.from_bytes(rows[-1][0][:8], "big")
-        return Status(crc, revision, total, file.size)
+        return status_of_buckets(((name, file.scan_chunks(name)) for name in file.names), file.size)
+
+
+def status_of_buckets(buckets: Iterator[Bucket], size: int) -> Status:
+    """Hash and count the rows of a database whose file has `size` bytes."""
+    crc = revision = total = 0
+    for name, chunks in buckets:
+        crc = google_crc32c.extend(crc, name)
+        for rows in chunks:
+            crc = google_crc32c.extend(crc, b"".join([part for row in rows for part in row]))
+            total += len(rows)
+            if name == KEY and rows:
+                revision = int.from_bytes(rows[-1][0][:8], "big")
+    return Status(crc, revision, total, size)
+
+
+def is_bare_database(size: int) -> bool:
+    """Whether a file of this size can be a whole database with nothing after it."""
+    return size % _SECTOR_BYTES == 0
 
 
 def has_digest(size: int) -> bool:

@@ -12,7 +12,7 @@ from petcd.cli.commands import Command
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, INTERRUPTED, CommandError
 from petcd.cli.ctl.printers import SnapshotStatus, load_printer
-from petcd.cli.ctl.progress import Progress, terminal_columns
+from petcd.cli.ctl.progress import BYTES, Progress, terminal_columns
 from petcd.cli.ctl.session import Session, decode
 from petcd.cli.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.special_files import is_stdout, is_stream
@@ -24,9 +24,20 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config
 from petcd.server.start.restore import RestoreRefused, restore
 from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.database_copy import read_database_copy
 from petcd.storage.errors import StorageError
 from petcd.storage.files import sync_directory
-from petcd.storage.snapshot_file import DIGEST_BYTES, has_digest, read_status
+from petcd.storage.lmdb_pages import is_lmdb
+from petcd.storage.snapshot_file import (
+    DIGEST_BYTES,
+    DigestMissing,
+    Status,
+    check_digest,
+    has_digest,
+    is_bare_database,
+    read_status,
+    status_of_buckets,
+)
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
 CALLER = "ctl/snapshot.py"
@@ -122,7 +133,7 @@ def fetch(stream: Stream, file: BinaryIO, until: float | None, console: Console)
         file.write(last)
         if progress is None and columns:
             progress = Progress(
-                console=console, total=size + answer.remaining_bytes, columns=columns
+                console=console, total=size + answer.remaining_bytes, columns=columns, unit=BYTES
             )
         if progress is not None:
             progress.show(size, time.monotonic() - started)
@@ -154,12 +165,35 @@ def run_status(session: Session) -> None:
     printer = load_printer(session.flags.string("write-out"), session.console, False)
     path = session.args[0]
     try:
-        status = read_status(path)
+        status = _verified_status(path, session.console)
+    except DigestMissing:
+        text = "snapshot is truncated or has trailing data: it does not end in a sha256 checksum"
+        raise CommandError(ERROR, text) from None
     except BoltDamaged as error:
         raise CommandError(ERROR, error.why) from None
+    except StorageError as error:
+        raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         raise CommandError(ERROR, _os_text("stat", path, error)) from None
     printer.snapshot_status(SnapshotStatus(**status._asdict()))
+
+
+def _verified_status(path: str, console: Console) -> Status:
+    """Return the status of a snapshot or database file, and verify its SHA-256 if present."""
+    size = os.path.getsize(path)
+    if is_lmdb(path):
+        with read_database_copy(path) as buckets:
+            status = status_of_buckets(buckets, size)
+    else:
+        status = read_status(path)
+    if is_bare_database(size):
+        console.error_line(
+            f"Warning: {path} has no sha256 checksum, so only its structure was verified; "
+            "restoring it requires --skip-hash-check"
+        )
+    else:
+        check_digest(path)
+    return status
 
 
 # -- restore ---------------------------------------------------------------------------------------
@@ -229,7 +263,8 @@ STATUS = Command(
     "status <filename>",
     run_status,
     """
-Checks the file.  Columns of the simple format: hash, revision, rows of all buckets, size.""",
+Verifies the file's structure and its SHA-256 checksum. The simple format prints the hash, the
+revision, the number of keys in all buckets, and the size.""",
     (("% snapshot status backup.db -w table", "with a heading"),),
 )
 RESTORE_FLAGS = (
@@ -244,7 +279,12 @@ RESTORE_FLAGS = (
     ),
     Flag("initial-cluster-token", STRING, "etcd-cluster", "tells clusters of equal URLs apart"),
     Flag("initial-advertise-peer-urls", STRING, DEFAULT_URL, "this member's peer URLs"),
-    Flag("skip-hash-check", BOOL, False, "for a file out of a data directory"),
+    Flag(
+        "skip-hash-check",
+        BOOL,
+        False,
+        "do not verify the SHA-256; required for a copy of member/snap/db",
+    ),
     Flag("bump-revision", UINT, 0, "go on so many revisions later than the snapshot"),
     Flag("mark-compacted", BOOL, False, "end watches from before; with --bump-revision"),
     Flag("initial-memory-map-size", UINT, 0, "without effect"),

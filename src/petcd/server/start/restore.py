@@ -10,6 +10,8 @@ Source: the rules of etcdutl 3.5.
 """
 
 import os
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from petcd.cluster import MemberInfo
 from petcd.cluster.v2_store import MemberRecords
@@ -20,8 +22,10 @@ from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import newer_storage_version
 from petcd.storage.bbolt_reader import BoltFile
+from petcd.storage.database_copy import read_database_copy
 from petcd.storage.datadir import UNFINISHED
-from petcd.storage.snapshot_file import check_digest, read_buckets
+from petcd.storage.lmdb_pages import is_lmdb
+from petcd.storage.snapshot_file import Bucket, check_digest, read_buckets
 from petcd.wire.internal import Metadata
 
 
@@ -50,15 +54,7 @@ def restore(
     if not skip_digest:
         check_digest(snapshot)
     ids, identity = [member.id for member in members], identity_of(config, members)
-    with BoltFile(snapshot) as file:
-        file.check()
-        version = newer_storage_version(file)
-        if version:
-            raise RestoreRefused(
-                f"the snapshot has the format of etcd {version}, and petcd reads those up to 3.5: "
-                "run `etcdctl downgrade enable 3.5` on its cluster and save a new one"
-            )
-        buckets = read_buckets(file)
+    with (read_database_copy if is_lmdb(snapshot) else _read_snapshot)(snapshot) as buckets:
         try:
             write_member_dir(
                 config.data_dir,
@@ -71,6 +67,20 @@ def restore(
         except BumpTooLarge as error:
             raise RestoreRefused(str(error)) from None
     return identity, members
+
+
+@contextmanager
+def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
+    """Verify a file in etcd's format and yield its buckets. Raises RestoreRefused, BoltDamaged."""
+    with BoltFile(path) as file:
+        file.check()
+        version = newer_storage_version(file)
+        if version:
+            raise RestoreRefused(
+                f"the snapshot has the format of etcd {version}, and petcd reads those up to 3.5: "
+                "run `etcdctl downgrade enable 3.5` on its cluster and save a new one"
+            )
+        yield read_buckets(file)
 
 
 def _is_new(wal_dir: str) -> bool:

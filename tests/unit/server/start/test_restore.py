@@ -175,9 +175,11 @@ def test_what_cannot_be_restored_is_refused_and_leaves_nothing(
     assert code == 1 and text.startswith("Error: expected sha256 [")
     assert refusal(nonsense, "--skip-hash-check") == (1, "Error: invalid database")
     own = tmp_path / "db"
-    write_database(str(own), [])
+    write_database(str(own), [(b"key", iter([[(b"k", b"v")]]))])
+    assert refusal(own) == (1, "Error: snapshot missing hash but --skip-hash-check=false")
+    own.write_bytes(own.read_bytes()[:-8192])
     code, text = refusal(own, "--skip-hash-check")
-    assert code == 1 and "`etcdctl backup`" in text
+    assert code == 1 and "damaged" in text
     assert refusal(tmp_path / "no") == (
         1,
         f"Error: open {tmp_path}/no: no such file or directory",
@@ -234,6 +236,48 @@ def test_status_in_every_format(program: Any, saved: tuple[Path, int]) -> None:
     assert '"Keys" : ' in run(program, "snapshot", "status", path, "-w", "fields")[1]
     assert "| TOTAL SIZE |" in run(program, "snapshot", "status", path, "-w", "table")[1]
     assert run(program, "snapshot", "status", path, "-w", "protobuf")[0] == 4
+
+
+def test_status_verifies_the_checksum(saved: tuple[Path, int]) -> None:
+    path, _ = saved
+    data = path.read_bytes()
+
+    def status(content: bytes) -> tuple[int, str]:
+        path.write_bytes(content)
+        code, _, errors = etcdctl("snapshot", "status", path)
+        return code, errors
+
+    assert status(data) == (0, "")
+    code, errors = status(data.replace(b"k19", b"k1X"))  # every page is still well-formed
+    assert code == 1 and "expected sha256 [" in errors
+    code, errors = status(data[:-5])
+    assert code == 1 and "truncated" in errors
+    code, errors = status(data[:-32])
+    assert code == 0 and "requires --skip-hash-check" in errors
+
+
+@pytest.mark.parametrize("bump", [0, 1000])
+def test_a_copy_of_the_database_file_is_restored(
+    start: Callable[..., Any], saved: tuple[Path, int], tmp_path: Path, bump: int
+) -> None:
+    path, wanted = saved
+    revision = json.loads(etcdctl("snapshot", "status", path, "-w", "json")[1])["revision"]
+    copy = tmp_path / "backups" / "copy.db"
+    copy.parent.mkdir()
+    copy.write_bytes((tmp_path / "source" / "member" / "snap" / "db").read_bytes())
+    assert json.loads(etcdctl("snapshot", "status", copy, "-w", "json")[1])["revision"] == revision
+    flags = [
+        "--skip-hash-check",
+        *([f"--bump-revision={bump}", "--mark-compacted"] if bump else []),
+    ]
+    code, _, errors = etcdctl("snapshot", "restore", copy, "--data-dir", tmp_path / "new", *flags)
+    assert code == 0, errors
+    assert os.listdir(copy.parent) == ["copy.db"]
+    member = start("new")
+    found = member.call(RANGE, RangeRequest(key=b"k19"), RangeResponse)
+    assert (found.count, found.header.revision) == (1, revision + bump)
+    assert bump or hash_of(member) == wanted
+    assert b'"ttl"' in member.http("GET /v2/keys/dir/file HTTP/1.1\r\nHost: a")[1]
 
 
 def test_mistakes_in_the_command_line_are_told() -> None:

@@ -1,0 +1,36 @@
+"""Reads a copy of petcd's `member/snap/db` in place of a snapshot file.
+
+etcd's database file has the format of a snapshot without the SHA-256, so runbooks copy the file and
+restore it with --skip-hash-check. petcd's database file is LMDB, and needs this reader instead.
+"""
+
+import os
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from tempfile import TemporaryDirectory
+
+from petcd.storage.lmdb_backend import LOCK
+from petcd.storage.lmdb_pages import check_pages
+from petcd.storage.lmdb_reader import LmdbReader
+from petcd.storage.snapshot_file import META, Bucket, without_local_keys
+
+
+@contextmanager
+def read_database_copy(path: str) -> Iterator[Iterator[Bucket]]:
+    """Verify the pages of the LMDB file and yield its buckets as a snapshot would hold them.
+
+    Writes nothing next to the copy, which may be on a read-only disk. Raises StorageError, OSError.
+    """
+    check_pages(path)
+    with TemporaryDirectory(prefix="etcdutl-") as directory:
+        # LMDB creates its lock file next to the name that it opens. An existing lock file may
+        # belong to a running member. Using it keeps the member from reusing the pages being read.
+        opened = os.path.realpath(path)
+        if not os.access(opened + LOCK, os.W_OK):
+            os.symlink(opened, link := os.path.join(directory, "db"))
+            opened = link
+        with closing(LmdbReader(opened)) as reader:
+            yield (
+                (name, without_local_keys(chunks) if name == META else chunks)
+                for name, chunks in sorted(reader.buckets(), key=lambda bucket: bucket[0])
+            )
