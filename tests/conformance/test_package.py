@@ -17,6 +17,7 @@ from package import deb, man_pages, rpm, tree
 from package.environment import HOME, PACKAGES, PYTHON, compile_bytecode
 from package.tree import Contents
 from petcd.cli.compiling.wheel import description, pack
+from petcd.cli.container import etcd_arguments
 from petcd.cli.keys.table import ROOT as PETCD
 from petcd.cluster_files.systemd_files import STATE_DIR
 from petcd.server.config.settings import load_config
@@ -198,8 +199,7 @@ def test_man_petcd_has_every_command() -> None:
 
 def test_the_image_serves_clients_from_outside() -> None:
     lines = dict(re.findall(r"^([A-Z]+) (.*)$", (ROOT / "Containerfile").read_text(), re.MULTILINE))
-    assert json.loads(lines["ENTRYPOINT"]) == ["etcd"]
-    config = load_config(json.loads(lines["CMD"]), {})
+    config = load_config(etcd_arguments(json.loads(lines["CMD"]), {}), {})
     assert config.listen_client_urls == ("http://0.0.0.0:2379",)
     assert not Path(config.data_dir).is_absolute()  # it is in the volume
     assert lines["WORKDIR"] == lines["VOLUME"] == STATE_DIR.rstrip("/")

@@ -1,0 +1,64 @@
+"""The entry point of the container image: `python -m petcd.cli.container ARGUMENTS`.
+
+etcd's official image has no entry point, so its command lines begin with a program. This entry
+point accepts those command lines as well as bare flags:
+
+    --name m1 ...                      run `etcd` with these flags; likewise gateway and grpc-proxy
+    /usr/local/bin/etcd --name m1 ...  run `etcd` with the remaining arguments; likewise `etcd ...`
+    etcdctl get key                    execute any other program
+    --defaults --flag=value ...        run `etcd` with each flag whose ETCD_* variable is not set
+
+The image's default command uses `--defaults`, because `etcd` rejects a flag that is given together
+with its variable.
+"""
+
+import os
+import sys
+from collections.abc import Mapping, Sequence
+
+from petcd.saved_text import variables
+
+DEFAULTS = "--defaults"
+_ETCD = ("etcd", "/usr/local/bin/etcd")
+_SUBCOMMANDS = ("gateway", "grpc-proxy")
+# The exit codes of a shell, and of a container engine, for a command that cannot be executed.
+_NOT_EXECUTABLE, _NOT_FOUND = 126, 127
+
+
+def etcd_arguments(words: Sequence[str], environment: Mapping[str, str]) -> list[str] | None:
+    """Return the arguments for `etcd`, or None if the command line names another program."""
+    if not words:
+        return []
+    if words[0] == DEFAULTS:
+        overridden = {
+            "--" + name.removeprefix("ETCD_").lower().replace("_", "-")
+            for name, value in variables(environment, "ETCD_").items()
+            if value.strip()
+        }
+        if "--config-file" in overridden:
+            return []
+        return [word for word in words[1:] if word.partition("=")[0] not in overridden]
+    if words[0] in _ETCD:
+        return list(words[1:])
+    return list(words) if words[0].startswith("-") or words[0] in _SUBCOMMANDS else None
+
+
+def main() -> None:
+    """Replace this process with the program that the command line asks for."""
+    words = sys.argv[1:]
+    arguments = etcd_arguments(words, os.environ)
+    if arguments is not None:
+        words = [os.path.join(os.path.dirname(sys.executable), "etcd"), *arguments]
+    try:
+        os.execvp(words[0], words)
+    except (OSError, ValueError) as error:
+        why = error.strerror if isinstance(error, OSError) else "the name is empty"
+        sys.stderr.write(
+            f"cannot run {words[0]!r}: {why}; start the command with a flag of etcd, or with a "
+            "program such as etcd, etcdctl, etcdutl or petcd\n"
+        )
+        sys.exit(_NOT_FOUND if isinstance(error, FileNotFoundError) else _NOT_EXECUTABLE)
+
+
+if __name__ == "__main__":
+    main()
