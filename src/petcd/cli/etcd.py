@@ -10,6 +10,9 @@ import platform
 import signal
 import sys
 from collections.abc import Callable
+from dataclasses import replace
+
+import google_crc32c
 
 from petcd.cli import DOOR, etcd_gateway, etcd_grpc_proxy
 from petcd.cli.compiling.hot_modules import are_compiled
@@ -23,6 +26,7 @@ from petcd.server.proxy_mode import ProxyServer, is_proxy
 from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.discovery_registry import ClusterFull
+from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.storage.errors import BackendDamaged, StorageError, WalDamaged, WalNotFound
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
@@ -134,6 +138,17 @@ class Member:
         await self._server.stop()
 
 
+def warn_of_slow_checksums(log: Logger) -> None:
+    """Log a warning if the CRC-32C of every WAL record is computed in pure Python."""
+    if google_crc32c.implementation != "c":
+        log.warn(
+            "google-crc32c has no C extension here, so writes are slow: WAL checksums take about "
+            "0.2 s per MiB",
+            advice="use a Python for which google-crc32c has a wheel (CPython with the GIL, on "
+            "glibc Linux or macOS), or install the crc32c C library and rebuild the package",
+        )
+
+
 def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
     """Serve until a signal ends it. Raises what a start raises."""
 
@@ -142,6 +157,10 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
             sys.stderr.write(banner(config, kind))
 
     if not is_proxy(config):
+        warn_of_slow_checksums(log)
+        if not config.take_over and is_freshly_restored(config.data_dir, config.wal_dir):
+            log.info("converting a data directory that etcd's snapshot restore created")
+            config = replace(config, take_over=True)
         try:
             serve(Member(config, log), log, lambda: show("member"))
             return

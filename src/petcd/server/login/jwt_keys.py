@@ -82,7 +82,7 @@ def _der(public: Any) -> bytes:
 def _tried(keys: JwtKeys, path: str) -> JwtKeys:
     """The keys, if they fit the method. Short ones are taken, as in etcd; the library would say
     with each token that they are short."""
-    warnings.filterwarnings("ignore", message=".* key is .* long", module="jwt")
+    warnings.filterwarnings("ignore", message=r"The \w+ key is \d+ \w+ long")
     jws = PyJWS(algorithms=[keys.method])
     try:
         if keys.private is not None:

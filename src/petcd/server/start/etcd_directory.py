@@ -39,6 +39,7 @@ from petcd.server.start.opening import DataUnusable
 from petcd.server.start.versions import major_minor, newer_storage_version
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.datadir import is_etcds
+from petcd.storage.errors import StorageError
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.raft_snapshot_file import RaftSnapshot, newest_snapshot
 from petcd.storage.wal_reader import read_wal, valid_snapshots
@@ -85,6 +86,24 @@ def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
     if os.path.exists(os.path.join(member, "snap", "db")) and not is_etcds(member):
         raise NotTakenOver(f"{member} is petcd's, and nothing of etcd's is beside it")
     return member, wal_dir or os.path.join(member, "wal")
+
+
+def is_freshly_restored(data_dir: str, wal_dir: str) -> bool:
+    """Whether etcd's `snapshot restore` created the directory and no member has run on it since.
+
+    A restore writes one configuration entry per member in term 1, and then a snapshot record. A
+    member that runs appends entries or raises the term. An unreadable directory gives False.
+    """
+    member = os.path.join(data_dir, "member")
+    log = wal_dir or os.path.join(member, "wal")
+    try:
+        if not is_etcds(member):
+            return False
+        record = max(valid_snapshots(log), key=lambda record: record.index)
+        replay = read_wal(log, (record.index, record.term))
+    except (StorageError, OSError, ValueError):
+        return False
+    return record.term == replay.hard_state.term == 1 and not replay.entries
 
 
 def read_etcd_member(member_dir: str, wal_dir: str) -> EtcdMember:

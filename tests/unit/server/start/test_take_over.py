@@ -17,6 +17,7 @@ import petcd.cli.etcdctl
 import petcd.cli.etcdutl
 from petcd.member.meta import load_applied
 from petcd.server.start import take_over as module
+from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.server.start.etcd_v2_keys import read_v2_keys
 from petcd.server.start.take_over import KEPT, needs_take_over, plan, take_over
 from petcd.storage.bbolt_reader import BoltFile
@@ -67,6 +68,13 @@ def test_everything_is_there_with_the_same_ids_and_hashes(
         assert describe(member.call) == told
         member.stop()
     assert digests(tmp_path / "m" / KEPT) == before
+
+
+@pytest.mark.parametrize("name", ETCDS)
+def test_a_directory_on_which_etcd_ran_is_not_converted_unasked(tmp_path: Path, name: str) -> None:
+    unpack(name, tmp_path / "m")
+    assert not is_freshly_restored(str(tmp_path / "m"), "")
+    assert not is_freshly_restored(str(tmp_path / "m"), str(tmp_path / "no WAL"))
 
 
 def test_without_the_flag_the_refusal_names_it(etcds: tuple[Path, dict[str, Any]]) -> None:
