@@ -29,8 +29,9 @@ def run(session: Session) -> None:
     import dns.name
 
     from petcd.dns_server.mirror import Source
-    from petcd.dns_server.records import BadRecord, name_of, of_service, of_skydns
+    from petcd.dns_server.records import BadRecord, of_service, of_skydns
     from petcd.dns_server.service import NameServer
+    from petcd.dns_server.zones import domain_of, zones_of
 
     flags = session.flags
     if session.args:
@@ -39,14 +40,17 @@ def run(session: Session) -> None:
     if flags.integer("stale") < 0:
         raise CommandError(BAD_ARGUMENTS, "--stale must not be negative")
     prefix, path = flags.string("prefix"), flags.string("skydns-path").rstrip("/") + "/"
-    sources, zones, domain = [], {}, dns.name.empty
+    zones: dict[dns.name.Name, int] = {}
+    sources, domain = [], dns.name.empty
+    names = [text.strip() for text in flags.strings("skydns-zones") if text.strip()]
     try:
-        for text in filter(None, flags.strings("skydns-zones")):
-            zones[name_of(text)] = SKYDNS_ABSENT_S
+        for text in names:
+            zones |= dict.fromkeys(zones_of(text), SKYDNS_ABSENT_S)
         if zones:
             sources.append(Source(path, partial(of_skydns, path)))
         if flags.string("domain"):
-            domain = name_of(flags.string("domain"))
+            domain = domain_of(flags.string("domain"))
+            names.insert(0, flags.string("domain"))
             zones = {domain: ttl_s, **zones}
             sources.insert(0, Source(prefix, partial(of_service, prefix, domain, ttl_s)))
     except BadRecord as error:
@@ -63,8 +67,7 @@ def run(session: Session) -> None:
             stale_s=flags.seconds("stale"),
             report=session.console.error_line,
         )
-        names = ", ".join(zone.to_text(omit_final_dot=True) for zone in zones)
-        _serve(server, names, session.console)
+        _serve(server, ", ".join(dict.fromkeys(names)), session.console)
 
 
 class _Warnings:

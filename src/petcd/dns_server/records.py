@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import zlib
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
@@ -171,6 +172,9 @@ def _host_and_port(address: str) -> tuple[str, int]:
 def _weight(metadata: Mapping[str, Any]) -> int:
     """As balancers take it: 1 where there is none. Parts of it count, so it is in hundredths."""
     weight = metadata.get("weight", 1)
+    if isinstance(weight, str):  # some clients can only store strings as metadata
+        with suppress(ValueError):
+            weight = float(weight)
     is_usable = isinstance(weight, int | float) and 0 < weight < WEIGHT_MAX
     return max(1, round(100 * weight)) if is_usable else 1
 
@@ -187,7 +191,8 @@ def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
     path = [part for part in pair.key.removeprefix(prefix).split("/") if part]
     if not path:
         raise BadRecord("no name lies behind the prefix")
-    name = name_of(".".join(reversed(path)))
+    labels = ".".join(reversed(path)).split(".")
+    name = name_of(".".join([_shortened(label) for label in labels]))
     fields = _fields(pair.raw_value)
     host, text = _string(fields, "host"), _string(fields, "text")
     ttl_s = _number(fields, "ttl", 2**31 - 1) or TTL_S
@@ -212,6 +217,17 @@ def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
         is_mail=fields.get("mail") is True,
     )
     return [record]
+
+
+def _shortened(label: str) -> str:
+    """Shorten a key segment that is too long for a DNS label, such as a 64-digit container ID.
+
+    A checksum of the whole segment keeps the names of different keys distinct.
+    """
+    if len(label) <= LABEL_BYTES_MAX:
+        return label
+    suffix = f"-{zlib.crc32(label.encode('utf-8', 'surrogatepass')):08x}"
+    return label[: LABEL_BYTES_MAX - len(suffix)] + suffix
 
 
 def _fields(value: bytes) -> dict[str, Any]:

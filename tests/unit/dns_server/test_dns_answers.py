@@ -10,7 +10,8 @@ from petcd.client.results import KeyValue
 from petcd.dns_server.answers import Answer, Answers
 from petcd.dns_server.directory import Directory
 from petcd.dns_server.mirror import Reading
-from petcd.dns_server.records import name_of
+from petcd.dns_server.records import BadRecord, name_of
+from petcd.dns_server.zones import zones_of
 
 
 def ask(pairs: list[KeyValue], name: str, kind: str, turn: int = 0) -> Answer:
@@ -235,7 +236,7 @@ def test_what_cannot_be_read_is_left_out_and_reported_once() -> None:
         "/skydns/b": b"[" * 100_000,
         "/skydns/c": b'{"port": 70000}',
         "/skydns/d": b'{"host": "a..b"}',
-        "/skydns/" + "e" * 64: b'{"host": "1.2.3.4"}',
+        "/skydns" + "/e" * 128: b'{"host": "1.2.3.4"}',
         "/skydns/f": b'{"text": "' + b"0" * 70_000 + b'"}',
         "/skydns/": b"{}",
     }
@@ -271,3 +272,47 @@ def test_an_address_with_several_ports_is_named_once() -> None:
     answer = ask(ports, "web.services.petcd.local", "SRV")
     assert len(answer.records[0]) == 2
     assert lines(answer.beside) == ["10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"]
+
+
+@pytest.mark.parametrize(
+    ("text", "wanted"),
+    [
+        ("example.org", ["example.org."]),
+        (".", ["."]),
+        ("10.0.0.0/24", ["0.0.10.in-addr.arpa."]),
+        ("10.1.2.3/8", ["10.in-addr.arpa."]),
+        ("10.0.2.0/23", ["2.0.10.in-addr.arpa.", "3.0.10.in-addr.arpa."]),
+        ("10.0.0.6/31", ["6.0.0.10.in-addr.arpa.", "7.0.0.10.in-addr.arpa."]),
+        ("0.0.0.0/0", ["in-addr.arpa."]),
+        ("fd00::/8", ["d.f.ip6.arpa."]),
+        ("fc00::/7", ["c.f.ip6.arpa.", "d.f.ip6.arpa."]),
+        ("0/25.0.0.10.in-addr.arpa", ["0/25.0.0.10.in-addr.arpa."]),
+    ],
+)
+def test_a_network_stands_for_its_reverse_zones(text: str, wanted: list[str]) -> None:
+    assert [zone.to_text() for zone in zones_of(text)] == wanted
+
+
+@pytest.mark.parametrize(
+    "text", ["10.0.0.0/33", "10.0.0/24", "10.0.0.0", "example.org:53", "dns://a.org", "a.org b.org"]
+)
+def test_a_zone_that_no_query_could_match_is_rejected(text: str) -> None:
+    with pytest.raises(BadRecord, match="domain name"):
+        zones_of(text)
+
+
+def test_keys_that_end_in_a_container_id_are_served_under_distinct_names() -> None:
+    pairs = skydns(**{f"web_{'a' * 63}{n}": {"host": f"10.0.0.{n}", "port": 80} for n in (1, 2)})
+    assert len(lines(ask(pairs, "web.skydns.local", "A").records)) == 2
+    targets = [line.split()[-1] for line in lines(ask(pairs, "web.skydns.local", "SRV").records)]
+    addresses = [lines(ask(pairs, target, "A").records) for target in targets]
+    assert [[line.split()[-1] for line in each] for each in addresses] == [
+        ["10.0.0.1"],
+        ["10.0.0.2"],
+    ]
+
+
+def test_a_weight_that_is_stored_as_a_string_counts() -> None:
+    pairs = [registered("web", "10.0.0.7:80", weight="3"), registered("web", "10.0.0.8:80")]
+    found = lines(ask(pairs, "web.services.petcd.local", "SRV").records)
+    assert [line.split()[4] for line in found] == ["75", "25"]
