@@ -80,6 +80,15 @@ def encoding_of(data: bytes) -> tuple[str, bytes]:
     return "utf-8", data
 
 
+def invisible_hint(text: str) -> str:
+    """Return a hint to append to a syntax error if `text` has a no-break space, otherwise ""."""
+    position = text.find("\xa0")
+    if position < 0:
+        return ""
+    line = text.count("\n", 0, position) + 1
+    return f"; line {line} contains a no-break space (U+00A0), replace it with a normal space"
+
+
 def from_os(text: str) -> str:
     """Decode an argument, path or environment variable as UTF-8, whatever the locale is."""
     return os.fsencode(text).decode("utf-8", "surrogateescape")

@@ -21,7 +21,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from petcd.saved_text import encoding_of, from_os, to_os
+from petcd.saved_text import encoding_of, from_os, invisible_hint, to_os
 
 TYPES: Final[Mapping[str, type]] = {
     "src": str,
@@ -126,11 +126,13 @@ def read_text(path: str) -> str:
 def read_toml(path: str) -> dict[str, Any]:
     """Parse a TOML file with LF, CRLF or CR line endings. Raises BadResource."""
     try:
-        return tomllib.loads(read_text(path).replace("\r\n", "\n").replace("\r", "\n"))
+        text = read_text(path).replace("\r\n", "\n").replace("\r", "\n")
     except OSError as error:
         raise BadResource(f"{path}: {(error.strerror or str(error)).lower()}") from None
+    try:
+        return tomllib.loads(text)
     except (ValueError, RecursionError) as error:
-        raise BadResource(f"{path} is not valid TOML: {error}") from None
+        raise BadResource(f"{path} is not valid TOML: {error}{invisible_hint(text)}") from None
 
 
 def lowercased(path: str, table: Mapping[str, Any]) -> dict[str, Any]:

@@ -1,6 +1,7 @@
 """`petcd register` and its checks."""
 
 import io
+import os
 import signal
 import socket
 import subprocess
@@ -14,7 +15,8 @@ import petcd
 from petcd.cli.ctl.console import Console
 from petcd.cli.keys.program import run
 from petcd.cli.recipes.checks import command_check, http_check, in_time, tcp_check
-from petcd.cli.recipes.register import reporting, wanted
+from petcd.cli.recipes.register import reporting, wanted, weight_problem
+from petcd.cli.recipes.service_file import read_services
 
 
 def test_services_are_found_until_the_program_is_ended(
@@ -22,7 +24,7 @@ def test_services_are_found_until_the_program_is_ended(
 ) -> None:
     file = tmp_path / "services.yaml"
     file.write_text(
-        "- {name: web, address: 'a:80', metadata: {weight: 3}, command: 'true'}\n"
+        "- {name: web, address: 'a:80', metadata: {weight: '3'}, command: 'true'}\n"
         "- {name: ill, address: 'a:81', command: 'false'}\n"
         "- {name: web, address: 'b:80'}\n"
     )
@@ -56,7 +58,9 @@ def test_a_port_is_well_while_somebody_listens() -> None:
         check()
 
 
-@pytest.mark.parametrize(("path", "is_well"), [("/health", True), ("/no-such-page", False)])
+@pytest.mark.parametrize(
+    ("path", "is_well"), [("/health", True), ("/health?für=a b", True), ("/no-such-page", False)]
+)
 def test_a_page_is_well_when_its_code_says_so(
     petcd_server: petcd.Server, path: str, is_well: bool
 ) -> None:
@@ -94,6 +98,7 @@ def test_changes_are_told_once() -> None:
         (["web", "a:80", "--tcp=a:1", "--command=b"], "a service has one check"),
         (["web", "a:80", "--metadata=[1]"], "metadata is not an object"),
         (["web", "a:80", "--metadata=" + "[" * 100_000], "maximum recursion depth exceeded"),
+        (["web", "a:80", '--metadata={"weight": NaN}'], "metadata cannot be stored as JSON"),
         (["--file=/no/such/file"], "/no/such/file: No such file or directory"),
     ],
 )
@@ -110,3 +115,77 @@ def test_a_service_stands_in_a_file_once(tmp_path: Path) -> None:
     assert run(["register", f"--file={file}"], {}, Console(io.BytesIO(), io.BytesIO(), err)) == 128
     complaint = "service 2: this name and address are in the list already"
     assert err.getvalue().decode() == f"Error: {file}: {complaint}\n"
+
+
+def metadata_of(folder: Path, text: str) -> dict[str, object]:
+    file = folder / "services.yaml"
+    file.write_text(f"- name: web\n  address: a:80\n  metadata: {{{text}}}\n")
+    (fields,) = read_services(str(file))
+    return wanted(fields).metadata
+
+
+@pytest.mark.parametrize(
+    ("text", "weight"), [('"3"', 3), ("' 0.5 '", 0.5), ("1e3", 1000), ("010", 10), ("0", 0)]
+)
+def test_a_weight_is_the_number_that_was_written(tmp_path: Path, text: str, weight: float) -> None:
+    metadata = metadata_of(tmp_path, f"weight: {text}")
+    assert metadata == {"weight": weight} and not weight_problem(metadata)
+
+
+@pytest.mark.parametrize(
+    "text", ["weight: high", "weight: '1,5'", "weight: -1", "weight: true", "weight: ", "Weight: 3"]
+)
+def test_a_weight_that_balancers_cannot_use_is_reported(tmp_path: Path, text: str) -> None:
+    assert "weight" in weight_problem(metadata_of(tmp_path, text))
+
+
+def test_dates_times_and_leading_zeros_stay_as_written(tmp_path: Path) -> None:
+    metadata = metadata_of(tmp_path, "built: 2024-01-31, at: 12:30, rack: 010, cores: 8")
+    assert metadata == {"built": "2024-01-31", "at": "12:30", "rack": "010", "cores": 8}
+
+
+def test_a_forgotten_dash_does_not_drop_a_service(tmp_path: Path) -> None:
+    file = tmp_path / "services.yaml"
+    file.write_text("- name: web\n  address: a:80\n  name: db\n  address: a:5432\n")
+    with pytest.raises(ValueError, match="line 3: name is set twice"):
+        read_services(str(file))
+
+
+def test_a_syntax_error_names_the_line_and_an_invisible_cause(tmp_path: Path) -> None:
+    file = tmp_path / "services.yaml"
+    file.write_text("- name:\xa0web\n  address: a:80\n", encoding="utf-8")
+    with pytest.raises(ValueError, match=r"invalid YAML at line 2, .*line 1 contains a no-break"):
+        read_services(str(file))
+
+
+def test_a_service_can_override_the_fields_of_an_anchor(tmp_path: Path) -> None:
+    file = tmp_path / "services.yaml"
+    file.write_text("- &a {name: web, address: a}\n- &b {<<: *a, address: b}\n- {<<: *b, name: db}")
+    assert read_services(str(file))[2] == {"name": "db", "address": "b"}
+
+
+def test_a_user_with_permission_for_one_service_registers_it_in_an_ascii_locale(
+    petcd_server: petcd.Server,
+) -> None:
+    with petcd.Client(petcd_server.endpoint) as client:
+        client.roles.add("own")
+        client.roles.grant("own", "readwrite", prefix="services/büro/")
+        for user, role in (("root", "root"), ("ann", "own")):
+            client.users.add(user, "pw")
+            client.users.grant(user, role)
+        client.users.enable()
+    flags = [f"--endpoints={petcd_server.endpoint}", "--user=ann:pw", '--metadata={"weight": "ü"}']
+    command = [sys.executable, "-m", "petcd.cli.petcd", "register", "büro", "a:80", *flags]
+    env = {**os.environ, "LC_ALL": "C", "PYTHONUTF8": "0", "PYTHONCOERCECLOCALE": "0"}
+    with (
+        petcd.Client(petcd_server.endpoint, user="root", password="pw") as client,
+        subprocess.Popen(command, env=env, stderr=subprocess.PIPE) as process,
+    ):
+        try:
+            while not (found := client.registry().discover()) and process.poll() is None:
+                Event().wait(0.02)
+        finally:
+            process.terminate()
+        err = process.communicate()[1].decode()
+    assert [(each.name, dict(each.metadata)) for each in found] == [("büro", {"weight": "ü"})], err
+    assert err.startswith('Warning: büro at a:80: weight "ü" is not valid')

@@ -15,7 +15,7 @@ from petcd.config_render.resources import BadResource
 
 def flags_of(folder: Path, text: str, *given: str) -> tuple[dict[str, str], list[str]]:
     path, warnings = folder / "confd.toml", list[str]()
-    path.write_text(text)
+    path.write_text(text, encoding="utf-8")
     values = settings.flag_values(str(path), is_set=given.__contains__, warn=warnings.append)
     return values, [each.removeprefix(f"{path}: ") for each in warnings]
 
@@ -125,6 +125,7 @@ def test_an_ignored_setting_is_reported(tmp_path: Path, text: str, warning: str)
     ("text", "complaint"),
     [
         ('interval = "10"', "interval must be an integer without quotes, not '10'"),
+        ("interval =\xa010", "line 1 contains a no-break space"),
         ("interval = 0", "interval must be from 1 to"),
         ('nodes = "a:1"', "nodes must be a list"),
         ("password = 1234", "password must be a quoted string$"),

@@ -8,14 +8,16 @@ from __future__ import annotations
 
 import shlex
 import socket
+import string
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import Future
 from http.client import HTTPConnection, HTTPSConnection
 from threading import Thread
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from petcd.client.endpoint import AddressError, split_host_port
+from petcd.saved_text import to_os
 
 TIMEOUT_S = 3.0
 Check = Callable[[], bool]
@@ -55,6 +57,7 @@ def http_check(url: str) -> Check:
         raise ValueError(f"{url!r} is not a URL with http:// or https://")
     kind = HTTPSConnection if parts.scheme == "https" else HTTPConnection
     path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+    path = quote(path, safe=string.punctuation, errors="surrogateescape")  # spaces and non-ASCII
 
     def check() -> bool:
         connection = kind(host, port, timeout=TIMEOUT_S)
@@ -85,7 +88,7 @@ def tcp_check(address: str) -> Check:
 
 def command_check(text: str) -> Check:
     """A command that ends with 0; no shell reads it. Raises ValueError for an open quote."""
-    words = shlex.split(text)
+    words = shlex.split(to_os(text))
     if not words:
         raise ValueError("the command is empty")
 

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import Any, NamedTuple
 
 import yaml
@@ -16,8 +17,9 @@ from petcd.cli.ctl.waiting import Bell
 from petcd.cli.flags import DURATION, STRING, Flag
 from petcd.cli.recipes.checks import CHECKS, Check
 from petcd.cli.recipes.cluster import open_client, seconds
+from petcd.cli.recipes.service_file import read_services
 from petcd.go_text.units import SECOND
-from petcd.saved_text import decode
+from petcd.saved_text import from_os
 
 FIELDS = {"name", "address", "metadata", *CHECKS}
 
@@ -45,16 +47,41 @@ def wanted(fields: object) -> Wanted:
     metadata = fields.get("metadata") or {}
     if not isinstance(metadata, dict):
         raise ValueError('metadata is not an object, such as {"weight": 3}')
-    json.dumps(metadata)
+    if isinstance(metadata.get("weight"), str):
+        metadata = {**metadata, "weight": _number(metadata["weight"])}
+    try:
+        json.dumps(metadata, allow_nan=False)
+    except (ValueError, TypeError) as error:
+        raise ValueError(f"metadata cannot be stored as JSON: {error}") from None
     checks = [make(fields[kind]) for kind, make in CHECKS.items() if fields.get(kind)]
     if len(checks) > 1:
         raise ValueError("a service has one check: http, tcp or command")
     return Wanted(fields["name"], fields["address"], metadata, checks[0] if checks else None)
 
 
+def _number(text: str) -> float | str:
+    """Convert a quoted number to a number. Return any other text unchanged."""
+    with suppress(ValueError):
+        if math.isfinite(number := float(text)):
+            return int(number) if number.is_integer() else number
+    return text
+
+
+def weight_problem(metadata: Mapping[str, Any]) -> str:
+    """Explain why balancers and SRV records cannot use the weight. Return "" if they can."""
+    if "weight" not in metadata:
+        other = next((key for key in metadata if str(key).strip().lower() == "weight"), None)
+        return f"{other!r} in the metadata has no effect; write 'weight'" if other else ""
+    weight = metadata["weight"]
+    if type(weight) in (int, float) and weight >= 0:
+        return ""
+    shown = json.dumps(weight, ensure_ascii=False)
+    return f"weight {shown} is not valid for load balancing; write a number such as 3 or 0.5"
+
+
 def services_of(session: Session) -> list[Wanted]:
     """What the command line asks for. Raises CommandError."""
-    flags, args = session.flags, session.args
+    flags, args = session.flags, [from_os(arg) for arg in session.args]
     path = flags.string("file")
     if path and (args or {"metadata", *CHECKS} & flags.given):
         raise CommandError(BAD_ARGUMENTS, "--file has all of its services' settings")
@@ -63,16 +90,12 @@ def services_of(session: Session) -> list[Wanted]:
     where = ""
     try:
         if not path:
-            own = {kind: flags.string(kind) for kind in CHECKS}
-            metadata = json.loads(flags.string("metadata") or "{}")
+            own = {kind: from_os(flags.string(kind)) for kind in CHECKS}
+            metadata = json.loads(from_os(flags.string("metadata")) or "{}")
             return [wanted({"name": args[0], "address": args[1], "metadata": metadata, **own})]
         where = f"{path}: "
-        with open(path, "rb") as file:
-            listed = yaml.safe_load(decode(file.read()))
-        if not isinstance(listed, list) or not listed:
-            raise ValueError("expected a list of services")
         found = []
-        for number, fields in enumerate(listed, 1):
+        for number, fields in enumerate(read_services(path), 1):
             where = f"{path}: service {number}: "
             found.append(wanted(fields))
             if found[-1][:2] in [one[:2] for one in found[:-1]]:
@@ -108,8 +131,12 @@ def reporting(service: Wanted, tell: Callable[[str], None]) -> Check | None:
 
 def run(session: Session) -> None:
     services, ttl, every = services_of(session), seconds(session, "ttl"), seconds(session, "every")
-    prefix, tell = session.flags.string("prefix"), session.console.error_line
-    with open_client(session, prefix) as client, ExitStack() as registered:
+    prefix, tell = from_os(session.flags.string("prefix")), session.console.error_line
+    for one in services:
+        if problem := weight_problem(one.metadata):
+            tell(f"Warning: {one.name} at {one.address}: {problem}")
+    # Probe only this service's keys: the user may have no permission for the other services.
+    with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
         bell = Bell()  # no signal cuts a registration in two: what is registered is taken out
         for one in services:
