@@ -50,6 +50,13 @@ def test_a_command_of_api_2_imports_json_and_nothing_else_that_is_heavy(words: l
     assert not loaded & {*HEAVY, "socket"}
 
 
+@pytest.mark.parametrize("command", ["lock", "elect"])
+def test_locks_do_not_import_the_python_client(command: str) -> None:
+    loaded = imported_by([command, "--help"])
+    assert "petcd.wire.queue_position" in loaded
+    assert not loaded & {"petcd.client.requests", "petcd.wire.hot", "typing"}
+
+
 def imported_by(words: list[str]) -> set[str]:
     ended = subprocess.run(
         [sys.executable, "-c", PROBE.format(words=words)],

@@ -7,9 +7,9 @@ import signal
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, SUCCESS, CommandError
-from petcd.cli.ctl.queue_place import WatchLost, observe
+from petcd.cli.ctl.lock_queue import WatchLost, observe
 from petcd.cli.ctl.session import Session
-from petcd.cli.ctl.waiting import SIGNALS, turn
+from petcd.cli.ctl.waiting import SIGNALS, acquired
 from petcd.cli.flags import BOOL, Flag
 
 TTL_S = 60
@@ -34,10 +34,10 @@ def run(session: Session) -> None:
 
 
 def _campaign(session: Session) -> None:
-    with turn(session, os.fsencode(session.args[1]), TTL_S, _EXPIRED) as mine:
-        session.printer.get(mine.place.read())
+    with acquired(session, os.fsencode(session.args[1]), TTL_S, _EXPIRED) as ownership:
+        session.printer.get(ownership.waiter.read())
         session.console.flush()
-        if not mine.hold():
+        if not ownership.hold():
             raise CommandError(ERROR, _EXPIRED)
 
 

@@ -8,7 +8,7 @@ from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
 from petcd.cli.ctl.run_command import Failed, run_command
 from petcd.cli.ctl.session import Session
-from petcd.cli.ctl.waiting import Turn, outlast_signals, turn
+from petcd.cli.ctl.waiting import Ownership, acquired, ignore_signals
 from petcd.cli.flags import INT, Flag
 
 DEFAULT_TTL_S = 60  # for a --ttl that says nothing
@@ -22,31 +22,31 @@ def run(session: Session) -> None:
         )
 
     ttl_s = session.flags.integer("ttl")
-    with turn(
+    with acquired(
         session, b"", ttl_s if ttl_s > 0 else DEFAULT_TTL_S, "mutex: session is expired"
-    ) as mine:
+    ) as ownership:
         if len(session.args) > 1:
-            _run_command(session, mine)
+            _run_command(session, ownership)
         else:
-            _hold(session, mine)
+            _hold(session, ownership)
 
 
-def _hold(session: Session, mine: Turn) -> None:
-    found = mine.place.read()
+def _hold(session: Session, ownership: Ownership) -> None:
+    found = ownership.waiter.read()
     if not found.kvs:
         raise CommandError(ERROR, "lock lost on init")
     session.printer.get(found)
     session.console.flush()
-    if not mine.hold():
+    if not ownership.hold():
         raise CommandError(ERROR, "session expired")
 
 
-def _run_command(session: Session, mine: Turn) -> None:
+def _run_command(session: Session, ownership: Ownership) -> None:
     """As long as it runs, it has the lock, whatever signals we get."""
-    outlast_signals()
+    ignore_signals()
     variables = {
-        "ETCD_LOCK_KEY": os.fsdecode(mine.place.key),
-        "ETCD_LOCK_REV": str(mine.place.header.revision),
+        "ETCD_LOCK_KEY": os.fsdecode(ownership.waiter.key),
+        "ETCD_LOCK_REV": str(ownership.waiter.revision),
     }
     try:
         run_command(session.args[1:], variables)

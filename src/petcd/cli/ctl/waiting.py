@@ -17,7 +17,7 @@ from contextlib import contextmanager, suppress
 from types import FrameType
 
 from petcd.cli.ctl.exits import ERROR, CommandError
-from petcd.cli.ctl.queue_place import PlaceLost, QueuePlace, keep_lease, watch_key
+from petcd.cli.ctl.lock_queue import Waiter, WaiterKeyLost, keep_lease, watch_key
 from petcd.cli.ctl.session import Session
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
@@ -63,17 +63,17 @@ class Bell:
             signal.signal(one, signal.SIG_DFL)
 
 
-class Turn:
-    """Our turn for a name; `place` tells which key it hangs on."""
+class Ownership:
+    """Our turn for a name; `waiter` tells which key it hangs on."""
 
-    def __init__(self, session: Session, place: QueuePlace, bell: Bell) -> None:
-        self.place = place
+    def __init__(self, session: Session, waiter: Waiter, bell: Bell) -> None:
+        self.waiter = waiter
         self._session = session
         self._bell = bell
 
     def hold(self) -> bool:
         """Until a signal comes; False when the key is gone before, with its lease or without."""
-        channel, key, ring = own_channel(self._session), self.place.key, self._bell.ring
+        channel, key, ring = dedicated_channel(self._session), self.waiter.key, self._bell.ring
 
         def watch() -> None:
             with suppress(ClientError):  # then the lease is left to tell
@@ -85,14 +85,14 @@ class Turn:
         return self._bell.is_interrupted
 
 
-def outlast_signals() -> None:
+def ignore_signals() -> None:
     """No signal ends the program, nor waits.  Programs that it starts do not inherit this."""
     for one in SIGNALS:
         signal.signal(one, lambda *_: None)
 
 
 @contextmanager
-def turn(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[Turn]:
+def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[Ownership]:
     """Queue up for the first argument, with a lease of `ttl_s`; the block runs when it is our turn.
     Afterwards, whatever happened, the lease is revoked and the key with it.  `lost` is the
     complaint when that goes while we queue."""
@@ -101,17 +101,17 @@ def turn(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[Turn
     lease_id = LeaseGrantResponse.decode(channel.unary(methods.LEASE_GRANT, request.encode())).ID
     bell = Bell()
     try:
-        renewing = own_channel(session)
+        renewing = dedicated_channel(session)
         _start(lambda: keep_lease(renewing, lease_id), bell)
-        place = QueuePlace(channel, os.fsencode(session.args[0]), lease_id)
-        outcome = _start(lambda: place.take(value), bell)
+        waiter = Waiter(channel, os.fsencode(session.args[0]), lease_id)
+        outcome = _start(lambda: waiter.acquire(value), bell)
         bell.wait()
         if not outcome:
             reason = "context canceled" if bell.is_interrupted else lost
             raise CommandError(ERROR, reason)
         if outcome[0] is not None:
             raise CommandError(ERROR, str(outcome[0]) or lost)
-        yield Turn(session, place, bell)
+        yield Ownership(session, waiter, bell)
     finally:
         bell.stop_listening()
         channel.log = silent  # whoever still waits on it is left behind
@@ -125,7 +125,7 @@ def _start(work: Callable[[], None], bell: Bell) -> list[Exception | None]:
     def run() -> None:
         try:
             work()
-        except (PlaceLost, ClientError) as error:
+        except (WaiterKeyLost, ClientError) as error:
             outcome.append(error)
         else:
             outcome.append(None)
@@ -135,7 +135,7 @@ def _start(work: Callable[[], None], bell: Bell) -> list[Exception | None]:
     return outcome
 
 
-def own_channel(session: Session) -> Channel:
+def dedicated_channel(session: Session) -> Channel:
     """One that nobody else uses."""
     return session.open_channel(session.endpoint_texts)
 
@@ -143,6 +143,6 @@ def own_channel(session: Session) -> Channel:
 def _revoke(session: Session, lease_id: int, ttl_s: int) -> None:
     """Also when the server is gone: then it ends by itself."""
     with suppress(ClientError):
-        channel = own_channel(session)
+        channel = dedicated_channel(session)
         channel.log = silent
         channel.unary(methods.LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id).encode(), float(ttl_s))

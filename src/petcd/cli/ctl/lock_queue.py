@@ -1,10 +1,12 @@
-"""A place in the queue for a name, taken by blocking: what `etcdctl lock` and `elect` do.
+"""Waits in a lock queue with blocking calls, for `etcdctl lock` and `etcdctl elect`.
 
-    place = QueuePlace(channel, b"name", lease_id)
-    place.take(b"value")    # returns when it is our turn; the end of the lease gives it up
+    waiter = Waiter(channel, b"name", lease_id)
+    waiter.acquire(b"value")    # blocks until the lock is held; revoke the lease to release it
 
-Each place waits for the one before it, by the requests of `wire/queue_requests.py`, as those of
-the Lock and Election services do. The lease must be kept by the caller: `keep_lease`.
+The queue protocol is shared with the client's recipes, in `wire.queue_requests` and
+`wire.queue_position`. etcdctl does not use the recipes' `Lock` class for two reasons: importing the
+Python client would slow its start, and the recipes rejoin the queue after losing their key, whereas
+etcd's etcdctl fails. The caller must keep the lease alive, for example with `keep_lease`.
 """
 
 from __future__ import annotations
@@ -16,7 +18,6 @@ from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.blocking.renewer import renew
 from petcd.client.blocking.watcher import Watcher
-from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import (
     EventType,
     PutRequest,
@@ -24,60 +25,50 @@ from petcd.wire.kv import (
     RangeResponse,
     TxnResponse,
 )
-from petcd.wire.queue_requests import first_place, joined_at, joining, place_before, place_of
+from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request
+from petcd.wire.queue_requests import first_place, joined_at, joining, place_of
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
 
-class PlaceLost(Exception):
-    """The key is gone, with its lease or without."""
+class WaiterKeyLost(Exception):
+    """The waiter's key was deleted, either directly or because its lease expired."""
 
 
 class WatchLost(Exception):
-    """A watch has ended for good; the text is the server's."""
+    """The server canceled a watch. The message is the server's reason."""
 
 
-class QueuePlace:
-    """See the module."""
+class Waiter:
+    """One participant in a lock or election. `revision` is the revision at which it acquired."""
 
     def __init__(self, channel: Channel, name: bytes, lease_id: int) -> None:
         self.key = place_of(name, lease_id)
-        self.header = ResponseHeader()  # of the answer that gave the turn
+        self.revision = 0
         self._channel = channel
         self._lease_id = lease_id
         self._name = name
-        self._revision = 0
 
-    def take(self, value: bytes = b"") -> None:
-        """Queue up and wait for the turn. Raises PlaceLost, ClientError."""
-        self._join(value)
-        older = self._older()
-        if older is None:
-            return
-        while older is not None:
-            with suppress(WatchLost):  # to a compaction, for example: look again
-                _wait_for_deletion(self._channel, older, self.key)
-            older = self._older()
-        found = self.read()
-        if not found.kvs or found.kvs[0].create_revision != self._revision:
-            raise PlaceLost
-        assert found.header is not None
-        self.header = found.header
+    def acquire(self, value: bytes = b"") -> None:
+        """Join the queue and wait until no waiter is ahead. Raises WaiterKeyLost or ClientError."""
+        join = joining(PutRequest(key=self.key, value=value, lease=self._lease_id)).encode()
+        self.revision = joined_at(TxnResponse.decode(self._channel.unary(methods.TXN, join)))
+        request = predecessors_request(self.key, self.revision, queue=self._name, limit=1)
+        ahead = self._predecessors(request)
+        while ahead.keys:
+            with suppress(WatchLost):  # for example after a compaction: check the queue again
+                _wait_for_deletion(self._channel, ahead.revision, ahead.keys[0], self.key)
+            ahead = self._predecessors(request)
+            self.revision = ahead.revision
 
     def read(self) -> RangeResponse:
-        """The place's own pair, if it is still there."""
+        """Read the waiter's own key. The response is empty if the key was deleted."""
         return read(self._channel, RangeRequest(key=self.key))
 
-    def _join(self, value: bytes) -> None:
-        put = PutRequest(key=self.key, value=value, lease=self._lease_id)
-        request = joining(put).encode()
-        answer = TxnResponse.decode(self._channel.unary(methods.TXN, request))
-        assert answer.header is not None
-        self.header, self._revision = answer.header, joined_at(answer)
-
-    def _older(self) -> RangeResponse | None:
-        """The place before this one, None when there is none."""
-        found = read(self._channel, place_before(self._name, self._revision))
-        return found if found.kvs else None
+    def _predecessors(self, request: bytes) -> Predecessors:
+        ahead = decode_predecessors(self._channel.unary(methods.TXN, request, repeatable=True))
+        if not ahead.is_queued:
+            raise WaiterKeyLost
+        return ahead
 
 
 def read(channel: Channel, request: RangeRequest) -> RangeResponse:
@@ -85,15 +76,12 @@ def read(channel: Channel, request: RangeRequest) -> RangeResponse:
     return RangeResponse.decode(channel.unary(methods.RANGE, request.encode(), repeatable=True))
 
 
-def _wait_for_deletion(channel: Channel, found: RangeResponse, *others: bytes) -> None:
-    """Until the pair that was found is deleted, or another key. Raises WatchLost."""
-    assert found.header is not None
+def _wait_for_deletion(channel: Channel, revision: int, *keys: bytes) -> None:
+    """Block until one of `keys` is deleted after `revision`. Raises WatchLost."""
     watcher = Watcher(channel, persistent=True)
-    for key in (found.kvs[0].key, *others):
+    for key in keys:
         watcher.create(
-            WatchCreateRequest(
-                key=key, start_revision=found.header.revision + 1, filters=[FilterType.NOPUT]
-            )
+            WatchCreateRequest(key=key, start_revision=revision + 1, filters=[FilterType.NOPUT])
         )
     try:
         while True:
@@ -115,8 +103,9 @@ def keep_lease(channel: Channel, lease_id: int) -> None:
 def watch_key(channel: Channel, key: bytes) -> None:
     """Until it is deleted. Raises ClientError, when it may not be read any more for example."""
     while (found := read(channel, RangeRequest(key=key))).kvs:
+        assert found.header is not None
         with suppress(WatchLost):
-            _wait_for_deletion(channel, found)
+            _wait_for_deletion(channel, found.header.revision, key)
 
 
 def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:

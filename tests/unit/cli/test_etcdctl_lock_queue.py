@@ -1,11 +1,13 @@
-"""What holds a place in a queue, and what watches one, while members come and go."""
+"""etcdctl's lock waiter and election observer, against members that fail or compact."""
 
-from petcd.cli.ctl.queue_place import QueuePlace, keep_lease, observe
+import pytest
+
+from petcd.cli.ctl.lock_queue import Waiter, WaiterKeyLost, keep_lease, observe
 from petcd.client import methods
 from petcd.client.blocking.channel import Channel
 from petcd.client.errors import NO_LEADER
 from petcd.wire.header import ResponseHeader
-from petcd.wire.kv import Event, EventType, KeyValue, RangeResponse, TxnResponse
+from petcd.wire.kv import Event, EventType, KeyValue, RangeResponse, ResponseOp, TxnResponse
 from petcd.wire.watch import WatchRequest, WatchResponse
 from tests.unit.client.test_renewer import lease_server
 
@@ -85,11 +87,15 @@ def test_leaders_are_shown_over_the_loss_of_the_clusters_leader(serve) -> None:
     channel.close()
 
 
-def test_a_place_is_waited_for_over_a_compaction(serve) -> None:
-    """The watch is refused; by then the one before has gone."""
-    header = ResponseHeader(revision=5)
-    before, mine = (KeyValue(key=b"name/%d" % n, create_revision=n) for n in (4, 5))
-    found = [[before], [], [mine]]
+def ahead(revision: int, *keys: bytes, is_queued: bool = True) -> TxnResponse:
+    older = ResponseOp(response_range=RangeResponse(kvs=[KeyValue(key=key) for key in keys]))
+    header = ResponseHeader(revision=revision)
+    return TxnResponse(header=header, succeeded=is_queued, responses=[older] * is_queued)
+
+
+def acquire(serve, *checks: TxnResponse) -> int:
+    """Join at revision 5 on a member that cancels every watch as compacted."""
+    responses = [TxnResponse(header=ResponseHeader(revision=5), succeeded=True), *checks]
 
     def watch(call) -> None:
         call.on_message = lambda body: (
@@ -98,13 +104,25 @@ def test_a_place_is_waited_for_over_a_compaction(serve) -> None:
         )
 
     server = serve().stream(methods.WATCH, watch)
-    joined = TxnResponse(header=header, succeeded=True).encode()
-    server.unary(methods.TXN, lambda call, body: call.reply(joined))
-    server.unary(
-        methods.RANGE,
-        lambda call, body: call.reply(RangeResponse(header=header, kvs=found.pop(0)).encode()),
-    )
+    server.unary(methods.TXN, lambda call, body: call.reply(responses.pop(0).encode()))
     channel = Channel(endpoints=[server.start().endpoint])
-    QueuePlace(channel, b"name", 5).take()
-    channel.close()
-    assert not found
+    waiter = Waiter(channel, b"name", 5)
+    try:
+        waiter.acquire()
+    finally:
+        channel.close()
+        assert not responses
+    return waiter.revision
+
+
+def test_a_free_lock_is_acquired_at_the_revision_of_the_waiters_key(serve) -> None:
+    assert acquire(serve, ahead(6)) == 5
+
+
+def test_a_waiter_checks_the_queue_again_after_a_compaction(serve) -> None:
+    assert acquire(serve, ahead(6, b"name/4"), ahead(9)) == 9
+
+
+def test_a_waiter_whose_key_was_deleted_does_not_get_the_lock(serve) -> None:
+    with pytest.raises(WaiterKeyLost):
+        acquire(serve, ahead(6, b"name/4"), ahead(9, is_queued=False))

@@ -1,0 +1,46 @@
+"""Determines a waiter's position in a lock queue, for both `etcdctl` and the client's recipes.
+
+One transaction checks that the waiter's key still exists and lists the waiters ahead of it, so both
+facts hold at the same revision. `queue_requests` describes the keys. This module imports little,
+because it is loaded at the start of `etcdctl lock`.
+"""
+
+from __future__ import annotations
+
+from petcd.wire.kv import RequestOp, TxnRequest, TxnResponse
+from petcd.wire.queue_requests import created_at, place_before
+
+
+class Predecessors:
+    """The waiters ahead of one waiter, at `revision`.
+
+    `keys` are their keys, nearest first. `is_queued` is False if the waiter's own key has been
+    deleted, and `keys` is then empty.
+    """
+
+    __slots__ = ("is_queued", "keys", "revision")
+
+    def __init__(self, *, is_queued: bool, keys: list[bytes], revision: int) -> None:
+        self.is_queued = is_queued
+        self.keys = keys
+        self.revision = revision
+
+
+def predecessors_request(key: bytes, revision: int, *, queue: bytes, limit: int) -> bytes:
+    """Encode the read-only transaction that lists up to `limit` waiters ahead of `key`.
+
+    `revision` is the create revision of `key`, and `queue` is the name of the lock or election.
+    """
+    older = place_before(queue, revision, keys_only=True)
+    older.limit = limit
+    compare = [created_at(key, revision)]
+    return TxnRequest(compare=compare, success=[RequestOp(request_range=older)]).encode()
+
+
+def decode_predecessors(response: bytes) -> Predecessors:
+    """Decode the response to `predecessors_request`. Raises DecodeError."""
+    txn = TxnResponse.decode(response)
+    assert txn.header is not None
+    older = txn.responses[0].response_range if txn.succeeded else None
+    keys = [kv.key for kv in older.kvs] if older else []
+    return Predecessors(is_queued=txn.succeeded, keys=keys, revision=txn.header.revision)
