@@ -127,7 +127,7 @@ class Membership:
         self.is_all_petcd = True
         # Whether any member has published that it runs etcd.
         self.has_etcd = False
-        self.v2_writes = OPEN  # see `kinds`
+        self.v2_writes = OPEN  # whether v2 writes are allowed; see `kinds`
         # Incremented on every change of the member list, so that callers can detect changes.
         self.changes = 0
         self._learners_max = learners_max

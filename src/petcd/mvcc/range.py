@@ -307,8 +307,7 @@ class _Reader:
         return self._result(False, 1)
 
     def _by_rank(self, low: int, high: int, wanted: int) -> list[Entry]:
-        """Return the first ``wanted`` live entries of ranks [low, high), or the last if descending.
-        """
+        """Return the first (or, if descending, last) ``wanted`` entries of ranks [low, high)."""
         index = self._space.index
         if self._request.sort_order == SortOrder.DESCEND:
             keys = index.ordered.by_rank(high - wanted, high)[::-1]

@@ -69,8 +69,7 @@ class Change:
 
 
 def row_key(main: int, sub: int) -> bytes:
-    """Return the row key of a put at (main, sub). Append ``TOMBSTONE`` for a tombstone's row key.
-    """
+    """Return the row key of a put at (main, sub). For a tombstone, append ``TOMBSTONE``."""
     if sub:
         return main.to_bytes(8, "big") + b"_" + sub.to_bytes(8, "big")
     return main.to_bytes(8, "big") + SUB_ZERO

@@ -106,8 +106,7 @@ class SortedKeys:
         return found
 
     def first(self, start: bytes, end: bytes, limit: int) -> list[bytes]:
-        """Return the first ``limit`` keys in [start, end). An empty ``end`` means no upper bound.
-        """
+        """Return the first ``limit`` keys in [start, end). An empty ``end`` is unbounded."""
         found: list[bytes] = []
         for n in range(bisect_right(self._bounds, start), len(self._runs)):
             keys = self._runs[n].in_order()

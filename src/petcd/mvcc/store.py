@@ -219,8 +219,7 @@ class Store:
         return self._space.index.live_keys(prefix, prefix[:-1] + bytes((prefix[-1] + 1,)))
 
     def keys_from(self, start: bytes, end: bytes, limit: int) -> list[bytes]:
-        """Return the first ``limit`` keys in [start, end). An empty ``end`` means no upper bound.
-        """
+        """Return the first ``limit`` keys in [start, end). An empty ``end`` is unbounded."""
         return self._space.index.ordered.first(start, end, limit)
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
@@ -355,8 +354,7 @@ class Store:
             self._space.hidden.hide(key, self._space.revision)
 
     def hide_loaded(self, key: bytes, revision: int) -> None:
-        """Hide from v3 clients a value that was put at ``revision``, before the store was loaded.
-        """
+        """Hide from v3 clients a value put at ``revision``, before the store was loaded."""
         self._space.hidden.hide_loaded(self._space.index, key, revision)
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteOutcome:

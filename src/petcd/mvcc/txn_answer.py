@@ -145,6 +145,5 @@ class TxnResult:
         return b"".join([field(_HEADER, header), *_parts(self._answer)])
 
     def response(self) -> TxnResponse:
-        """Return the decoded TxnResponse. Like the inner headers, its header has only a revision.
-        """
+        """Return the decoded TxnResponse. Its header has only the revision set."""
         return TxnResponse.decode(self.encode(_HEADER_REVISION + uvarint(self.revision)))

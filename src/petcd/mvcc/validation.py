@@ -125,8 +125,7 @@ def are_valid_puts(puts: Puts, operations_max: int) -> bool:
 
 
 def is_readonly(request: TxnRequest) -> bool:
-    """Return whether both branches contain only ranges, so the transaction bypasses the Raft log.
-    """
+    """Return whether both branches contain only ranges, so that no log entry is needed."""
     return all(op.request_range is not None for op in request.success + request.failure)
 
 

@@ -232,7 +232,7 @@ class WatchStream:
 
 
 def options_of(request: WatchCreateRequest) -> int:
-    """What the watcher wants, as bits of ``watch_groups``; unknown filters are ignored."""
+    """Return the request's option bits (see ``watch_groups``). Unknown filters are ignored."""
     options = 0
     if FilterType.NOPUT in request.filters:
         options |= NO_PUT

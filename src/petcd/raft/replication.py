@@ -25,8 +25,7 @@ _REPLICATE: Final = ProgressState.REPLICATE
 
 
 def send_append(r: Raft, to: int) -> bool:
-    """Send an append, even an empty one, unless `to` is paused. Return whether anything was sent.
-    """
+    """Send an append, even an empty one, unless `to` is paused. Return whether it sent one."""
     return maybe_send_append(r, to, True)
 
 
@@ -120,8 +119,7 @@ def broadcast_heartbeat(r: Raft) -> None:
 
 
 def maybe_commit(r: Raft) -> bool:
-    """Commit the quorum's index if it is in the current term. Return whether the commit advanced.
-    """
+    """Commit the quorum's index if it is in the current term. Return whether it advanced."""
     return r.log.maybe_commit(r.tracker.committed(), r.term)
 
 

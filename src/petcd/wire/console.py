@@ -48,7 +48,7 @@ class ChildrenResponse(Message):
 
 
 class SearchRequest(Message):
-    """Find the first ``limit`` keys in a range whose key, or value, contains ``text``."""
+    """Find the first ``limit`` keys in a range that contain ``text``, or whose values do."""
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)

@@ -118,7 +118,7 @@ class StatusResponse(Message):
 
 
 class DefragmentRequest(Message):
-    """Rewrite the database file."""
+    """Defragment the member's database by rewriting its file."""
 
 
 class DefragmentResponse(Message):

@@ -34,8 +34,7 @@ _tops: Final[dict[int, bytes]] = {}
 
 
 class DecodeError(ValueError):
-    """The bytes are not a valid message. The text gives the reason, for logs and not for clients.
-    """
+    """The bytes are not a valid message. The text is meant for logs, not for clients."""
 
 
 def uvarint(n: int) -> bytes:
