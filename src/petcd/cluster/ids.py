@@ -38,5 +38,5 @@ def parse_id(text: str) -> int:
     """Parse a hexadecimal ID. Raises ValueError unless it is an unsigned 64-bit number."""
     number = int(text, 16)
     if not 0 <= number < 1 << 64:
-        raise ValueError(f"id out of range: {text}")
+        raise ValueError(f"ID is not an unsigned 64-bit number: {text}")
     return number

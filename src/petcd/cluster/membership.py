@@ -59,7 +59,7 @@ class MemberInfo:
         """Decode etcd's JSON. Raises ValueError unless it is an object with an integer ID."""
         fields = json.loads(data)
         if not isinstance(fields, dict) or not isinstance(fields.get("id"), int):
-            raise ValueError("member record without id")
+            raise ValueError("member record has no ID")
         return cls(
             id=fields["id"],
             peer_urls=tuple(fields.get("peerURLs") or ()),
@@ -193,7 +193,7 @@ class Membership:
         self._check_urls_free(member.peer_urls, member.id)
         learners = sum(known.is_learner for known in self._members.values())
         if member.is_learner and learners >= self._learners_max:
-            raise TooManyLearners(member.id, f"{learners} learners are the limit")
+            raise TooManyLearners(member.id, f"the learner limit ({learners}) has been reached")
 
     def check_promote(self, member_id: int) -> None:
         """Raise ChangeRefused unless the member is a learner."""
@@ -210,7 +210,7 @@ class Membership:
         self._check_known(member_id)
         voters = [known.id for known in self._members.values() if not known.is_learner]
         if voters == [member_id]:
-            raise LastVoter(member_id, "the last voter")
+            raise LastVoter(member_id, "cannot remove the last voter")
 
     def check_update(self, member_id: int, peer_urls: Iterable[str]) -> None:
         """Raise ChangeRefused if the ID is unknown or another member uses one of the URLs."""

@@ -96,9 +96,10 @@ class MemberRecords:
             removed = [parse_id(name) for name in _children_of(own.get("removed_members"))]
             version = own["version"]["Value"] if "version" in own else ""
         except (KeyError, TypeError, AttributeError, RecursionError) as error:
-            raise ValueError(f"no tree of members: {type(error).__name__} {error}") from None
+            reason = f"{type(error).__name__} {error}"
+            raise ValueError(f"snapshot has no valid member list: {reason}") from None
         if not isinstance(version, str):
-            raise ValueError(f"a version that is not text: {version!r}")
+            raise ValueError(f"cluster version in snapshot is not a string: {version!r}")
         return cls(_by_id(members), tuple(sorted(removed)), version)
 
 
@@ -158,5 +159,5 @@ def _member_of(member_id: int, node: dict[str, Any]) -> MemberInfo:
     member = MemberInfo.from_json(json.dumps(fields).encode())
     texts = (member.name, *member.peer_urls, *member.client_urls)
     if not all(isinstance(text, str) for text in texts):
-        raise ValueError(f"a member of other types: {fields}")
+        raise ValueError(f"member name or URL in snapshot is not a string: {fields}")
     return member

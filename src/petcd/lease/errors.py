@@ -25,7 +25,7 @@ class TtlTooLarge(LeaseError):
     """The requested TTL exceeds TTL_S_MAX."""
 
     def __init__(self, ttl_s: int, ttl_s_max: int) -> None:
-        super().__init__(f"lease time to live of {ttl_s} s, at most {ttl_s_max} s are allowed")
+        super().__init__(f"lease TTL of {ttl_s} s exceeds the maximum of {ttl_s_max} s")
         self.ttl_s = ttl_s
         self.ttl_s_max = ttl_s_max
 
@@ -38,6 +38,6 @@ class LeaseRecordDamaged(Exception):
     """A row of the lease bucket is corrupt. The member must not start with such data."""
 
     def __init__(self, key: bytes, reason: str) -> None:
-        super().__init__(f"lease record {key.hex()} is damaged: {reason}")
+        super().__init__(f"lease record {key.hex()} is corrupt: {reason}")
         self.key = key
         self.reason = reason

@@ -452,5 +452,5 @@ def _decode(key: bytes, value: bytes) -> StoredLease:
     except DecodeError as error:
         raise LeaseRecordDamaged(key, str(error)) from None
     if _row_key(stored.ID) != key:
-        raise LeaseRecordDamaged(key, f"it holds lease {stored.ID:x}")
+        raise LeaseRecordDamaged(key, f"the record has a different lease ID, {stored.ID:x}")
     return stored

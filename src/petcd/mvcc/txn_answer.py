@@ -93,7 +93,7 @@ def _parts(piece: Piece) -> list[bytes]:
     if isinstance(piece, bytes):
         return [piece]
     if isinstance(piece, Unread):
-        assert piece.found is not None, "an answer before its ranges were read"
+        assert piece.found is not None, "response encoded before its ranges were read"
         return piece.parts(piece.header, piece.found)
     parts = [part for inner in piece.pieces for part in _parts(inner)]
     return [piece.tag + uvarint(sum(map(len, parts))), *parts] if piece.tag else parts

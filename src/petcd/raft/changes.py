@@ -105,7 +105,7 @@ def _bytes_field(tag: bytes, data: bytes) -> bytes:
 def _as_int(value: int | bytes) -> int:
     if isinstance(value, int):
         return value
-    raise ConfChangeDamaged("a number was written as bytes")
+    raise ConfChangeDamaged("wrong wire type: expected a varint field")
 
 
 def _as_type(value: int | bytes) -> int:
@@ -117,7 +117,7 @@ def _as_type(value: int | bytes) -> int:
 
 def _as_bytes(value: int | bytes) -> bytes:
     if isinstance(value, int):
-        raise ConfChangeDamaged("bytes were written as a number")
+        raise ConfChangeDamaged("wrong wire type: expected a length-delimited field")
     return value
 
 
@@ -142,7 +142,7 @@ def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
         key, at = _read_varint(data, at)
         number, kind = key >> 3, key & 7
         if number == 0:
-            raise ConfChangeDamaged("field number 0")
+            raise ConfChangeDamaged("illegal field number 0")
         if kind == 0:
             value, at = _read_varint(data, at)
             fields.append((number, value))
@@ -152,7 +152,7 @@ def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
         elif kind == 1 or kind == 5:
             size = 8 if kind == 1 else 4
         else:
-            raise ConfChangeDamaged(f"wire type {kind}")
+            raise ConfChangeDamaged(f"unsupported wire type {kind}")
         if at + size > len(data):
             raise ConfChangeDamaged("unexpected EOF")
         if kind == 2:
