@@ -68,16 +68,16 @@ def v2_writes(members: Iterable[Known], kinds: Mapping[int, str]) -> int:
     A member that has client URLs has published its attributes. If it has no kind, the member list
     came from etcd, so the member counts as an etcd member.
     """
-    unheard, said, voters, deciding = 0, [], 0, 0
+    unknown, known_kinds, voters, known_voters = 0, [], 0, 0
     for member in members:
         kind = kinds.get(member.id)
-        is_heard = kind is not None or bool(member.client_urls)
+        is_known = kind is not None or bool(member.client_urls)
         voters += not member.is_learner
-        if is_heard:
-            said.append(kind or "")
-            deciding += not member.is_learner
+        if is_known:
+            known_kinds.append(kind or "")
+            known_voters += not member.is_learner
         else:
-            unheard += 1
-    if "" in said or (unheard and any(level_of(kind) < 1 for kind in said)):
+            unknown += 1
+    if "" in known_kinds or (unknown and any(level_of(kind) < 1 for kind in known_kinds)):
         return REFUSED
-    return OPEN if not unheard or deciding > voters // 2 else WAITING
+    return OPEN if not unknown or known_voters > voters // 2 else WAITING

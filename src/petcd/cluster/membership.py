@@ -148,7 +148,7 @@ class Membership:
             int(key[len(KIND_PREFIX) :], 16): value.decode()
             for key, value in self._backend.scan(CLUSTER, KIND_PREFIX, past_prefix)
         }
-        self._look_at_kinds()
+        self._update_kind_flags()
         version = self._backend.get(CLUSTER, CLUSTER_VERSION_KEY)
         self.version = version.decode() if version is not None else None
 
@@ -169,7 +169,7 @@ class Membership:
         """This member's own record, or None after its removal or before it has been added."""
         return self._members.get(self.local_id)
 
-    def _look_at_kinds(self) -> None:
+    def _update_kind_flags(self) -> None:
         """Recompute the flags that depend on the members' kinds.
 
         A member of unknown kind may run etcd: either it has not started, or the member list came
@@ -249,7 +249,7 @@ class Membership:
         self._removed.add(member_id)
         if self._kinds.pop(member_id, None) is not None:
             self._backend.delete(CLUSTER, kind_key(member_id))
-        self._look_at_kinds()
+        self._update_kind_flags()
         self.changes += 1
         self._backend.delete(MEMBERS, key)
         self._backend.put(MEMBERS_REMOVED, key, REMOVED_VALUE)
@@ -278,10 +278,10 @@ class Membership:
     def _set_kind(self, member_id: int, petcd_version: str) -> None:
         self._kinds[member_id] = petcd_version
         self._backend.put(CLUSTER, kind_key(member_id), petcd_version.encode())
-        self._look_at_kinds()
+        self._update_kind_flags()
 
     def _put(self, member: MemberInfo) -> None:
         self._members[member.id] = member
-        self._look_at_kinds()
+        self._update_kind_flags()
         self.changes += 1
         self._backend.put(MEMBERS, format_id(member.id).encode(), member.to_json())

@@ -82,14 +82,14 @@ def ttl_s_min(election_ticks: int, heartbeat_ms: int) -> int:
 class _Lease:
     """One lease. `expiry_s` is valid only if the lease's `epoch` equals the lessor's."""
 
-    __slots__ = ("checkpoint_due", "expiry_s", "keys", "reign", "remaining_s", "ttl_s")
+    __slots__ = ("checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "ttl_s")
 
     def __init__(self, ttl_s: int, remaining_s: int) -> None:
         self.ttl_s = ttl_s
         self.remaining_s = remaining_s  # the checkpointed remaining TTL, or 0 for none
         self.checkpoint_due = False  # returned by `checkpoints_due` but not yet applied
         self.expiry_s = _NEVER
-        self.reign = 0
+        self.epoch = 0
         self.keys: set[bytes] | None = None  # most leases have no key or one key
 
     def span_s(self) -> int:
@@ -134,10 +134,10 @@ class Lessor:
         self._persist_checkpoints = persist_checkpoints
         self._leases: dict[int, _Lease] = {}
         self._primary = False
-        self._reign = 0  # counts promotions; a lease from an earlier epoch has no expiry yet
+        self._epoch = 0  # counts promotions; a lease from an earlier epoch has no expiry yet
         self._promoted_s = 0.0
         self._start_s = 0.0  # when the TTLs start to run: promotion time plus extension
-        self._unsettled: list[int] = []  # IDs that may not have an expiry in this epoch yet
+        self._without_expiry: list[int] = []  # IDs that may not have an expiry in this epoch yet
         self._spread: ExpirySpread | None = None
         self._expiries = Deadlines()
         self._checkpoints = Deadlines()
@@ -176,7 +176,7 @@ class Lessor:
         self.ttl_counts[(lease.ttl_s - 1).bit_length()] += 1
         self.ttl_sum_s += lease.ttl_s
         if self._primary:
-            lease.reign = self._reign
+            lease.epoch = self._epoch
             lease.expiry_s = now_s + lease.ttl_s
             self._expiries.set(lease_id, lease.expiry_s)
             self._schedule_checkpoint(lease_id, lease, now_s)
@@ -201,7 +201,7 @@ class Lessor:
 
         An unknown lease is ignored, because it may be revoked between proposal and apply.
         """
-        lease = self._settled(lease_id) if self._primary else self._leases.get(lease_id)
+        lease = self._with_expiry(lease_id) if self._primary else self._leases.get(lease_id)
         if lease is None:
             return
         lease.remaining_s = remaining_s
@@ -262,18 +262,18 @@ class Lessor:
         election timeout). If there are more leases than can be revoked in one second, expiries that
         coincide are spread out to later times.
         """
-        self._forget_times()
+        self._clear_expiries()
         self._primary = True
-        self._reign += 1
+        self._epoch += 1
         self._promoted_s = now_s
         self._start_s = now_s + extend_s
-        self._unsettled = list(self._leases)
+        self._without_expiry = list(self._leases)
         if len(self._leases) >= self._revoke_rate:
             self._spread = ExpirySpread(max(1, self._revoke_rate * 3 // 4))
 
     def demote(self) -> None:
         """Stop being the primary. This member no longer expires leases."""
-        self._forget_times()
+        self._clear_expiries()
         self._primary = False
 
     def renew(self, lease_id: int, now_s: float) -> int:
@@ -283,7 +283,7 @@ class Lessor:
         the next leader could expire the lease earlier than this renewal promises. Raises
         NotPrimary.
         """
-        lease = self._settled(lease_id)
+        lease = self._with_expiry(lease_id)
         if lease is None or now_s >= lease.expiry_s:
             return 0
         lease.expiry_s = max(lease.expiry_s, now_s + lease.ttl_s)
@@ -306,13 +306,13 @@ class Lessor:
         The response to a renewal should wait for the revocation. If the client learned of the
         expiry earlier, it could still see the lease's keys or find the lease ID in use.
         """
-        lease = self._settled(lease_id)
+        lease = self._with_expiry(lease_id)
         return lease is not None and now_s >= lease.expiry_s
 
     def time_to_live(self, lease_id: int, now_s: float) -> TimeToLive:
         """Return a lease's remaining and granted TTL. Raises LeaseNotFound or NotPrimary."""
         self._known(lease_id)
-        lease = self._settled(lease_id)
+        lease = self._with_expiry(lease_id)
         assert lease is not None, lease_id
         return TimeToLive(max(0, int(lease.expiry_s - now_s)), lease.ttl_s)
 
@@ -320,7 +320,7 @@ class Lessor:
         """Return all lease IDs, sorted by expiry on the primary and by ID on other members."""
         if not self._primary:
             return sorted(self._leases)
-        self._settle(len(self._unsettled))
+        self._assign_expiries(len(self._without_expiry))
         return sorted(self._leases, key=lambda i: (self._leases[i].expiry_s, i))
 
     def expired(self, now_s: float, limit: int) -> list[int]:
@@ -330,8 +330,8 @@ class Lessor:
         bounded amount of work; if `unfinished` is true afterwards, call again soon. The result is
         empty if this member is not the primary.
         """
-        self._settle(EXAMINED_MAX)
-        self.unfinished = bool(self._unsettled)
+        self._assign_expiries(EXAMINED_MAX)
+        self.unfinished = bool(self._without_expiry)
         found: list[int] = []
         examined = 0
         while len(found) < limit:
@@ -356,7 +356,7 @@ class Lessor:
         The time is never later than the next expiry. It may be earlier, because renewals do not
         update it.
         """
-        return self._promoted_s if self._unsettled else self._expiries.next_s()
+        return self._promoted_s if self._without_expiry else self._expiries.next_s()
 
     def checkpoints_due(self, now_s: float, limit: int) -> list[tuple[int, int]]:
         """Return up to `limit` checkpoints to propose, as (ID, remaining seconds rounded up).
@@ -379,7 +379,7 @@ class Lessor:
 
     def skip(self, span_s: float) -> None:
         """Age all leases by `span_s` seconds. Tests use this to advance the clock."""
-        self._settle(len(self._unsettled))
+        self._assign_expiries(len(self._without_expiry))
         self._start_s -= span_s
         for lease in self._leases.values():
             lease.expiry_s -= span_s
@@ -402,35 +402,35 @@ class Lessor:
         row = StoredLease(ID=lease_id, TTL=lease.ttl_s, RemainingTTL=lease.remaining_s)
         self._backend.put(BUCKET, _row_key(lease_id), row.encode())
 
-    def _forget_times(self) -> None:
-        self._unsettled = []
+    def _clear_expiries(self) -> None:
+        self._without_expiry = []
         self.unfinished = False
         self._spread = None
         self._expiries.clear()
         self._checkpoints.clear()
 
-    def _settled(self, lease_id: int) -> _Lease | None:
+    def _with_expiry(self, lease_id: int) -> _Lease | None:
         """Return the lease, with its expiry set for this epoch, or None. Raises NotPrimary."""
         if not self._primary:
             raise NotPrimary
         lease = self._leases.get(lease_id)
-        if lease is not None and lease.reign != self._reign:
-            self._give_expiry(lease_id, lease)
+        if lease is not None and lease.epoch != self._epoch:
+            self._assign_expiry(lease_id, lease)
         return lease
 
-    def _settle(self, count_max: int) -> None:
+    def _assign_expiries(self, count_max: int) -> None:
         """Assign an expiry to up to `count_max` of the leases that predate this epoch."""
-        unsettled = self._unsettled
-        for _ in range(min(count_max, len(unsettled))):
-            lease_id = unsettled.pop()
+        pending = self._without_expiry
+        for _ in range(min(count_max, len(pending))):
+            lease_id = pending.pop()
             lease = self._leases.get(lease_id)
-            if lease is not None and lease.reign != self._reign:
-                self._give_expiry(lease_id, lease)
-        if not unsettled:
+            if lease is not None and lease.epoch != self._epoch:
+                self._assign_expiry(lease_id, lease)
+        if not pending:
             self._spread = None
 
-    def _give_expiry(self, lease_id: int, lease: _Lease) -> None:
-        lease.reign = self._reign
+    def _assign_expiry(self, lease_id: int, lease: _Lease) -> None:
+        lease.epoch = self._epoch
         lease.checkpoint_due = False  # an earlier epoch's checkpoint was applied or is lost
         expiry_s = self._start_s + lease.span_s()
         lease.expiry_s = expiry_s if self._spread is None else self._spread.place(expiry_s)

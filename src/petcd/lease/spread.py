@@ -26,14 +26,14 @@ class ExpirySpread:
     def place(self, expiry_s: float) -> float:
         """Delay the expiry by whole seconds until its second is not full, and count it there."""
         wanted = int(expiry_s)
-        second = self._with_room(wanted)
+        second = self._first_not_full(wanted)
         count = self._counts.get(second, 0) + 1
         self._counts[second] = count
         if count == self._per_second_max:
             self._later[second] = second + 1
         return expiry_s + (second - wanted)
 
-    def _with_room(self, second: int) -> int:
+    def _first_not_full(self, second: int) -> int:
         later = self._later
         passed = []
         while second in later:

@@ -139,7 +139,7 @@ class Compactor:
         index = self._space.index
         return not (
             (index.superseded and index.superseded.first() <= revision)
-            or (index.buried and index.buried.first() < revision)
+            or (index.tombstones and index.tombstones.first() < revision)
         )
 
     def _hash_slice(self, hashing: Generator[None, None, HashKV]) -> None:
@@ -158,9 +158,9 @@ class Compactor:
         superseded = index.superseded
         while work < SLICE_WORK and superseded and superseded.first() <= until:
             work += 1 + self._drop(superseded.pop(), until)
-        buried = index.buried
-        while work < SLICE_WORK and buried and buried.first() < until:
-            work += 1 + self._drop(buried.pop(), until)
+        tombstones = index.tombstones
+        while work < SLICE_WORK and tombstones and tombstones.first() < until:
+            work += 1 + self._drop(tombstones.pop(), until)
 
     def _drop(self, key: bytes, until: int) -> int:
         """Delete some of the key's oldest rows and return how many were deleted."""

@@ -71,8 +71,8 @@ class HiddenRows:
         entry = index.live.get(key)
         if entry is not None and entry[2] == main:
             self.live.add(key)
-        buried = index.buried_behind(key, main)
-        rows = (main, buried) if buried else (main,)
+        deleted = index.deleted_at(key, main)
+        rows = (main, deleted) if deleted else (main,)
         self.revisions[key] = tuple(sorted((*self.revisions.get(key, ()), *rows)))
 
     def written(self, key: bytes, main: int) -> None:

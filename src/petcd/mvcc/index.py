@@ -19,10 +19,10 @@ Invariants:
   bytes, which the collector untracks on its first pass. The fifth tuple element is the dict's own
   key object, so that all other structures can share that object. The extra element is free: tuples
   of four and five elements both take 80 bytes.
-* ``superseded`` lists (main, key) for each revision that was superseded at ``main``, and ``buried``
-  lists (main, key) for each tombstone, both in revision order. A compaction at C therefore finds
-  its work without scanning other keys: the revisions superseded at or below C, and the tombstones
-  below C.
+* ``superseded`` lists (main, key) for each revision that was superseded at ``main``, and
+  ``tombstones`` lists (main, key) for each tombstone, both in revision order. A compaction at C
+  therefore finds its work without scanning other keys: the revisions superseded at or below C, and
+  the tombstones below C.
 
 A read at a revision uses the newest record at or below that revision. If the record is a tombstone,
 the key did not exist. This is correct for all revisions at or above the one to which the index has
@@ -97,7 +97,7 @@ class RevisionQueue:
 class KeyIndex:
     """Maps each key to its revisions, and keeps the live and the deleted keys sorted."""
 
-    __slots__ = ("buried", "dead", "history", "live", "ordered", "superseded", "turnover")
+    __slots__ = ("dead", "history", "live", "ordered", "superseded", "tombstones", "turnover")
 
     def __init__(self) -> None:
         self.live: dict[bytes, Entry] = {}
@@ -105,7 +105,7 @@ class KeyIndex:
         self.history: dict[bytes, bytearray] = {}
         self.dead = SortedKeys()
         self.superseded = RevisionQueue()
-        self.buried = RevisionQueue()
+        self.tombstones = RevisionQueue()
         self.turnover = Turnover(0)
 
     # ------------------------------------------------------------ writing
@@ -140,8 +140,8 @@ class KeyIndex:
         if _unpack_from(records, len(records) - RECORD_BYTES)[0] == main:
             self.superseded.push(main, key)
 
-    def bury(self, entry: Entry, main: int, sub: int) -> None:
-        """Add a tombstone for a live key. The caller must then call ``unlist`` for the key."""
+    def add_tombstone(self, entry: Entry, main: int, sub: int) -> None:
+        """Add a tombstone for a live key. The caller must then call ``move_to_dead``."""
         key = entry[4]
         del self.live[key]
         two_records = _pack_two(entry[2], entry[3] << 1, main, sub << 1 | 1)
@@ -151,10 +151,10 @@ class KeyIndex:
         else:
             records += two_records
         self.superseded.push(main, key)
-        self.buried.push(main, key)
+        self.tombstones.push(main, key)
         self.turnover.note(main, key, False)
 
-    def unlist(self, keys: list[bytes]) -> None:
+    def move_to_dead(self, keys: list[bytes]) -> None:
         """Move deleted keys, given in ascending order, from ``ordered`` to ``dead``."""
         self.ordered.remove_all(keys)
         self.dead.add_all(keys)
@@ -176,10 +176,10 @@ class KeyIndex:
         """Load a tombstone row. The key's earlier rows may have been compacted."""
         entry = self.live.get(key)
         if entry is not None:
-            self.bury(entry, main, sub)
+            self.add_tombstone(entry, main, sub)
             return
         self.history.setdefault(key, bytearray()).extend(_pack(main, sub << 1 | 1))
-        self.buried.push(main, key)
+        self.tombstones.push(main, key)
 
     def finish_load(self) -> None:
         """Build the sorted lists."""
@@ -226,14 +226,14 @@ class KeyIndex:
         entry = self.live.get(key)
         return found if entry is None else [*found, entry[2]]
 
-    def buried_behind(self, key: bytes, main: int) -> int:
+    def deleted_at(self, key: bytes, main: int) -> int:
         """Return when the value put at ``main`` was deleted, or 0 if it is live or overwritten."""
         records = self.history.get(key)
         n = 0 if records is None else _records_until(records, main)
         if records is None or n * RECORD_BYTES == len(records):
             return 0
-        buried, mark = _unpack_from(records, n * RECORD_BYTES)
-        return int(buried) if mark & 1 else 0
+        next_main, mark = _unpack_from(records, n * RECORD_BYTES)
+        return int(next_main) if mark & 1 else 0
 
     def count(self, start: bytes, end: bytes) -> int:
         """Count the live keys in [start, end). An empty ``end`` means no upper bound."""
@@ -260,8 +260,8 @@ class KeyIndex:
         order, nearly every key is a cache miss. A dict iterator detects a change of size, but not
         an equal number of insertions and deletions, so this method also checks for new tombstones.
         """
-        keys, newest = iter(self.live), self.buried.newest()
-        while self.buried.newest() == newest:
+        keys, newest = iter(self.live), self.tombstones.newest()
+        while self.tombstones.newest() == newest:
             try:
                 chunk = list(islice(keys, count))
             except RuntimeError:

@@ -157,18 +157,18 @@ class KeySpace:
         row_start, mod_revision = main.to_bytes(8, "big") + b"_", mod_revision_field(main)
         for key in keys:
             entry: Entry = index.live[key]
-            index.bury(entry, main, sub)
-            stone = tombstone_value(key)
-            put_row(KEY_BUCKET, row_start + sub.to_bytes(8, "big") + TOMBSTONE, stone)
+            index.add_tombstone(entry, main, sub)
+            tombstone = tombstone_value(key)
+            put_row(KEY_BUCKET, row_start + sub.to_bytes(8, "big") + TOMBSTONE, tombstone)
             if self.lease_of:
                 self._move_to_lease(key, 0)
             if self.hidden.revisions:
                 self.hidden.deleted(key, main)
             prev_main = entry[2]
             prev = (prev_main, entry[3]) if prev_main < main else index.at(key, main - 1)
-            changes.append(Change(main, sub, DELETE, key, stone + mod_revision, prev))
+            changes.append(Change(main, sub, DELETE, key, tombstone + mod_revision, prev))
             sub += 1
-        index.unlist(keys)
+        index.move_to_dead(keys)
 
     def _move_to_lease(self, key: bytes, lease: int) -> None:
         """Detach the key from its old lease and attach it to ``lease`` (0 for none)."""

@@ -273,14 +273,14 @@ class _Reader:
         changed = index.turnover.since(self._revision, start, end)
         if changed is None or self._space.hidden.revisions:
             return None
-        new, gone = changed
-        count = index.count(start, end) - len(new) + len(gone)
+        created, deleted = changed
+        count = index.count(start, end) - len(created) + len(deleted)
         if request.count_only:
             return self._result(False, count)
         wanted = min(request.limit, count) if request.limit > 0 else count
         if wanted <= SLICE_KEYS:
-            live = index.ordered.first(start, end, wanted + len(new))
-            keys = sorted([*[key for key in live if key not in new], *gone])
+            live = index.ordered.first(start, end, wanted + len(created))
+            keys = sorted([*[key for key in live if key not in created], *deleted])
             yield from self._emit(entries_at(self._space, keys[:wanted], self._revision))
         else:
             yield from self._in_key_order(wanted)

@@ -26,7 +26,7 @@ from petcd.wire.kv import RangeRequest
 from petcd.wire.varint import uvarint
 
 
-class RangePiece:
+class RangeChunk:
     """One chunk of a streamed range.
 
     ``kvs`` holds ``count`` KeyValues, each with its RangeResponse tag and length. The next chunk
@@ -41,18 +41,18 @@ class RangePiece:
         self.last_key = last_key
 
 
-def read_piece(
-    space: KeySpace, request: RangeRequest, revision: int, behind: bytes, limit: int
-) -> RangePiece:
+def read_chunk(
+    space: KeySpace, request: RangeRequest, revision: int, after: bytes, limit: int
+) -> RangeChunk:
     """Read the next chunk of the request's range at ``revision``, in key order.
 
-    ``behind`` is the previous chunk's ``last_key``, or empty for the first chunk. ``limit`` is the
+    ``after`` is the previous chunk's ``last_key``, or empty for the first chunk. ``limit`` is the
     maximum number of KeyValues and must be at least 1. A chunk may be empty if it covers only
     deleted keys.
     """
     resolve_revision(revision, space.revision, space.compact_revision)
-    start, end = behind or request.key, open_end(request.range_end)
-    keys = space.index.known_keys(start, end, SLICE_KEYS, bool(behind))
+    start, end = after or request.key, open_end(request.range_end)
+    keys = space.index.known_keys(start, end, SLICE_KEYS, bool(after))
     hidden = space.hidden
     parts: list[bytes] = []
     left, count, last_key = SLICE_BYTES, 0, b""
@@ -60,7 +60,7 @@ def read_piece(
         if hidden.revisions and hidden.has(entry[4], entry[2]):
             continue
         if left <= 0 or count == limit:
-            return RangePiece(b"".join(parts), count, last_key)
+            return RangeChunk(b"".join(parts), count, last_key)
         kv = kv_from_memory(space, entry) if request.keys_only else b""
         if not kv:
             kv = space.row(entry[2], entry[3])
@@ -69,4 +69,4 @@ def read_piece(
                 kv = kv_without_value(kv)
         parts += (RANGE_KVS, uvarint(len(kv)), kv)
         count, last_key = count + 1, entry[4]
-    return RangePiece(b"".join(parts), count, keys[-1] if len(keys) == SLICE_KEYS else b"")
+    return RangeChunk(b"".join(parts), count, keys[-1] if len(keys) == SLICE_KEYS else b"")

@@ -58,7 +58,7 @@ class Run:
 class SortedKeys:
     """A sorted set of keys with rank queries. Do not modify it while iterating over it."""
 
-    __slots__ = ("_bounds", "_group_sizes", "_runs", "_runs_made", "_size", "_sizes")
+    __slots__ = ("_bounds", "_group_sizes", "_runs", "_runs_created", "_size", "_sizes")
 
     def __init__(self, keys: Iterable[bytes] = ()) -> None:
         ascending = sorted(keys)
@@ -67,8 +67,8 @@ class SortedKeys:
         self._sizes = [len(ascending)]
         self._group_sizes: list[int] = []
         self._size = len(ascending)
-        self._runs_made = 0
-        self._cut(0, 1)
+        self._runs_created = 0
+        self._redistribute(0, 1)
 
     def __len__(self) -> int:
         return self._size
@@ -152,14 +152,14 @@ class SortedKeys:
         at = 0
         while at < len(keys):
             n, stop = self._next_of_one_run(keys, at)
-            there, going = self._runs[n].in_order(), keys[at:stop]
-            low = bisect_left(there, going[0])
-            if there[low : low + len(going)] == going:
-                del there[low : low + len(going)]
+            present, removed = self._runs[n].in_order(), keys[at:stop]
+            low = bisect_left(present, removed[0])
+            if present[low : low + len(removed)] == removed:
+                del present[low : low + len(removed)]
             else:
-                for key in going:
-                    _remove(there, key)
-            self._resize(n, -len(going))
+                for key in removed:
+                    _remove(present, key)
+            self._resize(n, -len(removed))
             at = stop
 
     def _next_of_one_run(self, keys: list[bytes], at: int) -> tuple[int, int]:
@@ -174,12 +174,12 @@ class SortedKeys:
         self._group_sizes[n // GROUP_RUNS] += change
         self._size += change
         if size > self._runs[n].keys_max:
-            self._cut(n, n + 1)
+            self._redistribute(n, n + 1)
         elif size < RUN_KEYS // 8 and self._bounds:
             n = min(n, len(self._bounds) - 1)
-            self._cut(n, n + 2)
+            self._redistribute(n, n + 2)
 
-    def _cut(self, first: int, stop: int) -> None:
+    def _redistribute(self, first: int, stop: int) -> None:
         """Redistribute the keys of runs [first, stop) into new runs of about ``RUN_KEYS`` keys."""
         keys: list[bytes] = []
         for run in self._runs[first:stop]:
@@ -187,8 +187,8 @@ class SortedKeys:
         count = max(1, (len(keys) + RUN_KEYS // 2) // RUN_KEYS)
         runs = []
         for n in range(count):
-            self._runs_made += 1
-            keys_max = RUN_KEYS * 3 // 2 + self._runs_made * _SCATTER % RUN_KEYS
+            self._runs_created += 1
+            keys_max = RUN_KEYS * 3 // 2 + self._runs_created * _SCATTER % RUN_KEYS
             runs.append(Run(keys[len(keys) * n // count : len(keys) * (n + 1) // count], keys_max))
         self._runs[first:stop] = runs
         self._bounds[first : stop - 1] = [run.keys[0] for run in runs[1:]]

@@ -44,7 +44,7 @@ from petcd.mvcc.keyspace import Counts, KeySpace
 from petcd.mvcc.lease_book import LeaseBook
 from petcd.mvcc.loading import attach_leases, load_steps
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
-from petcd.mvcc.range_piece import RangePiece, read_piece
+from petcd.mvcc.range_piece import RangeChunk, read_chunk
 from petcd.mvcc.revision import KEY_BUCKET, SUB_ZERO, Change, row_key
 from petcd.mvcc.txn_answer import TxnReading, TxnResult, deleted_parts
 from petcd.wire.hot import decode_kv_meta, kv_value
@@ -276,10 +276,10 @@ class Store:
         return self._while_current(range_steps(self._space, request, self._space.revision, framed))
 
     def range_piece(
-        self, request: RangeRequest, revision: int, behind: bytes, limit: int
-    ) -> RangePiece:
+        self, request: RangeRequest, revision: int, after: bytes, limit: int
+    ) -> RangeChunk:
         """Read the next chunk of a streamed range. May raise FutureRevision or Compacted."""
-        return read_piece(self._space, request, revision, behind, limit)
+        return read_chunk(self._space, request, revision, after, limit)
 
     def kv_at(self, main: int, sub: int) -> bytes | None:
         """Return the encoded KeyValue put at exactly (main, sub), or None if it was compacted."""
@@ -362,8 +362,8 @@ class Store:
         space = self._space
         keys = txn.deleted_keys(space, request.key, request.range_end)
         shown = space.shown(keys)
-        prevs = txn.pairs_now(space, shown) if request.prev_kv else []
-        later = txn.pairs_later(space, request) if prevs is None else None
+        prevs = txn.read_prev_kvs(space, shown) if request.prev_kv else []
+        later = txn.defer_prev_kvs(space, request) if prevs is None else None
         space.counts.deletes += 1
         self._delete(keys)
         outcome = DeleteOutcome(space.revision, len(shown), prevs or [])

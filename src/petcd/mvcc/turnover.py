@@ -16,7 +16,7 @@ from typing import Final
 # Scanning this many records takes about a millisecond.
 RECORDS_MAX: Final = 10_000
 
-NewAndGone = tuple[set[bytes], set[bytes]]
+CreatedAndDeleted = tuple[set[bytes], set[bytes]]
 
 
 class Turnover:
@@ -29,9 +29,9 @@ class Turnover:
         # (main revision, key, True if created and False if deleted)
         self._records: deque[tuple[int, bytes, bool]] = deque([(revision, b"", False)], RECORDS_MAX)
 
-    def note(self, main: int, key: bytes, has_come: bool) -> None:
+    def note(self, main: int, key: bytes, is_created: bool) -> None:
         """Record that a key was created or deleted at revision `main`."""
-        self._records.append((main, key, has_come))
+        self._records.append((main, key, is_created))
 
     def forget(self, revision: int) -> None:
         """Drop the records up to `revision`, because older revisions are no longer readable."""
@@ -41,7 +41,7 @@ class Turnover:
                 records.popleft()
             records.appendleft((revision, b"", False))
 
-    def since(self, revision: int, start: bytes, end: bytes) -> NewAndGone | None:
+    def since(self, revision: int, start: bytes, end: bytes) -> CreatedAndDeleted | None:
         """Return the keys in [start, end) that were created, and those deleted, after `revision`.
 
         An empty `end` means no upper bound. Returns None if the records do not reach back to
@@ -49,20 +49,20 @@ class Turnover:
         """
         if self._records[0][0] > revision:
             return None
-        new: set[bytes] = set()
-        gone: set[bytes] = set()
-        for main, key, has_come in reversed(self._records):
+        created: set[bytes] = set()
+        deleted: set[bytes] = set()
+        for main, key, is_created in reversed(self._records):
             if main <= revision:
                 break
             if key < start or (end and key >= end):
                 continue
             # Creations and deletions of a key alternate, so two of its records cancel out.
-            if key in new:
-                new.remove(key)
-            elif key in gone:
-                gone.remove(key)
-            elif has_come:
-                new.add(key)
+            if key in created:
+                created.remove(key)
+            elif key in deleted:
+                deleted.remove(key)
+            elif is_created:
+                created.add(key)
             else:
-                gone.add(key)
-        return new, gone
+                deleted.add(key)
+        return created, deleted

@@ -124,10 +124,10 @@ def execute(space: KeySpace, request: TxnRequest) -> TxnResult:
     if len(ops) > 1:
         space.counts.txns += 1
     run = _Run(space, ops)
-    answer = run.branch(branch)
+    response = run.branch(branch)
     if run.sub:
         space.revision = run.main
-    return TxnResult(space.revision, branch.succeeded, answer, run.unread)
+    return TxnResult(space.revision, branch.succeeded, response, run.unread)
 
 
 def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
@@ -141,8 +141,8 @@ def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
     for sub, (key, value, lease) in enumerate(puts):
         space.put(key, value, lease, main, sub)
     space.revision = main
-    answer = field(_RESPONSES, field(_PUT, put_response(_HEADER_REVISION + uvarint(main), None)))
-    return TxnResult(main, True, _SUCCEEDED + answer * len(puts), [])
+    response = field(_RESPONSES, field(_PUT, put_response(_HEADER_REVISION + uvarint(main), None)))
+    return TxnResult(main, True, _SUCCEEDED + response * len(puts), [])
 
 
 def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, TxnReading]:
@@ -176,10 +176,10 @@ def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, Tx
                 yield
             found = yield from reader
             read += found.count + 1
-            answer = range_parts(header, found)
-            size = sum(map(len, answer))
+            response = range_parts(header, found)
+            size = sum(map(len, response))
             head = _RANGE + uvarint(size)
-            parts += (_RESPONSES + uvarint(len(head) + size) + head, *answer)
+            parts += (_RESPONSES + uvarint(len(head) + size) + head, *response)
     finally:
         for revision in pinned:
             space.unpin(revision)
@@ -317,7 +317,8 @@ class _Run:
     """
 
     __slots__ = (
-        "_ops", "_put_answer", "done", "main", "room_bytes", "room_pairs", "space", "sub", "unread",
+        "_ops", "_put_response", "budget_bytes", "budget_keys", "done", "main", "space", "sub",
+        "unread",
     )  # fmt: skip
 
     def __init__(self, space: KeySpace, ops: list[RequestOp]) -> None:
@@ -325,12 +326,12 @@ class _Run:
         self._ops = ops
         self.done = 0
         self.unread: list[Unread] = []
-        self.room_bytes = SLICE_BYTES
-        self.room_pairs = SLICE_KEYS
+        self.budget_bytes = SLICE_BYTES
+        self.budget_keys = SLICE_KEYS
         self.main = space.revision + 1
         self.sub = 0
         # The response to a put without a previous value, which is identical for all puts.
-        self._put_answer = put_response(_HEADER_REVISION + uvarint(self.main), None)
+        self._put_response = put_response(_HEADER_REVISION + uvarint(self.main), None)
 
     def revision(self) -> int:
         """The revision visible to the next operation."""
@@ -345,27 +346,27 @@ class _Run:
         pieces: list[Piece] = [_SUCCEEDED] if branch.succeeded else []
         for i, op in enumerate(branch.ops):
             self.done += i not in branch.inner
-            answer: Piece = b""  # the response to an empty operation
+            response: Piece = b""  # the response to an empty operation
             if op.request_put is not None:
-                answer = field(_PUT, self.put(op.request_put))
+                response = field(_PUT, self.put(op.request_put))
             elif op.request_range is not None:
                 found = self.range(op.request_range)
                 if isinstance(found, bytes):
-                    answer = field(_RANGE, found)
+                    response = field(_RANGE, found)
                 else:
-                    answer = Message(_RANGE, [found])
+                    response = Message(_RANGE, [found])
             elif op.request_delete_range is not None:
-                gone = self.delete(op.request_delete_range)
-                if isinstance(gone, bytes):
-                    answer = field(_DELETE, gone)
+                deletion = self.delete(op.request_delete_range)
+                if isinstance(deletion, bytes):
+                    response = field(_DELETE, deletion)
                 else:
-                    answer = Message(_DELETE, [gone])
+                    response = Message(_DELETE, [deletion])
             elif i in branch.inner:
-                answer = joined(_TXN, [field(_HEADER, b""), self.branch(branch.inner[i])])
-            if isinstance(answer, bytes):
-                pieces.append(field(_RESPONSES, answer))
+                response = joined(_TXN, [field(_HEADER, b""), self.branch(branch.inner[i])])
+            if isinstance(response, bytes):
+                pieces.append(field(_RESPONSES, response))
             else:
-                pieces.append(Message(_RESPONSES, [answer]))
+                pieces.append(Message(_RESPONSES, [response]))
         return joined(b"", pieces)
 
     def put(self, request: PutRequest) -> bytes:
@@ -382,31 +383,31 @@ class _Run:
         self.space.put(key, value, lease, self.main, self.sub)
         self.sub += 1
         if prev is None or not request.prev_kv or is_hidden:
-            return self._put_answer
+            return self._put_response
         return put_response(self.header(), prev)
 
     def range(self, request: RangeRequest) -> bytes | Unread:
         """Execute a range and return the encoded RangeResponse, or a deferred read."""
         self.space.counts.ranges += 1
         current = self.revision()
-        is_short = not request.range_end and self.room_bytes > 0
+        is_short = not request.range_end and self.budget_bytes > 0
         if is_short or (self.sub and request.revision <= 0 and self._writes_again()):
             found = range_now(self.space, request, current)
-            answer = range_response(self.header(), found.kvs, found.more, found.count)
-            self.room_bytes -= len(answer)
-            return answer
+            response = range_response(self.header(), found.kvs, found.more, found.count)
+            self.budget_bytes -= len(response)
+            return response
         steps = range_later(self.space, request, current)
         next(steps)
-        if self.room_pairs > 0 and self.room_bytes > 0:
+        if self.budget_keys > 0 and self.budget_bytes > 0:
             try:
                 next(steps)
             except StopIteration as done:
                 parts = range_parts(self.header(), done.value)
-                answer = b"".join(parts)
-                self.room_pairs -= min(request.limit or done.value.count, done.value.count) + 1
-                self.room_bytes -= len(answer)
-                return answer
-            self.room_bytes = 0
+                response = b"".join(parts)
+                self.budget_keys -= min(request.limit or done.value.count, done.value.count) + 1
+                self.budget_bytes -= len(response)
+                return response
+            self.budget_bytes = 0
         self.unread.append(Unread(self.header(), steps, range_parts))
         return self.unread[-1]
 
@@ -420,9 +421,9 @@ class _Run:
         space.counts.deletes += 1
         keys = deleted_keys(space, request.key, request.range_end)
         shown = space.shown(keys)
-        later, prevs = None, pairs_now(space, shown) if request.prev_kv else []
+        later, prevs = None, read_prev_kvs(space, shown) if request.prev_kv else []
         if prevs is None and not self.sub:
-            later = pairs_later(space, request)
+            later = defer_prev_kvs(space, request)
         elif prevs is None:
             prevs = [space.current(key) or b"" for key in shown]
         space.delete(keys, self.main, self.sub)
@@ -433,24 +434,24 @@ class _Run:
         return self.unread[-1]
 
 
-def pairs_now(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
+def read_prev_kvs(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
     """Return the encoded KeyValues of live keys, or None if they exceed one time slice."""
     if len(keys) > SLICE_KEYS:
         return None
     pairs: list[bytes] = []
-    room_bytes = SLICE_BYTES
+    budget_bytes = SLICE_BYTES
     for key in keys:
-        if room_bytes < 0:
+        if budget_bytes < 0:
             return None
         pairs.append(space.current(key) or b"")
-        room_bytes -= len(pairs[-1])
+        budget_bytes -= len(pairs[-1])
     return pairs
 
 
-def pairs_later(space: KeySpace, request: DeleteRangeRequest) -> Steps:
+def defer_prev_kvs(space: KeySpace, request: DeleteRangeRequest) -> Steps:
     """Pin the current revision and return a generator that reads the range after its deletion."""
-    asked = RangeRequest(key=request.key, range_end=request.range_end)
-    steps = range_later(space, asked, space.revision, _PREV_KVS)
+    same_range = RangeRequest(key=request.key, range_end=request.range_end)
+    steps = range_later(space, same_range, space.revision, _PREV_KVS)
     next(steps)
     return steps
 

@@ -120,13 +120,15 @@ class TxnResult:
     `steps` must complete for the response.
     """
 
-    __slots__ = ("_answer", "revision", "succeeded", "unread")
+    __slots__ = ("_response", "revision", "succeeded", "unread")
 
-    def __init__(self, revision: int, succeeded: bool, answer: Piece, unread: list[Unread]) -> None:
+    def __init__(
+        self, revision: int, succeeded: bool, response: Piece, unread: list[Unread]
+    ) -> None:
         self.revision = revision
         self.succeeded = succeeded
         self.unread = unread
-        self._answer = answer
+        self._response = response
 
     def steps(self) -> Generator[None, None, TxnReading]:
         """Complete the deferred reads, in time slices."""
@@ -134,15 +136,15 @@ class TxnResult:
             yield  # the preceding step has already used a time slice
             each.found = yield from each.steps
         self.unread = []
-        return TxnReading(self.revision, _parts(self._answer))
+        return TxnReading(self.revision, _parts(self._response))
 
     def encode(self, header: bytes) -> bytes:
         """Encode the TxnResponse with this header, completing deferred reads without yielding."""
-        if isinstance(self._answer, bytes):
-            return field(_HEADER, header) + self._answer
+        if isinstance(self._response, bytes):
+            return field(_HEADER, header) + self._response
         for _ in self.steps():
             pass
-        return b"".join([field(_HEADER, header), *_parts(self._answer)])
+        return b"".join([field(_HEADER, header), *_parts(self._response)])
 
     def response(self) -> TxnResponse:
         """Return the decoded TxnResponse. Its header has only the revision set."""

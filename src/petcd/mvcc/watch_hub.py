@@ -25,9 +25,9 @@ bookmarkable):
 * One `catch_up_step` reads at most SLICE_CHANGES changes, rounded up to a complete revision, and
   delivers at most about DELIVERIES_MAX events.
 
-The hub has no timers or loops: after the `behind` callback, the server calls `catch_up_step` until
-it returns False. Flow control is up to the sink. As in etcd, events are sent as soon as they are
-applied, without waiting for the backend commit.
+The hub has no timers or loops: after the `on_unsynced` callback, the server calls `catch_up_step`
+until it returns False. Flow control is up to the sink. As in etcd, events are sent as soon as they
+are applied, without waiting for the backend commit.
 
 Source: the behaviour follows server/mvcc/watchable_store.go of etcd 3.5.33. Cohorts are specific to
 petcd.
@@ -94,27 +94,27 @@ class WatchHub:
         self,
         store: WatchedStore,
         header: HeaderFactory,
-        behind: Callable[[], None],
+        on_unsynced: Callable[[], None],
         fragment_bytes: int = FRAGMENT_BYTES,
     ) -> None:
         """Create a hub for `store`.
 
-        `header` encodes a ResponseHeader for a revision. `behind` is called when `catch_up_step`
-        has work, and not again until `catch_up_step` has returned False. The callback must schedule
-        `catch_up_step`, not call it directly.
+        `header` encodes a ResponseHeader for a revision. `on_unsynced` is called when
+        `catch_up_step` has work, and not again until `catch_up_step` has returned False. The
+        callback must schedule `catch_up_step`, not call it directly.
         """
         self.header = header
         self.watcher_count = 0
         self.events_total = 0  # events passed to sinks, excluding filtered events
         self._store = store
-        self._behind = behind
+        self._on_unsynced = on_unsynced
         self._fragment_bytes = fragment_bytes
         self._notified = store.revision
         self._streams: dict[WatchStream, None] = {}
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
-        self._turn = 0  # the position of the cohort that was served last
+        self._last_served = 0  # the position of the cohort that was served last
         self._signalled = False
 
     # ------------------------------------------------------------ called by the server ------------
@@ -160,7 +160,7 @@ class WatchHub:
         Cohorts are served round-robin, so a cohort that lags far behind does not delay the others.
         """
         if self._cohorts:
-            index = self._cohorts.bisect_right(self._turn)
+            index = self._cohorts.bisect_right(self._last_served)
             if index == len(self._cohorts):
                 index = 0
             position, cohort = self._cohorts.popitem(index)
@@ -168,7 +168,7 @@ class WatchHub:
                 self._end_compacted(cohort)
             else:
                 self._advance(cohort)
-            self._turn = cohort.position
+            self._last_served = cohort.position
         self._signalled = bool(self._cohorts)
         return self._signalled
 
@@ -262,8 +262,8 @@ class WatchHub:
             self._synced = merged(self._synced, group)
             return
         group.position = position
-        there = self._cohorts.get(position)
-        self._cohorts[position] = group if there is None else merged(there, group)
+        existing = self._cohorts.get(position)
+        self._cohorts[position] = group if existing is None else merged(existing, group)
         self._signal()
 
     def _wake_future(self, first: int, last: int) -> None:
@@ -287,7 +287,7 @@ class WatchHub:
     def _signal(self) -> None:
         if not self._signalled:
             self._signalled = True
-            self._behind()
+            self._on_unsynced()
 
     # ------------------------------------------------------------ catching up
 

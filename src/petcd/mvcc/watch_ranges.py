@@ -39,9 +39,9 @@ def prefix_of(start: bytes, end: bytes) -> bytes | None:
 
 
 class _Node(Generic[T]):
-    """A range and its value. `reach` is the highest end in the subtree, or b"" if unbounded."""
+    """A range and its value. `max_end` is the highest end in the subtree, or b"" if unbounded."""
 
-    __slots__ = ("end", "height", "left", "reach", "right", "start", "value")
+    __slots__ = ("end", "height", "left", "max_end", "right", "start", "value")
 
     def __init__(self, start: bytes, end: bytes, value: T) -> None:
         self.start = start
@@ -50,7 +50,7 @@ class _Node(Generic[T]):
         self.left: _Node[T] | None = None
         self.right: _Node[T] | None = None
         self.height = 1
-        self.reach = end
+        self.max_end = end
 
 
 class RangeIndex(Generic[T]):
@@ -116,7 +116,7 @@ class RangeIndex(Generic[T]):
 
 
 def _collect(node: _Node[T], key: bytes, found: list[T]) -> None:
-    if node.reach and node.reach <= key:
+    if node.max_end and node.max_end <= key:
         return  # every range in this subtree ends at or before the key
     if node.left is not None:
         _collect(node.left, key, found)
@@ -148,11 +148,11 @@ def _remove(node: _Node[T] | None, start: bytes, end: bytes) -> _Node[T] | None:
     elif node.right is None:
         return node.left
     else:
-        heir = node.right
-        while heir.left is not None:
-            heir = heir.left
-        node.right = _remove(node.right, heir.start, heir.end)
-        node.start, node.end, node.value = heir.start, heir.end, heir.value
+        successor = node.right
+        while successor.left is not None:
+            successor = successor.left
+        node.right = _remove(node.right, successor.start, successor.end)
+        node.start, node.end, node.value = successor.start, successor.end, successor.value
     return _balanced(node)
 
 
@@ -160,47 +160,47 @@ def _height(node: _Node[T] | None) -> int:
     return 0 if node is None else node.height
 
 
-def _measure(node: _Node[T]) -> None:
-    """Recompute a node's height and reach from its children."""
+def _update(node: _Node[T]) -> None:
+    """Recompute a node's height and `max_end` from its children."""
     left, right = node.left, node.right
-    reach = node.end
+    max_end = node.end
     for child in (left, right):
-        if child is not None and reach:
-            reach = child.reach and max(reach, child.reach)
-    node.reach = reach
+        if child is not None and max_end:
+            max_end = child.max_end and max(max_end, child.max_end)
+    node.max_end = max_end
     node.height = max(_height(left), _height(right)) + 1
 
 
 def _balanced(node: _Node[T]) -> _Node[T]:
     """Rebalance a subtree with at most two rotations and return its new root."""
-    lean = _height(node.left) - _height(node.right)
-    if lean > 1:
+    balance = _height(node.left) - _height(node.right)
+    if balance > 1:
         assert node.left is not None
         if _height(node.left.left) < _height(node.left.right):
-            node.left = _turn_left(node.left)
-        return _turn_right(node)
-    if lean < -1:
+            node.left = _rotate_left(node.left)
+        return _rotate_right(node)
+    if balance < -1:
         assert node.right is not None
         if _height(node.right.right) < _height(node.right.left):
-            node.right = _turn_right(node.right)
-        return _turn_left(node)
-    _measure(node)
+            node.right = _rotate_right(node.right)
+        return _rotate_left(node)
+    _update(node)
     return node
 
 
-def _turn_left(node: _Node[T]) -> _Node[T]:
+def _rotate_left(node: _Node[T]) -> _Node[T]:
     top = node.right
     assert top is not None
     node.right, top.left = top.left, node
-    _measure(node)
-    _measure(top)
+    _update(node)
+    _update(top)
     return top
 
 
-def _turn_right(node: _Node[T]) -> _Node[T]:
+def _rotate_right(node: _Node[T]) -> _Node[T]:
     top = node.left
     assert top is not None
     node.left, top.right = top.right, node
-    _measure(node)
-    _measure(top)
+    _update(node)
+    _update(top)
     return top

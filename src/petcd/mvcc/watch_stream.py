@@ -122,14 +122,14 @@ class WatchStream:
         if end == b"\0":
             end = b""
         if request.start_revision < 0:
-            return self._refuse(REASON_COMPACTED)
+            return self._reject(REASON_COMPACTED)
         if refusal:
-            return self._refuse(refusal)
+            return self._reject(refusal)
         if end and key >= end:
-            return self._refuse(REASON_EMPTY_RANGE)
+            return self._reject(REASON_EMPTY_RANGE)
         watch_id = request.watch_id or self._free_id()
         if watch_id in self._watchers:
-            return self._refuse(REASON_DUPLICATE_ID)
+            return self._reject(REASON_DUPLICATE_ID)
         watcher = Watcher(
             watch_id,
             key,
@@ -140,7 +140,7 @@ class WatchStream:
             request.progress_notify,
         )
         self._watchers[watch_id] = watcher
-        self._answer(watch_id, created=True)
+        self._respond(watch_id, created=True)
         self._hub.add(watcher)
         return watch_id
 
@@ -164,7 +164,7 @@ class WatchStream:
             return
         if not watcher.ended:
             self._hub.remove(watcher)
-        self._answer(watch_id, canceled=True, reason=reason)
+        self._respond(watch_id, canceled=True, reason=reason)
 
     def progress(self) -> None:
         """Send a progress notification for the whole stream, but only if all watches are synced."""
@@ -220,11 +220,11 @@ class WatchStream:
             header = self._hub.header(self._hub.notified_revision)
             outlet.sink.send(watch_response(header, watch_id, b""))
 
-    def _refuse(self, reason: str) -> int:
-        self._answer(NO_WATCH_ID, created=True, canceled=True, reason=reason)
+    def _reject(self, reason: str) -> int:
+        self._respond(NO_WATCH_ID, created=True, canceled=True, reason=reason)
         return NO_WATCH_ID
 
-    def _answer(
+    def _respond(
         self, watch_id: int, created: bool = False, canceled: bool = False, reason: str = ""
     ) -> None:
         header = self._hub.header(self._hub.revision)

@@ -49,7 +49,7 @@ _VOTE_TYPES: Final = (
     MessageType.PRE_VOTE_RESP,
 )
 _FORWARDED_TYPES: Final = (MessageType.PROP, MessageType.READ_INDEX)
-_PROMISES: Final = (_APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
+_SENT_AFTER_APPEND: Final = (_APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
 
 
 class Raft:
@@ -174,7 +174,7 @@ class Raft:
                 )
             if kind not in _FORWARDED_TYPES:
                 message.term = self.term
-        if kind in _PROMISES:
+        if kind in _SENT_AFTER_APPEND:
             self.msgs_after_append.append(message)
             return
         if message.to == self.id:
@@ -198,7 +198,7 @@ class Raft:
 
     def become_candidate(self) -> None:
         """Start a new term as a candidate and vote for this node."""
-        self._refuse_from(StateType.LEADER, "candidate")
+        self._forbid_transition_from(StateType.LEADER, "candidate")
         self._reset(self.term + 1)
         self.vote = self.id
         self.state = StateType.CANDIDATE
@@ -207,7 +207,7 @@ class Raft:
 
     def become_pre_candidate(self) -> None:
         """Become a pre-candidate. Neither the term nor the vote changes."""
-        self._refuse_from(StateType.LEADER, "pre-candidate")
+        self._forbid_transition_from(StateType.LEADER, "pre-candidate")
         self.tracker.clear_votes()
         self.lead = NONE
         self.state = StateType.PRE_CANDIDATE
@@ -220,7 +220,7 @@ class Raft:
         The log may contain a pending configuration change. Instead of scanning for one, the leader
         allows no new change until the whole existing log is applied.
         """
-        self._refuse_from(StateType.FOLLOWER, "leader")
+        self._forbid_transition_from(StateType.FOLLOWER, "leader")
         self._reset(self.term)
         self.lead = self.id
         self.state = StateType.LEADER
@@ -233,7 +233,7 @@ class Raft:
         if self.logger.level <= INFO:
             self.logger.info(f"{self.id:x} became leader at term {self.term}")
 
-    def _refuse_from(self, state: int, to: str) -> None:
+    def _forbid_transition_from(self, state: int, to: str) -> None:
         if self.state == state:
             broken(f"invalid transition [{STATE_NAMES[state][5:].lower()} -> {to}]")
 

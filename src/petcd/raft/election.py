@@ -88,7 +88,7 @@ def poll(r: Raft, voter: int, kind: int, granted: bool) -> int:
     return result
 
 
-def answer_vote_request(r: Raft, m: Message) -> None:
+def handle_vote_request(r: Raft, m: Message) -> None:
     """Grant or reject a VOTE of the current term, or a PRE_VOTE of the current or a higher term.
 
     Learners respond too. A learner may have been promoted without knowing it. If the leader that

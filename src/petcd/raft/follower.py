@@ -18,13 +18,13 @@ def step(r: Raft, m: Message) -> None:
     """Handle a message of the current term. May raise `ProposalDropped`."""
     kind = m.type
     if kind == MessageType.APP:
-        _hear_leader(r, m)
+        _record_leader_contact(r, m)
         handle_append(r, m)
     elif kind == MessageType.HEARTBEAT:
-        _hear_leader(r, m)
+        _record_leader_contact(r, m)
         handle_heartbeat(r, m)
     elif kind == MessageType.SNAP:
-        _hear_leader(r, m)
+        _record_leader_contact(r, m)
         handle_snapshot(r, m)
     elif kind == MessageType.PROP:
         _forward_proposal(r, m)
@@ -45,7 +45,7 @@ def step(r: Raft, m: Message) -> None:
         _forget_leader(r)
 
 
-def _hear_leader(r: Raft, m: Message) -> None:
+def _record_leader_contact(r: Raft, m: Message) -> None:
     r.election_elapsed = 0
     r.lead = m.from_
 

@@ -97,7 +97,7 @@ def propose(r: Raft, entries: list[Entry]) -> None:
     """
     if not entries:
         broken(f"{r.id:x} stepped empty MsgProp")
-    _check_open(r)
+    _check_accepts_proposals(r)
     first = r.log.last_index() + 1
     pending_before = r.pending_conf_index
     own: list[Entry] = []
@@ -117,7 +117,7 @@ def propose_data(r: Raft, payloads: list[bytes]) -> None:
     """Append and replicate normal payloads. This is the fast path of `propose`."""
     if not payloads:
         broken(f"{r.id:x} stepped empty MsgProp")
-    _check_open(r)
+    _check_accepts_proposals(r)
     first = r.log.last_index() + 1
     term = r.term
     if len(payloads) == 1:
@@ -126,7 +126,7 @@ def propose_data(r: Raft, payloads: list[bytes]) -> None:
         _append_own(r, [Entry(0, term, i, data) for i, data in enumerate(payloads, first)])
 
 
-def _check_open(r: Raft) -> None:
+def _check_accepts_proposals(r: Raft) -> None:
     if r.id not in r.tracker.progress:
         raise ProposalDropped
     if r.lead_transferee != NONE:
@@ -272,7 +272,7 @@ def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
     A follower that is lagging or being probed is sent an append, possibly an empty one, so that
     lost messages never stall replication.
     """
-    progress.heard_heartbeat()
+    progress.heartbeat_acked()
     if progress.match < r.log.last_index() or progress.state == _PROBE:
         send_append(r, m.from_)
     reads.acknowledge(r, m.from_, m.context)

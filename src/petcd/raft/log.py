@@ -138,9 +138,9 @@ class RaftLog:
             raise Compacted
         if lo == hi:
             return []
-        cut = min(hi, unstable.offset)
-        entries = self.storage.entries(lo, cut, max_size)
-        if hi <= cut or len(entries) < cut - lo:
+        stable_end = min(hi, unstable.offset)
+        entries = self.storage.entries(lo, stable_end, max_size)
+        if hi <= stable_end or len(entries) < stable_end - lo:
             return entries
         return self._extend(entries, hi, max_size)
 
@@ -288,15 +288,15 @@ class RaftLog:
         """Return the next entries to apply, within the size limit."""
         if not self.has_next_committed(allow_unstable):
             return []
-        room = self.max_applying_size
-        if room < NO_LIMIT:
-            room -= self.applying_size
-            if room <= 0:
+        budget = self.max_applying_size
+        if budget < NO_LIMIT:
+            budget -= self.applying_size
+            if budget <= 0:
                 broken(
                     f"applying entry size ({self.max_applying_size}-{self.applying_size})="
-                    f"{room} not positive"
+                    f"{budget} not positive"
                 )
-        return self.slice(self.applying + 1, self.max_appliable_index(allow_unstable) + 1, room)
+        return self.slice(self.applying + 1, self.max_appliable_index(allow_unstable) + 1, budget)
 
     def accept_applying(self, index: int, size: int, allow_unstable: bool) -> None:
         """Record that entries up to `index`, totalling `size` bytes, are being applied.

@@ -12,7 +12,7 @@ from petcd.raft.core import Raft
 from petcd.raft.errors import ConfChangeRefused, broken
 from petcd.raft.kinds import NONE, StateType
 from petcd.raft.logger import INFO, WARNING
-from petcd.raft.reads import answer_confirmed
+from petcd.raft.reads import respond_to_confirmed
 from petcd.raft.replication import broadcast_append, maybe_commit, send_pending_appends
 from petcd.raft.tracker import Tracker
 from petcd.raft.types import ConfChangeV2, ConfState, Snapshot
@@ -56,11 +56,11 @@ def switch_to(r: Raft, configuration: Configuration) -> ConfState:
             if r.step_down_on_removal:
                 r.become_follower(r.term, NONE)
         elif state.voters:
-            _settle_as_leader(r)
+            _update_leader(r)
     return state
 
 
-def _settle_as_leader(r: Raft) -> None:
+def _update_leader(r: Raft) -> None:
     """Update a leader after a configuration change.
 
     A smaller quorum may commit more entries and confirm more reads. A new node is probed
@@ -70,7 +70,7 @@ def _settle_as_leader(r: Raft) -> None:
         broadcast_append(r)
     else:
         send_pending_appends(r)
-    answer_confirmed(r)
+    respond_to_confirmed(r)
     if r.lead_transferee != NONE and r.lead_transferee not in r.tracker.config.voters.ids():
         r.lead_transferee = NONE
 

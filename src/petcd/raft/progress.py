@@ -194,7 +194,7 @@ class Progress:
         self.sent_commit = min(self.sent_commit, self.next - 1)
         return True
 
-    def heard_heartbeat(self) -> None:
+    def heartbeat_acked(self) -> None:
         """Record a heartbeat response, which allows another append to be sent."""
         self.recent_active = True
         self.flow_paused = False

@@ -25,7 +25,7 @@ def request(r: Raft, from_: int, context: bytes) -> None:
     """Handle a read request from node `from_`, which is 0 for a local request."""
     if not r.committed_in_term():
         r.pending_reads.append(ReadRequest(from_, context))
-    elif _is_alone(r):
+    elif _is_only_voter(r):
         _answer(r, from_, context, r.log.committed)
     else:
         _confirm(r, ReadRequest(from_, context))
@@ -38,7 +38,7 @@ def release_pending(r: Raft) -> None:
     pending = r.pending_reads
     r.pending_reads = []
     for each in pending:
-        if _is_alone(r):
+        if _is_only_voter(r):
             _answer(r, each.from_, each.context, r.log.committed)
         else:
             _confirm(r, each)
@@ -48,16 +48,16 @@ def acknowledge(r: Raft, node: int, context: bytes) -> None:
     """Record a heartbeat response from `node` and respond to the reads that it confirms."""
     if r.read_only.option == ReadOnlyOption.SAFE and context:
         r.read_only.acknowledge(node, context)
-        answer_confirmed(r)
+        respond_to_confirmed(r)
 
 
-def answer_confirmed(r: Raft) -> None:
+def respond_to_confirmed(r: Raft) -> None:
     """Respond to the waiting reads that a quorum of the active configuration has confirmed."""
     for each in r.read_only.take_confirmed(r.tracker.config.voters):
         _answer(r, each.from_, each.context, each.index)
 
 
-def _is_alone(r: Raft) -> bool:
+def _is_only_voter(r: Raft) -> bool:
     """Return whether this node is the only voter.
 
     False for a leader that has removed itself, even if only one voter remains: that voter may have

@@ -15,8 +15,8 @@ from petcd.raft.election import (
     ELECTION,
     PRE_ELECTION,
     TRANSFER,
-    answer_vote_request,
     describe_vote,
+    handle_vote_request,
     start_election,
 )
 from petcd.raft.kinds import MESSAGE_TYPE_NAMES, NO_LIMIT, NONE, MessageType, StateType
@@ -39,11 +39,11 @@ def step(r: Raft, m: Message) -> None:
     A PROP may raise `ProposalDropped`, or `ConfChangeDamaged` if it has a malformed change.
     """
     term = m.term
-    if term != r.term and term and not _settle_term(r, m):
+    if term != r.term and term and not _handle_other_term(r, m):
         return
     kind = m.type
     if kind in _VOTE_REQUESTS:
-        answer_vote_request(r, m)
+        handle_vote_request(r, m)
     elif kind == MessageType.STORAGE_APPEND_RESP:
         append_done(r, m.term, m.index, m.log_term, m.snapshot)
     elif kind == MessageType.STORAGE_APPLY_RESP:
@@ -68,15 +68,15 @@ def _apply_resp(r: Raft, m: Message) -> None:
 # ---- terms ----
 
 
-def _settle_term(r: Raft, m: Message) -> bool:
+def _handle_other_term(r: Raft, m: Message) -> bool:
     """Handle a term that differs from this node's. Return whether to process the message."""
     if m.term > r.term:
-        return _settle_higher_term(r, m)
-    _answer_lower_term(r, m)
+        return _handle_higher_term(r, m)
+    _handle_lower_term(r, m)
     return False
 
 
-def _settle_higher_term(r: Raft, m: Message) -> bool:
+def _handle_higher_term(r: Raft, m: Message) -> bool:
     """Become a follower in the message's higher term, unless that would disrupt the group.
 
     * A vote request is ignored within the minimum election timeout after a message from the leader,
@@ -105,7 +105,7 @@ def _settle_higher_term(r: Raft, m: Message) -> bool:
     return True
 
 
-def _answer_lower_term(r: Raft, m: Message) -> None:
+def _handle_lower_term(r: Raft, m: Message) -> None:
     """Handle a message with a lower term. Most such messages are ignored.
 
     With `check_quorum` or `pre_vote`, the other nodes ignore the vote requests of a node with a

@@ -186,7 +186,7 @@ def _encode_kv(
 # (key start, key end, create_revision, mod_revision, version, value start, value end, lease)
 _Walk = tuple[int, int, int, int, int, int, int, int]
 # Marks input for the general codec. None would force compiled code to box every result.
-_LOST: Final[_Walk] = (-1, 0, 0, 0, 0, 0, 0, 0)
+_FALLBACK: Final[_Walk] = (-1, 0, 0, 0, 0, 0, 0, 0)
 
 
 def _walk_kv(data: bytes) -> _Walk:
@@ -197,22 +197,22 @@ def _walk_kv(data: bytes) -> _Walk:
     size = len(data)
     try:
         if data[0] != 0x0A:
-            return _LOST
+            return _FALLBACK
         start, pos = data[1], 2
         if start > 127:
             start, pos = read_varint(data, 1)
         start, pos = pos, pos + start
         end = pos
         if end >= size:  # check before indexing, because a corrupt length may be huge
-            return (start, end, 0, 0, 0, end, end, 0) if end == size else _LOST
+            return (start, end, 0, 0, 0, end, end, 0) if end == size else _FALLBACK
         if data[pos] != 0x10:
-            return _LOST
+            return _FALLBACK
         create_revision, pos = read_varint(data, pos + 1)
         if data[pos] != 0x18:
-            return _LOST
+            return _FALLBACK
         mod_revision, pos = read_varint(data, pos + 1)
         if data[pos] != 0x20:
-            return _LOST
+            return _FALLBACK
         version, pos = read_varint(data, pos + 1)
         value_start = value_end = pos
         lease = 0
@@ -224,9 +224,9 @@ def _walk_kv(data: bytes) -> _Walk:
             if lease >= SIGN_64:
                 lease -= TWO_64
     except IndexError:
-        return _LOST
+        return _FALLBACK
     if pos != size or (create_revision | mod_revision | version) >= SIGN_64:
-        return _LOST
+        return _FALLBACK
     return start, end, create_revision, mod_revision, version, value_start, value_end, lease
 
 
@@ -370,8 +370,8 @@ _LENGTH_TYPE: Final = 2
 _HEADER_START: Final = [b"\xa2\x06" + bytes((1 + id_bytes, 0x08)) for id_bytes in range(11)]
 # Cache of request IDs' high bits, keyed by their encoding without the first two bytes. A member's
 # IDs are sequential, and their long varints are slow to decode.
-_ID_TOPS_MAX: Final = 64
-_id_tops: Final[dict[bytes, int]] = {}
+_ID_HIGH_BITS_MAX: Final = 64
+_id_high_bits: Final[dict[bytes, int]] = {}
 
 
 def internal_put(request_id: int, put_body: bytes) -> bytes:
@@ -442,18 +442,18 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
 def _last_id(data: bytes, pos: int) -> int:
     """Decode the varint at ``pos`` if it ends exactly at the end of ``data``, or else return 0."""
     rest = data[pos + 2 :]
-    top = _id_tops.get(rest)
-    if top is not None and data[pos] & data[pos + 1] > 127:
-        return top + (data[pos] & 127 | (data[pos + 1] & 127) << 7)
+    high_bits = _id_high_bits.get(rest)
+    if high_bits is not None and data[pos] & data[pos + 1] > 127:
+        return high_bits + (data[pos] & 127 | (data[pos + 1] & 127) << 7)
     if data[-1] > 127:
         return 0
     request_id, after = read_varint(data, pos)
     if after != len(data):
         return 0
     if rest:
-        if len(_id_tops) >= _ID_TOPS_MAX:
-            _id_tops.clear()
-        _id_tops[rest] = request_id & ~16383
+        if len(_id_high_bits) >= _ID_HIGH_BITS_MAX:
+            _id_high_bits.clear()
+        _id_high_bits[rest] = request_id & ~16383
     return request_id
 
 

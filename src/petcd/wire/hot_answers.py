@@ -17,18 +17,18 @@ class HeaderFields:
         # Cache of the bytes before and after the revision's first byte, valid for these high bits
         # of the revision and this term.
         self._high = self._term = -1
-        self._before = self._behind = b""
+        self._before = self._after = b""
 
     def at(self, revision: int, raft_term: int) -> bytes:
         """Return the tag, length and ResponseHeader: a whole PutResponse without ``prev_kv``."""
         if revision >> 7 == self._high and raft_term == self._term:
-            return self._before + MORE[revision & 127] + self._behind
+            return self._before + MORE[revision & 127] + self._after
         header = header_bytes(self._prefix, revision, raft_term)
         start = b"\x0a" + uvarint(len(header))
         if revision > 127:
             self._high, self._term = revision >> 7, raft_term
-            place = len(self._prefix) + 1
-            self._before, self._behind = start + header[:place], header[place + 1 :]
+            offset = len(self._prefix) + 1
+            self._before, self._after = start + header[:offset], header[offset + 1 :]
         return start + header
 
     def counting(self, first: int, count: int, raft_term: int) -> list[bytes]:
@@ -38,9 +38,9 @@ class HeaderFields:
             revision = first + len(fields)
             fields.append(self.at(revision, raft_term))
             if revision > 127:
-                low, before, behind = (revision & 127) + 1, self._before, self._behind
+                low, before, after = (revision & 127) + 1, self._before, self._after
                 groups = MORE[low : low + count - len(fields)]
-                fields += [before + group + behind for group in groups]
+                fields += [before + group + after for group in groups]
         return fields
 
 

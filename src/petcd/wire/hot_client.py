@@ -48,9 +48,9 @@ def read_range(data: bytes) -> tuple[int, list[Pair], bool, int]:
     found = _walk_range(data)
     if found is not None:
         return found
-    answer = RangeResponse.decode(data)
-    revision = 0 if answer.header is None else answer.header.revision
-    return revision, [pair_of(kv) for kv in answer.kvs], answer.more, answer.count
+    response = RangeResponse.decode(data)
+    revision = 0 if response.header is None else response.header.revision
+    return revision, [pair_of(kv) for kv in response.kvs], response.more, response.count
 
 
 def _walk_range(data: bytes) -> tuple[int, list[Pair], bool, int] | None:
@@ -89,9 +89,9 @@ def read_put(data: bytes) -> tuple[int, Pair | None]:
             return revision, None
     except (IndexError, DecodeError):
         pass
-    answer = PutResponse.decode(data)
-    revision = 0 if answer.header is None else answer.header.revision
-    return revision, None if answer.prev_kv is None else pair_of(answer.prev_kv)
+    response = PutResponse.decode(data)
+    revision = 0 if response.header is None else response.header.revision
+    return revision, None if response.prev_kv is None else pair_of(response.prev_kv)
 
 
 def _walk_header(data: bytes) -> tuple[int, int]:

@@ -47,12 +47,12 @@ def joining(put: PutRequest) -> TxnRequest:
     )
 
 
-def joined_at(answer: TxnResponse) -> int:
+def joined_at(response: TxnResponse) -> int:
     """Return the waiter key's create revision, given the response to the `joining` transaction."""
-    if answer.succeeded:
-        assert answer.header is not None
-        return answer.header.revision
-    found = answer.responses[0].response_range
+    if response.succeeded:
+        assert response.header is not None
+        return response.header.revision
+    found = response.responses[0].response_range
     assert found is not None and found.kvs
     return found.kvs[0].create_revision
 

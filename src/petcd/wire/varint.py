@@ -29,8 +29,8 @@ MORE: Final = [bytes((group,)) for group in range(128, 256)]
 _ENDS: Final = 1 << 14
 _ends: Final = [b""] * _ENDS
 # Cache of all bytes but the first for large numbers, which are mostly sequential IDs.
-_TOPS_MAX: Final = 256
-_tops: Final[dict[int, bytes]] = {}
+_HIGH_BYTES_MAX: Final = 256
+_high_bytes: Final[dict[int, bytes]] = {}
 
 
 class DecodeError(ValueError):
@@ -48,7 +48,7 @@ def uvarint(n: int) -> bytes:
         return MORE[n & 127] + (_ends[high] or _encode_end(high))
     if high < _ENDS << 7:
         return MORE[n & 127] + uvarint(high)
-    return MORE[n & 127] + (_tops.get(high) or _encode_top(n))
+    return MORE[n & 127] + (_high_bytes.get(high) or _encode_high_bytes(n))
 
 
 def svarint(n: int) -> bytes:
@@ -63,13 +63,13 @@ def _encode_end(n: int) -> bytes:
     return encoded
 
 
-def _encode_top(n: int) -> bytes:
+def _encode_high_bytes(n: int) -> bytes:
     """Encode and cache all bytes of a number's varint except the first."""
     if n > MASK_64:
         raise ValueError(f"{n} does not fit into 64 bits")
-    if len(_tops) >= _TOPS_MAX:
-        _tops.clear()
-    encoded = _tops[n >> 7] = uvarint(n >> 7)
+    if len(_high_bytes) >= _HIGH_BYTES_MAX:
+        _high_bytes.clear()
+    encoded = _high_bytes[n >> 7] = uvarint(n >> 7)
     return encoded
 
 

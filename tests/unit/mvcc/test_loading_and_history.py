@@ -51,7 +51,7 @@ def test_restart_brings_everything_back(written, rows, monkeypatch):
     assert list(ours.ordered) == list(theirs.ordered)
     assert list(ours.dead) == list(theirs.dead)
     assert list(ours.superseded._mains) == list(theirs.superseded._mains)
-    assert list(ours.buried._keys) == list(theirs.buried._keys)
+    assert list(ours.tombstones._keys) == list(theirs.tombstones._keys)
     for revision in range(1, 8):
         assert again.pairs(b"\0", b"\0", revision=revision) == written.pairs(
             b"\0", b"\0", revision=revision

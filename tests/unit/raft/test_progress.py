@@ -100,7 +100,7 @@ def test_a_probe_with_entries_waits_for_its_answer() -> None:
     each.sent_entries(2, 10)
     assert each.is_paused()
     assert each.next == 4
-    each.heard_heartbeat()
+    each.heartbeat_acked()
     assert not each.is_paused()
 
 
