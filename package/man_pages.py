@@ -1,13 +1,13 @@
-"""Pages for man, made from what the commands print for --help.
+"""Generates man pages from the `--help` output of the commands.
 
-A page has the help of the program under the help's own headings, then that of each of its commands.
-Blocks between empty lines become what they look like:
+A page contains the program's help, followed by the help of each command. Each block of text between
+empty lines is formatted according to its shape:
 
-    -w, --write-out="simple"  output format       terms with their meanings, when all lines are so
-    --name 'default'                              the same, with the meaning below it
+    -w, --write-out="simple"  output format       a definition list, if every line has two columns
+    --name 'default'                              a definition list with indented descriptions
         Human-readable name for this member.
-    $ etcdctl get foo                             kept line by line, as is all that has columns
-    all others                                    text, filled to the width of the terminal
+    $ etcdctl get foo                             preformatted, like any text with columns
+    anything else                                 a paragraph, filled to the terminal width
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from petcd.cli.keys.table import ROOT as PETCD
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.version import PETCD_VERSION
 
-Texts = Iterator[tuple[str, str]]  # command, what it prints for --help
+Texts = Iterator[tuple[str, str]]  # each command with its --help output
 
 PROGRAMS = {
     "etcd": "start a member of an etcd cluster, a proxy or a gateway",
@@ -39,12 +39,12 @@ PROGRAMS = {
 }
 HEADING = re.compile(r"^([A-Za-z][\w ]*):\n", re.MULTILINE)
 COLUMNS = re.compile(r"(\S+(?: \S+)*?)(?<!\.) {2,}(\S.*)")
-TERMS_WIDTH_MAX = 38  # half of a terminal
-SAID_ONCE = {"version", "api version", "global options"}  # not for each command again
+TERMS_WIDTH_MAX = 38  # half the width of a terminal
+SAID_ONCE = {"version", "api version", "global options"}  # not repeated for each command
 
 
 def pages() -> dict[str, str]:
-    """A page for each program, by its name."""
+    """Return the man page of each program, by program name."""
     return {
         "etcd": page("etcd", USAGE + flag_help(), _parts_of_etcd()),
         "etcdctl": page("etcdctl", _help(etcdctl.run), _parts_of_etcdctl()),
@@ -54,7 +54,7 @@ def pages() -> dict[str, str]:
 
 
 def page(program: str, text: str, commands: Texts) -> str:
-    """A page in the language of man(7)."""
+    """Return a page in man(7) format, from the help of a program and of its commands."""
     lines = [f'.TH {program.upper()} 1 "" "petcd {PETCD_VERSION}"', ".SH NAME"]
     lines += [f"{program} \\- {_escaped(PROGRAMS[program])}", *_sections(text, ".SH", {"name"})]
     for command, help_text in commands:
@@ -63,7 +63,7 @@ def page(program: str, text: str, commands: Texts) -> str:
     return "\n".join([*lines, '.SH "SEE ALSO"', ", ".join(others), ""])
 
 
-# -- what the commands say -------------------------------------------------------------------------
+# -- collecting help texts -------------------------------------------------------------------------
 
 
 def _help(run: etcdctl.Run, *words: str, api: str = "") -> str:
@@ -97,11 +97,11 @@ def _below(run: etcdctl.Run, group: Group, title: str, *path: str, api: str = ""
             yield from _below(run, child, title, *words, api=api)
 
 
-# -- as man reads it -------------------------------------------------------------------------------
+# -- formatting for man ----------------------------------------------------------------------------
 
 
 def _sections(text: str, macro: str, left_out: set[str]) -> list[str]:
-    """The help with its headings, each by `macro`; what stands before the first has none."""
+    """Format help text, using `macro` for its headings and omitting sections in `left_out`."""
     before, *rest = HEADING.split(text)
     lines = _blocks(before)
     for title, body in zip(rest[::2], rest[1::2], strict=True):
@@ -146,6 +146,6 @@ def _term(term: str, meaning: Sequence[str], width: str = "") -> list[str]:
 
 
 def _escaped(line: str) -> str:
-    """Plain text; a line that begins with a dot or a quote would be a command."""
+    """Escape text for roff, where a line that starts with a dot or a quote is a request."""
     plain = line.replace("\\", "\\e").replace("-", "\\-")
     return f"\\&{plain}" if plain[:1] in (".", "'") else plain

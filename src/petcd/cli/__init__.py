@@ -1,12 +1,18 @@
-"""The commands: `etcd` (member, proxy, gateway), `etcdctl`, `etcdutl`, and `petcd` for all of them.
+"""The command-line programs: `etcd`, `etcdctl`, `etcdutl` and `petcd`.
 
-etcd  etcd_gateway  etcd_grpc_proxy              servers; `serving` runs them until a signal
-etcdctl      ctl/ for API 3, ctl2/ for API 2
-etcdutl      utl/
-render       files for systemd
-init         certificates and configurations; with init_actions and init_output
-commands  flags  help_text  text_table           what the commands are made of
+```
+etcd  etcd_gateway  etcd_grpc_proxy     servers; `serving` runs them until a signal arrives
+etcdctl                                 ctl/ has the v3 commands, ctl2/ the v2 commands
+etcdutl                                 utl/ has its commands
+petcd                                   aliases for the three programs above, plus:
+  keys/  recipes/                       tree, dump, load, diff; queue, topic, register
+  init  init_actions  init_output       TLS certificates and member configuration
+  render  config_render                 systemd files; confd templates
+  console  dns  compile                 web console, DNS server, mypyc build
+commands  flags  help_text  completion  command lookup, flag parsing, help, shell completion
+```
 """
 
 DOOR = "PETCD_DOOR"
-"""How commands beside this one are called when they are not on the PATH; `./dev` sets it."""
+"""Environment variable that holds the prefix for running petcd's commands when they are not on the
+PATH. `./dev` sets it."""

@@ -1,18 +1,19 @@
-"""Commands and how a command line finds one.
+"""Command tables, and the lookup of the command that a command line names.
 
 ```
-Group etcdctl        flags that all below inherit
-  Entry get          -> "petcd.cli.ctl.get:GET", loaded when it is called
+Group etcdctl        flags that all its commands inherit
+  Entry get          -> "petcd.cli.ctl.get:GET", imported only when the command runs
   Group lease
     Entry grant      -> "petcd.cli.ctl.lease:GRANT"
 ```
 
-A name may be cut to a prefix that only one command has.  Flags may stand before the command's name;
-those that take a value take the next word with them.  What is found is the deepest command or group
-that the words name; the words that are left are its arguments.
+A command name can be abbreviated to any unique prefix. Flags may precede the command name, and a
+flag that takes a value consumes the next word. The lookup returns the deepest command or group that
+the words name. The remaining words are its flags and arguments.
 
-Adding a command is one `Entry` in a table and one module with a `Command`.
-Source: the behaviour of the command library that etcd's tools use (cobra).
+To add a command, add an `Entry` to a table and write a module with a `Command`.
+
+Source: the behaviour of cobra, the command library of etcd's tools.
 """
 
 from __future__ import annotations
@@ -30,16 +31,18 @@ SUGGESTION_DISTANCE_MAX = 2
 
 
 def load(where: str) -> Any:
-    """What `module:NAME` names; imports the module."""
+    """Import the module in `where`, which has the form `module:NAME`, and return its `NAME`."""
     module, _, name = where.partition(":")
     return getattr(__import__(module, fromlist=[name]), name)
 
 
 class Command:
-    """What a command's module declares.
+    """The declaration of a command: its help, its own flags and its implementation.
 
-    `usage` shows the arguments, `description` and `examples` are lines for its help, `flags` its
-    own flags, `run` what it does.  `run` gets the invocation (the command set's own type).
+    `usage` shows the arguments. `description` and `examples` appear in the help; an example is a
+    command line, with `%` for the program name, and an explanation. `run` receives the invocation,
+    whose type depends on the program. `flag_error_code` is the exit code of a `petcd` subcommand
+    whose flags cannot be parsed.
     """
 
     __slots__ = ("description", "examples", "flag_error_code", "flags", "run", "usage")
@@ -63,7 +66,11 @@ class Command:
 
 
 class Entry:
-    """A command's place in the table.  `where` is `module:NAME` of its `Command`."""
+    """A row of a command table.
+
+    `where` locates the `Command`, as `module:NAME`. `inherits` names the group flags that the
+    command accepts, or is None for all group flags.
+    """
 
     __slots__ = ("inherits", "name", "summary", "where")
 
@@ -80,14 +87,14 @@ class Entry:
         return [flag for flag in flags if self.inherits is None or flag.name in self.inherits]
 
     def load(self) -> Command:
-        """Import the command's module."""
+        """Import the command's module and return its declaration."""
         command = load(self.where)
         assert isinstance(command, Command), self.where
         return command
 
 
 class Group:
-    """Commands under a common name.  `flags` are inherited by all of them."""
+    """Commands under a common name. Commands in the group inherit `flags`."""
 
     __slots__ = ("description", "entries", "flags", "name", "summary")
 
@@ -106,7 +113,7 @@ class Group:
         self.description = description
 
     def child(self, word: str) -> Entry | Group | None:
-        """The one called `word`, or the only one whose name begins so."""
+        """Return the child named `word`, or the only child whose name starts with `word`."""
         for entry in self.entries:
             if entry.name == word:
                 return entry
@@ -115,7 +122,7 @@ class Group:
 
 
 class UnknownCommand(Exception):
-    """A first word that names nothing; the text may suggest what was meant."""
+    """The command line names no known command. The message may suggest similar names."""
 
 
 class UsageError(Exception):
@@ -125,7 +132,7 @@ class UsageError(Exception):
 
 
 class Found:
-    """What a command line names: the path from the root, and the words that are left."""
+    """The result of a lookup: the path from the root to the target, and the remaining words."""
 
     __slots__ = ("path", "words")
 
@@ -139,11 +146,11 @@ class Found:
 
     @property
     def groups(self) -> list[Group]:
-        """The groups on the way, the target itself if it is one."""
+        """The groups in the path, including the target if it is a group."""
         return [node for node in self.path if isinstance(node, Group)]
 
     def inherited(self) -> list[Flag]:
-        """Flags from the groups above the target."""
+        """Return the flags that the target inherits from its parent groups."""
         flags = [flag for node in self.path[:-1] if isinstance(node, Group) for flag in node.flags]
         return self.target.accepted(flags) if isinstance(self.target, Entry) else flags
 
@@ -152,13 +159,16 @@ class Found:
         return " ".join([node.name for node in self.path])
 
     def title(self) -> str:
-        """Name without the program: `lease grant`; the program's for the root."""
+        """Return the name without the program (`lease grant`), or the program name for the root."""
         names = [node.name for node in self.path]
         return " ".join(names[1:] or names)
 
 
 def find(root: Group, words: Sequence[str]) -> Found:
-    """Raises UnknownCommand when the first word is none of the root's commands."""
+    """Look up the command or group that `words` name, as cobra does.
+
+    Raises UnknownCommand only if the top-level command is unknown.
+    """
     path: list[Group | Entry] = [root]
     left = list(words)
     known = [HELP, *root.flags]
@@ -211,7 +221,7 @@ def _suggestion(group: Group, command_line: str, word: str) -> str:
 
 
 def _first_argument(words: Sequence[str], known: Sequence[Flag]) -> int | None:
-    """Where the first word stands that is neither a flag nor a flag's value."""
+    """Return the index of the first word that is neither a flag nor a flag's value, or None."""
     longs = {f"--{flag.name}" for flag in known if flag.kind == BOOL}
     shorts = {flag.short for flag in known if flag.kind == BOOL}
     pos = 0
@@ -243,7 +253,7 @@ def _is_similar(word: str, name: str) -> bool:
 
 
 def _distance(one: str, other: str) -> int:
-    """How many letters must be added, removed or replaced (Levenshtein)."""
+    """Return the Levenshtein distance between two strings."""
     above = list(range(len(other) + 1))
     for row, ch in enumerate(one, 1):
         line = [row]

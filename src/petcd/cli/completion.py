@@ -1,15 +1,14 @@
-"""Scripts that complete command lines of a program in a shell.
+"""Generates shell completion scripts from a command table.
 
-They are made from the tables of commands, and hold every word themselves: the program is not
-started while somebody types.
+A script contains every command and flag name, so completion never has to start the program.
 
     path        words that may follow
     ""          get put lease ... --endpoints ...
     "lease"     grant revoke ... --endpoints ...
     "get"       --prefix ... --endpoints ...
 
-Each script finds the path by going over the words before the cursor; a word that is no command of
-the path so far is an argument or a flag's value.
+A script determines the current path by scanning the words before the cursor. It skips any word that
+is not a subcommand of the path so far, because that word is an argument or a flag value.
 """
 
 from __future__ import annotations
@@ -23,8 +22,7 @@ from petcd.cli.flags import HELP, Flag
 
 
 class Place(NamedTuple):
-    """Where somebody may be in a command line: the commands that may follow and the flags, each
-    with what it says of itself."""
+    """A command path, with the subcommands and flags that may follow it, as (name, help) pairs."""
 
     path: str
     commands: list[tuple[str, str]]
@@ -32,12 +30,12 @@ class Place(NamedTuple):
 
     @property
     def words(self) -> list[tuple[str, str]]:
-        """Both."""
+        """The subcommands, followed by the flags."""
         return self.commands + self.flags
 
 
 def places(node: Group | Entry, above: Sequence[Flag] = (), path: str = "") -> Iterator[Place]:
-    """Every place below a group, itself first."""
+    """Yield the completions for `node`, then for each of its descendants."""
     if isinstance(node, Entry):
         own = node.load().flags
         yield Place(path, [], _flags((*own, HELP, *node.accepted(above))))
@@ -58,7 +56,7 @@ def _name_of(program: str) -> str:
 
 
 def _quoted(text: str) -> str:
-    """For bash, zsh and, as it has neither backslashes nor quotes in it, fish."""
+    """Single-quote `text`. Removing backslashes and quotes makes the result valid in any shell."""
     return "'" + text.replace("\\", "").replace("'", "") + "'"
 
 
@@ -66,12 +64,12 @@ def _quoted(text: str) -> str:
 
 
 def _steps(found: Sequence[Place]) -> list[str]:
-    """Every step from a place to a command below it, quoted."""
+    """Return a quoted `path/subcommand` pattern for every subcommand of every path."""
     return [_quoted(f"{place.path}/{name}") for place in found for name, _ in place.commands]
 
 
 def _finding(found: Sequence[Place], words: str) -> list[str]:
-    """The lines that find the place behind some words of the command line."""
+    """Return the bash and zsh code that computes the command path from the typed `words`."""
     return [
         f'  for word in "{words}"; do',
         '    case "$place/$word" in',
@@ -83,7 +81,7 @@ def _finding(found: Sequence[Place], words: str) -> list[str]:
 
 
 def bash(program: str, root: Group) -> str:
-    """For bash, without any other script."""
+    """Return a bash script that does not need the bash-completion package."""
     found, name = list(places(root)), _name_of(program)
     lines = [
         f"# {program} completion for bash: source this, or put it into /etc/bash_completion.d/",
@@ -104,7 +102,7 @@ def bash(program: str, root: Group) -> str:
 
 
 def zsh(program: str, root: Group) -> str:
-    """For zsh's own completion system."""
+    """Return a script for zsh's native completion system."""
     found, name = list(places(root)), _name_of(program)
     lines = [
         f"#compdef {program}",
@@ -136,7 +134,7 @@ def zsh(program: str, root: Group) -> str:
 
 
 def fish(program: str, root: Group) -> str:
-    """For fish."""
+    """Return a completion script for fish."""
     found, name = list(places(root)), f"_{_name_of(program)}_place"
     lines = [
         f"# {program} completion for fish: put it into ~/.config/fish/completions/{program}.fish",
@@ -160,7 +158,7 @@ def fish(program: str, root: Group) -> str:
 
 
 def powershell(program: str, root: Group) -> str:
-    """For PowerShell."""
+    """Return a completion script for PowerShell."""
     lines = [
         f"# {program} completion for PowerShell: add it to the file that $PROFILE names",
         f"Register-ArgumentCompleter -Native -CommandName '{program}' -ScriptBlock {{",

@@ -1,8 +1,8 @@
-"""The `etcdctl` command: finds the command that is meant, reads its flags, runs it.
+"""The `etcdctl` program: looks up the command, parses its flags and runs it.
 
-`ETCDCTL_API` chooses the set of commands: 2 (`ctl2`) or 3 (`ctl`).  Without it the set is 3, but
-names and leading flags that only 2 has choose 2.  Exit codes of set 3 are in `ctl.exits`.  This
-module and what it imports stay small, for every call of the program pays for them.
+`ETCDCTL_API` selects the v2 commands (`ctl2`) or the v3 commands (`ctl`). The default is v3, unless
+the command or a leading flag exists only in v2. `ctl.exits` lists the v3 exit codes. Keep this
+module and its imports small, because they add to the startup time of every invocation.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import gc
 import os
 import sys
 
-# `signal` would wrap them in enumerations, which takes longer than the whole command.
+# Importing `signal` builds enums, which takes longer than running a short command.
 from _signal import SIG_DFL, SIGINT, SIGPIPE, signal  # type: ignore[import-not-found]
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
@@ -29,38 +29,38 @@ if TYPE_CHECKING:
     from petcd.cli.ctl.session import Session
 
 SETS = ("", "2", "3")
-"""Values of ETCDCTL_API."""
+"""Valid values of ETCDCTL_API."""
 ONLY_IN_SET_2 = frozenset(
     (
         *("backup", "cluster-health", "exec-watch", "import", "ls", "mk", "mkdir", "rm", "rmdir"),
         *("set", "setdir", "update", "updatedir"),
     )
 )
-"""Commands of API 2 that API 3 has not."""
+"""Commands that exist in the v2 API but not in v3."""
 FLAGS_ONLY_IN_SET_2 = frozenset(
     (
         *("o", "output", "C", "peers", "endpoint", "no-sync", "timeout", "total-timeout"),
         *("u", "username", "cert-file", "key-file", "ca-file", "D"),
     )
 )
-"""Flags in front of a command that API 3 has not, as in `etcdctl -o extended get /key`."""
+"""Global flags that exist only in the v2 API, as in `etcdctl -o extended get /key`."""
 
 GC_OBJECTS = 50_000
-"""New objects before the collector looks: more than the imports of a short command make."""
+"""Garbage collection threshold, set above the number of objects that a short command imports."""
 
 Run = Callable[[Sequence[str], Mapping[str, str], Console], int]
 
 
 def main() -> NoReturn:
-    """The program."""
+    """Run the command line in `sys.argv` and exit."""
     program(run)
 
 
 def program(run: Run) -> NoReturn:
-    """A program around `run`: streams, signals, output that nobody takes.
+    """Call `run` with this process's arguments, environment and streams, then exit.
 
-    It ends at once when all is written: Python would first take down every module, which takes as
-    long as the rest of a short command.
+    Handles broken pipes and I/O errors. After flushing the output, the process exits with
+    `os._exit`, because Python's module teardown takes as long as the rest of a short command.
     """
     signal(SIGINT, SIG_DFL)
     gc.set_threshold(GC_OBJECTS)
@@ -78,7 +78,7 @@ def program(run: Run) -> NoReturn:
 
 
 def _streams() -> tuple[BinaryIO, BinaryIO, BinaryIO]:
-    """stdin, stdout, stderr as bytes; a stream that was closed is empty, or swallows."""
+    """Return binary stdin, stdout and stderr. A closed stream is replaced by an empty buffer."""
     return (
         sys.stdin.buffer if sys.stdin is not None else BytesIO(),
         sys.stdout.buffer if sys.stdout is not None else BytesIO(),
@@ -87,7 +87,7 @@ def _streams() -> tuple[BinaryIO, BinaryIO, BinaryIO]:
 
 
 def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """One command line; the exit code."""
+    """Run `etcdctl WORDS` and return the exit code."""
     api = env.get("ETCDCTL_API", "")
     if api not in SETS:
         console.error_line(f"unsupported API version: {api}")
@@ -113,7 +113,7 @@ def _means_set_2(words: Sequence[str]) -> bool:
 
 
 def run_command(root: Group, words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """A command line for the commands below `root`; the exit code."""
+    """Run a command from the table `root`, with cobra's error handling. Return the exit code."""
     try:
         return _run(root, words, env, console)
     except CommandError as error:
@@ -189,7 +189,7 @@ def _show_help(found: Found, command: Command | None, console: Console) -> None:
 
 
 def _die_of_broken_pipe() -> None:
-    """Whoever read our output is gone: end as other programs do, without a word."""
+    """Exit silently by SIGPIPE, as other programs do when the reader of their output is gone."""
     signal(SIGPIPE, SIG_DFL)
     os.kill(os.getpid(), SIGPIPE)
 

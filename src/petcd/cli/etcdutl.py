@@ -1,4 +1,4 @@
-"""The `etcdutl` command: the commands of `utl`, found and run as etcdctl's are."""
+"""The `etcdutl` program: runs the commands in `utl` with etcdctl's command runner."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from petcd.cli.etcdctl import program, run_command
 
 
 def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """One command line; the exit code."""
+    """Run `etcdutl WORDS` and return the exit code."""
     from petcd.cli.utl.table import ROOT
 
     return run_command(ROOT, words, env, console)
 
 
 def main() -> NoReturn:
-    """The program."""
+    """Run the command line in `sys.argv` and exit."""
     program(run)
 
 

@@ -1,10 +1,10 @@
-"""Flags as the command-line library of etcd's tools reads them (pflag), and their errors.
+"""Flag parsing with the syntax and error messages of pflag, the library that etcd's tools use.
 
-`--name value`, `--name=value`, `-n value`, `-nvalue`, `-n=value`; booleans as `--name`, `-n`, `-ab`
-or `--name=false`.  Flags may stand between the arguments; `--` ends them.  The last value counts,
-but a list grows with every use.
+The accepted forms are `--name value`, `--name=value`, `-n value`, `-nvalue` and `-n=value`.
+Booleans are written `--name`, `-n`, `-ab` or `--name=false`. Flags and arguments can be mixed, and
+`--` ends the flags. If a flag is repeated, the last value wins, except that list flags accumulate.
 
-A `FlagSet` belongs to one invocation: it holds the values.  `Flag` is only the declaration.
+A `Flag` is only a declaration. A `FlagSet` holds the values of one invocation.
 """
 
 from __future__ import annotations
@@ -21,13 +21,14 @@ Value = str | bool | int | list[str]
 
 
 class FlagError(Exception):
-    """A command line that cannot be read, in the library's words."""
+    """The command line cannot be parsed. The message matches pflag's."""
 
 
 class Flag:
-    """A flag's declaration.  `name` without dashes, `short` one letter or "", `usage` one line.
+    """The declaration of a flag.
 
-    `default` is in the kind's type: str, bool, int, nanoseconds (int), list of str.
+    `name` has no dashes, `short` is one letter or "", and `usage` is one line of help. The type of
+    `default` depends on `kind`: str, bool, int, a duration in nanoseconds, or a list of str.
     """
 
     __slots__ = ("default", "kind", "name", "short", "usage")
@@ -40,11 +41,11 @@ class Flag:
         self.short = short
 
     def spelled(self) -> str:
-        """How errors name it: `-w, --write-out` or `--hex`."""
+        """Return the flag's name for error messages: `-w, --write-out` or `--hex`."""
         return f"-{self.short}, --{self.name}" if self.short else f"--{self.name}"
 
     def shown(self, value: Value) -> str:
-        """A value of this flag as text."""
+        """Format a value of this flag as text."""
         if self.kind == BOOL:
             return "true" if value else "false"
         if isinstance(value, list):
@@ -65,7 +66,7 @@ def _csv_field(item: str) -> str:
 
 
 def _read_csv(text: str) -> list[str]:
-    """One record of comma-separated values; quotes may enclose a value."""
+    """Parse one CSV record. Values may be quoted."""
     if not text:
         return []
     if '"' not in text:
@@ -86,10 +87,10 @@ _READERS: dict[int, Callable[[str], Value]] = {
 
 
 class FlagSet:
-    """The flags one command understands and their values.
+    """The flags that one command accepts, and their values.
 
-    After `parse`, `args` is what remains and `dash` the number of arguments in front of `--`, None
-    when there was none.
+    After `parse`, `args` holds the positional arguments. `dash` is the number of arguments before
+    `--`, or None if there was no `--`.
     """
 
     def __init__(self, flags: Sequence[Flag]) -> None:
@@ -97,14 +98,14 @@ class FlagSet:
         self.shorts = {flag.short: flag for flag in flags if flag.short}
         self.values: dict[str, Value] = {}
         self.given: set[str] = set()
-        """Names that were set, by command line or otherwise."""
+        """Names of the flags that were set, on the command line or from the environment."""
         self.args: list[str] = []
         self.dash: int | None = None
 
     # -- values ------------------------------------------------------------------------------------
 
     def set(self, flag: Flag, text: str) -> None:
-        """Give a flag a value.  Raises FlagError, NumberFault or DurationFault in pflag's words."""
+        """Parse `text` and store it as the value of `flag`. Raises ValueError if it is invalid."""
         value = _READERS[flag.kind](text)
         if isinstance(value, list) and flag.name in self.given:
             value = [*self.strings(flag.name), *value]
@@ -117,7 +118,7 @@ class FlagSet:
         self.given.discard(name)
 
     def get(self, name: str) -> Value:
-        """The value, or the default."""
+        """Return the flag's value, or its default if it was not set."""
         value = self.values.get(name)
         return self.flags[name].default if value is None else value
 
@@ -132,13 +133,13 @@ class FlagSet:
         return value
 
     def integer(self, name: str) -> int:
-        """A number; of a duration its nanoseconds."""
+        """Return the value of an integer flag, or of a duration flag in nanoseconds."""
         value = self.get(name)
         assert isinstance(value, int)
         return value
 
     def seconds(self, name: str) -> float:
-        """A duration in seconds."""
+        """Return the value of a duration flag in seconds."""
         return self.integer(name) / 1e9
 
     def strings(self, name: str) -> list[str]:
@@ -149,7 +150,7 @@ class FlagSet:
     # -- the command line --------------------------------------------------------------------------
 
     def parse(self, words: Sequence[str]) -> None:
-        """Read a command line.  Raises FlagError."""
+        """Parse a command line. Raises FlagError."""
         pos = 0
         while pos < len(words):
             word = words[pos]

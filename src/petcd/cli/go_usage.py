@@ -1,6 +1,6 @@
-"""Usage texts of commands whose flags are pflag's, laid out as Go's command library does it:
+"""Formats help in cobra's default layout, which `etcd gateway` and `etcd grpc-proxy` use.
 
---name type   what it is (default value)
+--name type   description (default value)
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ _TYPES = {
 
 
 def usage_of(command: str, flags: Sequence[Flag]) -> str:
-    """The usage of a command: `Usage:` and `Flags:`, these by name, help among them."""
+    """Return a command's `Usage:` and `Flags:` sections, with the flags sorted by name."""
     rows = [(f"      --{flag.name}{_TYPES[flag.kind]}", _meaning(flag)) for flag in flags]
     rows.append(("  -h, --help", f"help for {command.rpartition(' ')[2]}"))
     rows.sort(key=lambda row: row[0].partition("--")[2])
@@ -38,7 +38,7 @@ def _meaning(flag: Flag) -> str:
 
 
 def group_help(group: str, summary: str, start: str) -> str:
-    """The help of a group of which `start` is the only command."""
+    """Return the help of a group whose only command is `start`."""
     return f"""{summary}
 
 Usage:

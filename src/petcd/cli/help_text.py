@@ -1,7 +1,7 @@
-"""The help of a command or a group, in the sections that etcd's tools use.
+"""Formats the help of a command or group, with the sections that etcdctl uses.
 
-NAME, USAGE, VERSION (program only), API VERSION (groups), COMMANDS, DESCRIPTION, EXAMPLES, OPTIONS,
-GLOBAL OPTIONS.  Pure: text from declarations.
+The sections are NAME, USAGE, VERSION (root only), API VERSION and COMMANDS (groups only),
+DESCRIPTION, EXAMPLES, OPTIONS and GLOBAL OPTIONS. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ INDENT = "    "
 
 
 class Edition:
-    """Versions that the help shows."""
+    """The program version and API version that the help shows."""
 
     __slots__ = ("api", "program")
 
@@ -26,7 +26,7 @@ class Edition:
 
 
 def help_of(found: Found, command: Command | None, edition: Edition) -> str:
-    """The whole help of what was found; `command` is its declaration, None for a group."""
+    """Return the help for `found`. `command` is its declaration, or None for a group."""
     target = found.target
     program = found.path[0].name
     sections = [("NAME", [f"{found.title()} - {target.summary}"])]
@@ -83,7 +83,7 @@ def _examples(program: str, examples: Sequence[tuple[str, str]]) -> list[str]:
 
 
 def flag_lines(flags: Sequence[Flag]) -> list[str]:
-    """One line per flag, by name: `-w, --write-out="simple"  what it does`."""
+    """Return one line per flag, sorted by name: `-w, --write-out="simple"  description`."""
     rows = []
     for flag in sorted(flags, key=lambda flag: flag.name):
         start = f"-{flag.short}, " if flag.short else " " * 4

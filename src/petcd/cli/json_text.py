@@ -1,8 +1,8 @@
-"""Messages as JSON the way Go's encoder prints etcd's protobuf structs.
+"""Formats protobuf messages as JSON, exactly as Go's `encoding/json` prints etcd's structs.
 
-Field names as in the .proto file, in the order of the table; zero values left out; bytes in base64;
-64-bit integers and enums as numbers; a oneof as an object under its Go name with one member.
-A parser of ordinary protobuf JSON would not understand it, but users' scripts do.
+Fields have their .proto names and appear in declaration order. Zero values are omitted, bytes are
+base64, and 64-bit integers and enums are numbers. A oneof is an object with one member, under its
+Go name. This is not the canonical protobuf JSON mapping, but users' scripts depend on it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _ONEOF_NAMES = {"response": "Response", "request": "Request"}
 
 
 def message_json(message: Message) -> str:
-    """One JSON object on one line."""
+    """Format a message as a JSON object on one line."""
     members = []
     for row in message.FIELDS:
         value = getattr(message, row.name)
@@ -34,7 +34,7 @@ def message_json(message: Message) -> str:
 
 
 def value_json(row: Field, value: object) -> str:
-    """One value of a field."""
+    """Format a single value of the field `row` as JSON."""
     if isinstance(value, Message):
         return message_json(value)
     if row.kind == BOOL:
@@ -48,5 +48,5 @@ def value_json(row: Field, value: object) -> str:
 
 
 def bytes_json(value: bytes) -> str:
-    """Bytes as a JSON string of base64."""
+    """Format bytes as a base64 JSON string."""
     return '"' + b2a_base64(value, newline=False).decode("ascii") + '"'

@@ -1,8 +1,8 @@
-"""Running a service in this process until a signal ends it.
+"""Runs a service in this process until SIGINT or SIGTERM, and reports its state to systemd.
 
     start -> READY to systemd, `on_ready` -> SIGINT or SIGTERM -> STOPPING -> stop
 
-A signal that comes during the start gives the start up; `stop` is called in every case.
+A signal during startup cancels the startup. `stop` is always called.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from petcd.transport.event_loop import new_event_loop
 
 
 class Service(Protocol):
-    """What can be started once and stopped once."""
+    """A service that is started once and stopped once."""
 
     async def start(self) -> None: ...
 
@@ -24,7 +24,7 @@ class Service(Protocol):
 
 
 class Log(Protocol):
-    """Where it is told how the supervisor took the news."""
+    """The log that receives failed systemd notifications and out-of-memory warnings."""
 
     def info(self, message: str, **fields: object) -> None: ...
 
@@ -32,7 +32,7 @@ class Log(Protocol):
 
 
 def serve(service: Service, log: Log, on_ready: Callable[[], None] = lambda: None) -> None:
-    """Run until SIGINT or SIGTERM. Raises what the service's start raises."""
+    """Run `service` until SIGINT or SIGTERM. Exceptions from its `start` propagate."""
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(_serve(service, log, on_ready))
 
@@ -64,7 +64,7 @@ async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> No
 
 
 def _teller(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[str, Any]], None]:
-    """What is told of errors that nobody took."""
+    """Return the event loop's handler for unhandled exceptions."""
 
     def tell(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         if isinstance(context.get("exception"), MemoryError):
@@ -83,7 +83,7 @@ def _tell(notifier: Notifier, state: str, log: Log) -> None:
 
 
 def _keep_telling(loop: asyncio.AbstractEventLoop, notifier: Notifier, log: Log) -> None:
-    """Signs of life come from the loop that serves: when it hangs, they end."""
+    """Send systemd watchdog pings from the serving event loop, so that they stop if it hangs."""
     if notifier.watchdog_s:
         _tell(notifier, ALIVE, log)
         loop.call_later(notifier.watchdog_s, _keep_telling, loop, notifier, log)

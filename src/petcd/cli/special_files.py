@@ -1,4 +1,4 @@
-"""Where a new file may not take the place of what is there: devices, pipes, standard output."""
+"""Detects output paths that must not be replaced by a rename: devices, pipes and stdout."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import os
 
 
 def is_stream(path: str) -> bool:
-    """Whether to write to what is there, such as a pipe, instead of putting a file in its place."""
+    """Return whether `path` is a device or pipe, which must be written directly."""
     absolute = os.path.abspath(path)
     if absolute.startswith(("/dev/", "/proc/")) and not absolute.startswith("/dev/shm/"):
         return True
@@ -14,7 +14,7 @@ def is_stream(path: str) -> bool:
 
 
 def is_stdout(path: str) -> bool:
-    """Whether the path leads to this program's standard output."""
+    """Return whether `path` refers to this process's standard output."""
     try:
         return os.path.samestat(os.stat(path), os.fstat(1))
     except OSError:

@@ -1,4 +1,4 @@
-"""Tables in ASCII boxes as etcdctl prints them up to 3.6.
+"""Formats ASCII tables as etcdctl does up to version 3.6.
 
 ```
 +-----------+--------+
@@ -14,11 +14,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 WRAP_COLUMNS = 30
-"""Cells with longer text are broken between words."""
+"""Cells longer than this are wrapped at word boundaries."""
 
 
 def render(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    """The table's lines, each with its newline."""
+    """Return the table as text that ends with a newline."""
     wrapped = [[wrap(cell) for cell in row] for row in rows]
     widths = [
         max([len(title), *[_width(row[column]) for row in wrapped]])
@@ -39,7 +39,7 @@ def render(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 
 def _width(lines: Sequence[str]) -> int:
-    """Columns that a cell takes: text that had to be broken takes all it may."""
+    """Return the width of a cell. A wrapped cell is at least `WRAP_COLUMNS` wide."""
     longest = max(len(line) for line in lines)
     return max(longest, WRAP_COLUMNS) if len(lines) > 1 else longest
 
@@ -55,8 +55,11 @@ def _centred(text: str, width: int) -> str:
 
 
 def wrap(text: str) -> list[str]:
-    """Lines of at most `WRAP_COLUMNS` (a longer word sets the measure), as even as possible: the
-    squares of what each line but the last leaves empty add up to the least."""
+    """Wrap `text` to `WRAP_COLUMNS`, or to the length of its longest word if that is greater.
+
+    The line breaks minimize raggedness: the sum of the squared unused widths of all lines but the
+    last.
+    """
     words = text.replace("\n", " ").split(" ")
     limit = max([WRAP_COLUMNS, *[len(word) for word in words]])
     best: list[tuple[float, int]] = [(0.0, len(words))] * (len(words) + 1)

@@ -1,9 +1,9 @@
-"""The console on this machine, for a cluster elsewhere: the page, and the way to the members.
+"""The server of `petcd console`: serves the web console locally and forwards requests to members.
 
-Whoever reaches this server acts with its client certificate, if it has one. So requests need a key
-that is made at the start and stands in the address which the command prints: other users of the
-machine, and pages of other sites, do not know it. Behind a `#`, it is in no log and no history of
-requests. The cluster's own users log in on the page.
+Any client of this server acts with the server's client certificate, if one is configured. Requests
+therefore need an access key, which is generated at startup and included in the URL that the command
+prints. Other users of the machine and pages from other sites do not know the key. The key is in the
+URL fragment, so it does not appear in request logs. Users of the cluster log in on the page.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ from petcd.transport.router import Router
 KEY_HEADER: Final = b"x-console-key"
 KEY_BYTES: Final = 18
 MESSAGE_BYTES_MAX: Final = 16 << 20
-"""Members have limits of their own."""
+"""Message size limit of this server. Members also enforce their own limits."""
 DIAL_TIMEOUT_S: Final = 3.0
 FAILURE_WAIT_S: Final = 1.0
 STOP_GRACE_S: Final = 0.2
@@ -48,7 +48,7 @@ NO_KEY: Final = "this page was opened without its key: use the address that petc
 
 
 class Standalone:
-    """Serves one address. `start` once, `stop` once."""
+    """A console server that listens on one address. Call `start` and `stop` once each."""
 
     def __init__(
         self,
@@ -75,12 +75,12 @@ class Standalone:
 
     @property
     def address(self) -> str:
-        """What to open in a browser."""
+        """The URL to open in a browser, including the access key."""
         host = f"[{self._host}]" if ":" in self._host else self._host
         return f"http://{host}:{self._port}{PREFIX}/#key={self._key}"
 
     async def start(self) -> None:
-        """Listen. Raises OSError."""
+        """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._connections = MemberConnections(Dialling(self._dial_timeout_s), self._tls)
         forwarding = self._way_to(self._urls)
@@ -114,7 +114,7 @@ class Standalone:
         await self._connections.stop()
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer one request: files for all, everything else for those with the key."""
+        """Handle one request. Static files are public; other requests need the access key."""
         path = urlsplit(request.target).path
         if not self._is_at_home(request):
             refuse(respond, 421, PROTECTION)
@@ -133,7 +133,10 @@ class Standalone:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
     def _is_at_home(self, request: HttpRequest) -> bool:
-        """Whether the browser took us for ourselves, not for a name that somebody pointed here."""
+        """Return whether the Host header is an IP address, localhost or the listen host.
+
+        Rejecting all other names prevents DNS rebinding.
+        """
         text = (request.header(b"host") or b"").decode("latin-1")
         try:
             host = urlsplit(f"//{text}").hostname or ""

@@ -1,4 +1,4 @@
-"""`etcdctl elect`."""
+"""`etcdctl elect`: campaigns in a leader election, or observes the election."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def _campaign(session: Session) -> None:
 def _observe(session: Session) -> None:
     channel = session.channel
     for number in SIGNALS:
-        signal.signal(number, lambda *_: os._exit(SUCCESS))  # all that was printed is out
+        signal.signal(number, lambda *_: os._exit(SUCCESS))  # the output is already flushed
     try:
         for leader in observe(channel, os.fsencode(session.args[0])):
             session.printer.get(leader)

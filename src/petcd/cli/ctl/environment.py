@@ -1,7 +1,8 @@
-"""`ETCDCTL_*` variables: every inherited flag `--some-flag` may come from `ETCDCTL_SOME_FLAG`.
+"""Reads `ETCDCTL_*` variables: `ETCDCTL_SOME_FLAG` sets the inherited flag `--some-flag`.
 
-A flag and its variable together are refused.  A variable that belongs to no flag, or whose value
-its flag cannot read, is named in a warning and left aside.  Empty counts as not set.
+As in etcd, etcdctl rejects a flag whose variable is also set. For the subcommands of `petcd`, the
+flag overrides the variable. An unrecognized variable or an invalid value is ignored with a warning.
+An empty variable counts as unset.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ CALLER = "ctl/environment.py"
 
 
 def variable_of(name: str) -> str:
-    """The variable of a flag."""
+    """Return the name of the environment variable for the flag `name`."""
     return PREFIX + name.upper().replace("-", "_")
 
 
@@ -29,9 +30,10 @@ def apply(
     log: Log,
     known: Sequence[str] = (),
 ) -> None:
-    """Set the inherited flags that have a variable.  `known` are variables that have another use.
+    """Set the inherited flags from their variables, as etcdctl does.
 
-    Raises Ended after a conflict, which has been logged.
+    `known` lists other variables that must not cause a warning. If both a flag and its variable are
+    set, logs the conflict and raises Ended.
     """
     used = {API_VARIABLE, *known}
     given = {variable_of(flag.name) for flag in inherited if flag.name in flags.given}

@@ -1,4 +1,4 @@
-"""Exit codes of etcdctl, and the exception that ends a command with one."""
+"""The exit codes of etcdctl, and the exceptions that make a command exit."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BAD_ARGUMENTS = 128
 
 
 class CommandError(Exception):
-    """Ends the command: `Error: <text>` on stderr and this exit code."""
+    """Makes the command print `Error: <text>` to stderr and exit with `code`."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -21,7 +21,7 @@ class CommandError(Exception):
 
 
 class Ended(Exception):
-    """Ends the command with an exit code; everything has been said."""
+    """Makes the command exit with `code` without printing anything more."""
 
     def __init__(self, code: int) -> None:
         super().__init__(code)

@@ -1,4 +1,4 @@
-"""`etcdctl lock`."""
+"""`etcdctl lock`: acquires a distributed lock, and optionally runs a command while holding it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.waiting import Ownership, acquired, ignore_signals
 from petcd.cli.flags import INT, Flag
 
-DEFAULT_TTL_S = 60  # for a --ttl that says nothing
+DEFAULT_TTL_S = 60  # used if --ttl is zero or negative
 
 
 def run(session: Session) -> None:
@@ -42,7 +42,7 @@ def _hold(session: Session, ownership: Ownership) -> None:
 
 
 def _run_command(session: Session, ownership: Ownership) -> None:
-    """As long as it runs, it has the lock, whatever signals we get."""
+    """Run the user's command. Signals are ignored so that the lock is held until it exits."""
     ignore_signals()
     variables = {
         "ETCD_LOCK_KEY": os.fsdecode(ownership.waiter.key),

@@ -72,7 +72,7 @@ class Waiter:
 
 
 def read(channel: Channel, request: RangeRequest) -> RangeResponse:
-    """Pairs as the cluster has agreed on them. Waits for a server as long as it takes."""
+    """Send a linearizable range request, retrying until a member responds."""
     return RangeResponse.decode(channel.unary(methods.RANGE, request.encode(), repeatable=True))
 
 
@@ -95,13 +95,13 @@ def _wait_for_deletion(channel: Channel, revision: int, *keys: bytes) -> None:
 
 
 def keep_lease(channel: Channel, lease_id: int) -> None:
-    """Keep it alive until it is lost, also while there is no leader."""
+    """Renew the lease until it expires or is revoked. Keeps retrying while there is no leader."""
     for _ in renew(channel, lease_id, persistent=True):
         pass
 
 
 def watch_key(channel: Channel, key: bytes) -> None:
-    """Until it is deleted. Raises ClientError, when it may not be read any more for example."""
+    """Block until `key` is deleted. Raises ClientError, for example if permission is revoked."""
     while (found := read(channel, RangeRequest(key=key))).kvs:
         assert found.header is not None
         with suppress(WatchLost):
@@ -109,8 +109,7 @@ def watch_key(channel: Channel, key: bytes) -> None:
 
 
 def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
-    """The leader of an election with its value, and each change from then on. Ends with
-    WatchLost."""
+    """Yield the election's current leader and value, then every change. Raises WatchLost."""
     leader = first_place(name)
     while True:
         found = read(channel, leader)
@@ -119,21 +118,24 @@ def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
         if not found.kvs:
             first = next(_puts(channel, (leader.key, leader.range_end), seen + 1))
             found.header, found.kvs = first.header, first.kvs
-            seen = first.kvs[0].mod_revision  # the header's may be later: more came with it
+            seen = first.kvs[0].mod_revision  # the header may cover later events too
         yield RangeResponse(header=found.header, kvs=found.kvs)
         for put in _puts(channel, (found.kvs[0].key, b""), seen + 1):
             yield RangeResponse(header=put.header, kvs=put.kvs, more=found.more, count=found.count)
 
 
 def _puts(channel: Channel, keys: tuple[bytes, bytes], revision: int) -> Iterator[RangeResponse]:
-    """Each put from a revision on, until something is deleted. Raises WatchLost."""
+    """Yield each put from `revision` on. For a single key, stop when the key is deleted.
+
+    `keys` is a key and a range end. Raises WatchLost.
+    """
     watcher = Watcher(channel, persistent=True)
     watcher.create(
         WatchCreateRequest(
             key=keys[0],
             range_end=keys[1],
             start_revision=revision,
-            progress_notify=True,  # a quiet watch could not go on behind a compaction
+            progress_notify=True,  # lets an idle watch resume after a compaction
         )
     )
     try:

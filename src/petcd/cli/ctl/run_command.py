@@ -1,4 +1,4 @@
-"""Run a command for the user, with further variables in its environment."""
+"""Runs a user's command with additional environment variables."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from collections.abc import Mapping, Sequence
 
 from petcd.cli.ctl.exits import ERROR
 
-KILLED = 255  # by a signal
+KILLED = 255  # exit code to report for a command that was killed by a signal
 
 
 class Failed(Exception):
-    """A command that could not be run or did not succeed.  `code` is for our own exit."""
+    """A command could not be started or failed. `code` is the exit code for this process."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -21,7 +21,7 @@ class Failed(Exception):
 
 
 def run_command(command: Sequence[str], variables: Mapping[str, str]) -> None:
-    """Run and wait; stdin is empty, stdout and stderr are ours.  Raises Failed."""
+    """Run `command` with empty stdin and inherited output, and wait for it. Raises Failed."""
     try:
         done = subprocess.run(
             list(command), stdin=subprocess.DEVNULL, env={**os.environ, **variables}, check=False
@@ -38,7 +38,7 @@ def run_command(command: Sequence[str], variables: Mapping[str, str]) -> None:
 
 
 def check_exit(code: int) -> None:
-    """Raises Failed unless a command that has ended with this code did succeed."""
+    """Raise Failed unless `code`, the return code of a subprocess, is 0."""
     if code < 0:
         raise Failed(KILLED, f"signal: {_signal_text(-code)}")
     if code:

@@ -1,9 +1,9 @@
-"""One invocation of etcdctl: its flags and arguments, its streams, its way to the cluster.
+"""The state of one etcdctl invocation: flags, arguments, streams and cluster connection.
 
-A command's `run(session)` checks its arguments, calls `session.prepare()` or anything that does
-(`channel`, `call`), and prints through `session.printer`.  `prepare` comes before the first contact
-with a server: variables, `--debug`, endpoints, credentials, output format, in this order, so that
-mistakes are reported as the original reports them.
+A command's `run(session)` validates its arguments, calls `session.prepare()` directly or through
+`channel` or `call`, and prints with `session.printer`. `prepare` runs before the first request. It
+handles variables, `--debug`, endpoints, credentials and the output format in that order, so that
+errors are reported in the same order as by etcd's etcdctl.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 
 class Session:
-    """See the module.  `args` are the arguments as bytes would be printed: surrogate-escaped."""
+    """One invocation of a command. In `args`, bytes that are not UTF-8 are surrogate-escaped."""
 
     def __init__(
         self,
@@ -56,7 +56,7 @@ class Session:
     # -- set-up ------------------------------------------------------------------------------------
 
     def log(self, logger: str = "") -> Log:
-        """A log whose lines go to stderr under a logger's name."""
+        """Return a log that writes JSON lines to stderr under the name `logger`."""
 
         def write(level: str, caller: str, message: str, fields: dict[str, str | int]) -> None:
             self.console.error_line(log_line(level, logger, caller, message, fields))
@@ -76,7 +76,7 @@ class Session:
         self.console.error_line(f"Warning: {message}")
 
     def prepare(self, known_variables: Sequence[str] = ()) -> None:
-        """Read variables and global flags, once.  Raises CommandError or Ended."""
+        """Process the variables and global flags, once. Raises CommandError or Ended."""
         if self._is_prepared:
             return
         self._is_prepared = True
@@ -97,7 +97,7 @@ class Session:
             self._printer = load_printer(format_, self.console, is_hex)
 
     def _discovered(self) -> list[str]:
-        """The endpoints of `--discovery-srv`.  Raises CommandError."""
+        """Look up the endpoints in the SRV records of `--discovery-srv`. Raises CommandError."""
         from petcd.client.srv import LookupFailed, discover_endpoints
 
         flags = self.flags
@@ -134,32 +134,32 @@ class Session:
 
     @property
     def printer(self) -> Printer:
-        """The output format."""
+        """The printer for the output format that `--write-out` selects."""
         self.prepare()
         assert self._printer is not None
         return self._printer
 
     @property
     def endpoint_texts(self) -> list[str]:
-        """`--endpoints` as given."""
+        """The unparsed endpoints, from DNS discovery or from `--endpoints`."""
         self.prepare()
         return list(self._endpoints)
 
     @property
     def timeout_s(self) -> float:
-        """`--command-timeout`."""
+        """The value of `--command-timeout`, in seconds."""
         self.prepare()
         return self.flags.seconds("command-timeout")
 
     @property
     def credentials(self) -> Credentials | None:
-        """Who logs in, if anybody does."""
+        """The user name and password to authenticate with, or None."""
         self.prepare()
         return self._credentials
 
     @property
     def channel(self) -> Channel:
-        """The way to the endpoints, logged in if credentials were given."""
+        """The shared channel to the endpoints, authenticated if credentials were given."""
         if self._channel is None:
             try:
                 self._channel = self.open_channel(self.endpoint_texts)
@@ -168,17 +168,19 @@ class Session:
         return self._channel
 
     def close(self) -> None:
-        """Let go of the way to the endpoints, if there is one."""
+        """Close the shared channel, if it was opened."""
         if self._channel is not None:
             self._channel.close()
 
     def log_in(self) -> None:
-        """Check the credentials, if any, before asking single endpoints.  Raises CommandError."""
+        """Verify the credentials, if any, before querying each endpoint. Raises CommandError."""
         assert self.channel is not None
 
     def open_channel(self, endpoints: Sequence[str], logger: str = "etcd-client") -> Channel:
-        """A channel of its own to some endpoints; without a `logger` failures are not logged.
-        Raises CommandError, ClientError."""
+        """Open and authenticate a separate channel to `endpoints`.
+
+        If `logger` is empty, failed attempts are not logged. Raises CommandError or ClientError.
+        """
         self.prepare()
         parsed = [self.parsed(text) for text in endpoints]
         if not parsed:
@@ -204,9 +206,9 @@ class Session:
     # -- TLS ---------------------------------------------------------------------------------------
 
     def parsed(self, text: str) -> Endpoint:
-        """An endpoint, which uses TLS by its own word or, without a scheme, by that of the flags.
+        """Parse an endpoint. Its scheme determines whether it uses TLS; without one, the flags do.
 
-        `http://` is plain whatever certificates are given.
+        An `http://` endpoint never uses TLS, even if certificates are given.
         """
         endpoint = parse_endpoint(text)
         if not endpoint.tls and not endpoint.text.startswith("http://"):
@@ -223,12 +225,12 @@ class Session:
         )
 
     def server_name(self) -> str:
-        """Certificates of members that DNS names are for the domain, unless that is not asked."""
+        """Return the name to verify certificates against: the SRV domain with secure discovery."""
         flags = self.flags
         return "" if flags.boolean("insecure-discovery") else flags.string("discovery-srv")
 
     def tls_for(self, endpoints: Sequence[Endpoint], protocol: str = "h2") -> ClientTls | None:
-        """What connections to these need, None where all are plain.  Raises CommandError."""
+        """Return the TLS settings, or None if no endpoint uses TLS. Raises CommandError."""
         if not any(endpoint.tls for endpoint in endpoints):
             return None
         from petcd.client.tls import ClientTls, TlsError
@@ -258,14 +260,17 @@ class Session:
         timed: bool = True,
         channel: Channel | None = None,
     ) -> _Answer:
-        """One request and its answer.  `timed`: within the command timeout.  Raises ClientError."""
+        """Send a unary request and return the decoded response. Raises ClientError.
+
+        `timed` applies `--command-timeout`. Set `repeatable` if the request is safe to retry.
+        """
         way = self.channel if channel is None else channel
         timeout_s = self.timeout_s if timed else None
         return decode(answer, way.unary(path, request.encode(), timeout_s, repeatable=repeatable))
 
 
 def decode(answer: type[_Answer], body: bytes) -> _Answer:
-    """A message from a server.  Raises CommandError when it is none."""
+    """Decode a server's response. Raises CommandError if it is malformed."""
     try:
         return answer.decode(body)
     except DecodeError as error:

@@ -1,4 +1,4 @@
-"""`etcdctl version`, and the declaration of `help`, which the program itself carries out."""
+"""`etcdctl version`, and the declaration of `etcdctl help`, which `cli.etcdctl` implements."""
 
 from __future__ import annotations
 

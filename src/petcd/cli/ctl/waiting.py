@@ -1,10 +1,11 @@
-"""Commands that wait for their turn under a lease: `lock` and `elect`.
+"""Lease and signal handling for `etcdctl lock` and `etcdctl elect`.
 
-    main thread      lease -> bell -------------> print, or run a command -> bell -> revoke
-    others             '----> renew, queue up ------^      watch the key -----^
+    main thread     grant lease -> wait ---> print, or run a command -> wait -> revoke
+    other threads       '--> renew, acquire --^          watch the key ---^
 
-The main thread only waits for the bell, which a signal rings, too. So a signal ends any waiting,
-and interrupts nothing half-way: what is held is given back. A second one ends the program.
+The main thread blocks only on a wakeup pipe, to which both the other threads and signals write. A
+signal therefore ends any wait without interrupting an operation halfway, and the lock is released.
+A second signal terminates the process.
 """
 
 from __future__ import annotations
@@ -29,10 +30,10 @@ SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
 class Bell:
-    """Wakes the main thread. `is_interrupted`: by a signal.
+    """Wakes the main thread from another thread or on a signal. A signal sets `is_interrupted`.
 
-    It is a pipe, into which Python itself writes the numbers of signals: one that comes right
-    before the main thread waits is not missed.
+    The main thread waits on a pipe that is Python's signal wakeup descriptor, so a signal that
+    arrives just before the wait is not missed.
     """
 
     def __init__(self) -> None:
@@ -48,23 +49,23 @@ class Bell:
         self.stop_listening()
 
     def ring(self) -> None:
-        """Whoever waits, or will, goes on."""
+        """Wake the current or next call of `wait`."""
         os.write(self._rope, b"\0")
 
     def wait(self) -> None:
-        """Until it has rung."""
+        """Block until another thread wakes this one or a signal arrives."""
         if os.read(self._rung, 1) != b"\0":
             self.is_interrupted = True
 
     @staticmethod
     def stop_listening() -> None:
-        """Signals end the program again."""
+        """Restore the default handlers, so that SIGINT and SIGTERM terminate the process."""
         for one in SIGNALS:
             signal.signal(one, signal.SIG_DFL)
 
 
 class Ownership:
-    """Our turn for a name; `waiter` tells which key it hangs on."""
+    """Ownership of a lock, or leadership of an election, through the key of `waiter`."""
 
     def __init__(self, session: Session, waiter: Waiter, bell: Bell) -> None:
         self.waiter = waiter
@@ -72,11 +73,11 @@ class Ownership:
         self._bell = bell
 
     def hold(self) -> bool:
-        """Until a signal comes; False when the key is gone before, with its lease or without."""
+        """Block until a signal arrives (True) or until the key or its lease is lost (False)."""
         channel, key, ring = dedicated_channel(self._session), self.waiter.key, self._bell.ring
 
         def watch() -> None:
-            with suppress(ClientError):  # then the lease is left to tell
+            with suppress(ClientError):  # the lease renewal thread still detects expiry
                 watch_key(channel, key)
                 ring()
 
@@ -86,16 +87,18 @@ class Ownership:
 
 
 def ignore_signals() -> None:
-    """No signal ends the program, nor waits.  Programs that it starts do not inherit this."""
+    """Ignore SIGINT and SIGTERM. Unlike SIG_IGN, child processes do not inherit these handlers."""
     for one in SIGNALS:
         signal.signal(one, lambda *_: None)
 
 
 @contextmanager
 def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[Ownership]:
-    """Queue up for the first argument, with a lease of `ttl_s`; the block runs when it is our turn.
-    Afterwards, whatever happened, the lease is revoked and the key with it.  `lost` is the
-    complaint when that goes while we queue."""
+    """Acquire the lock or election named by the first argument, with a lease of `ttl_s` seconds.
+
+    The lease, and with it the key, is always revoked on exit. If the lease or key is lost while
+    waiting, raises CommandError with the message `lost`.
+    """
     channel = session.channel
     request = LeaseGrantRequest(TTL=ttl_s)
     lease_id = LeaseGrantResponse.decode(channel.unary(methods.LEASE_GRANT, request.encode())).ID
@@ -114,12 +117,15 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
         yield Ownership(session, waiter, bell)
     finally:
         bell.stop_listening()
-        channel.log = silent  # whoever still waits on it is left behind
+        channel.log = silent  # a thread may still be blocked on this channel
         _revoke(session, lease_id, ttl_s)
 
 
 def _start(work: Callable[[], None], bell: Bell) -> list[Exception | None]:
-    """Do it in a thread and ring. The list gets what it has raised, or None."""
+    """Run `work` in a thread, then wake the main thread.
+
+    The returned list receives the exception that `work` raised, or None on success.
+    """
     outcome: list[Exception | None] = []
 
     def run() -> None:
@@ -136,12 +142,12 @@ def _start(work: Callable[[], None], bell: Bell) -> list[Exception | None]:
 
 
 def dedicated_channel(session: Session) -> Channel:
-    """One that nobody else uses."""
+    """Open a channel for the exclusive use of one thread."""
     return session.open_channel(session.endpoint_texts)
 
 
 def _revoke(session: Session, lease_id: int, ttl_s: int) -> None:
-    """Also when the server is gone: then it ends by itself."""
+    """Revoke the lease. Failures are ignored, because the lease then expires after its TTL."""
     with suppress(ClientError):
         channel = dedicated_channel(session)
         channel.log = silent

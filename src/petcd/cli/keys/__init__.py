@@ -1,15 +1,16 @@
-"""The commands of `petcd` for keys: tree, dump, load, diff.
+"""The `petcd` subcommands that work on keys: tree, dump, load and diff.
 
 ```
-program                     finds the command, as etcdctl does
-table                       the commands, and the flags that all of them share
-tree  dump  load  diff      a command each
-nodes                       `dump` and `load` of API 2
-lines                       the lines of a dump: text and back, no file
-file                        a dump on its way to a file, and read again
-sources                     a side of `diff`, in the order of its keys
-snapshots  sorting          the keys of a saved snapshot, put into order
-cluster                     the calls that these commands make
-names  bar                  how keys and progress look
+program                     looks up and runs any subcommand of `petcd`
+table                       the command table and the shared connection flags
+tree  dump  load  diff      one command each
+nodes                       `dump` and `load` for the v2 API
+lines                       encodes and decodes the lines of a dump, without I/O
+file                        writes a dump atomically; reads and validates a dump
+etcdctl_json                converts the output of `etcdctl get -w json` to a dump
+sources                     the inputs of `diff`, in key order
+snapshots  sorting          reads the keys of a snapshot; external merge sort
+cluster                     the requests that these commands send
+names  bar                  formats keys and progress for display
 ```
 """

@@ -1,4 +1,4 @@
-"""Progress on stderr while somebody looks at it: nothing where that is no terminal."""
+"""Shows progress on stderr, but only if stderr is a terminal."""
 
 from __future__ import annotations
 
@@ -12,13 +12,14 @@ STDOUT: Final = 1
 STDERR: Final = 2
 PAUSE_S: Final = 0.2
 STEPS: Final = 1_000
-"""The clock is read once in so many steps."""
+"""`Bar.step` reads the clock only once per this many steps."""
 
 
 class Bar:
-    """A bar up to `total`; without one, the number of steps so far.
+    """A progress bar up to `total`, or a running count if `total` is 0.
 
-    `prints_lines`: the command prints lines meanwhile, between which a bar would be a nuisance.
+    Set `prints_lines` if the command prints results while it runs. The bar is then hidden if stdout
+    is a terminal, where the bar would mix with the results.
     """
 
     def __init__(
@@ -35,13 +36,13 @@ class Bar:
         self._steps = 0
 
     def step(self) -> None:
-        """One more."""
+        """Count one more item."""
         self._steps += 1
         if self._columns and not self._steps % STEPS:
             self.show(self._steps)
 
     def show(self, done: int) -> None:
-        """So many are done."""
+        """Show that `done` units are complete. Redraws at most once per `PAUSE_S`."""
         now = time.monotonic()
         if not self._columns or now < self._shown + PAUSE_S:
             return
@@ -52,6 +53,6 @@ class Bar:
             self._console.write_error(f"\r {done:,} {self._progress.unit} ".encode())
 
     def finish(self) -> None:
-        """Wipe the line, before what the command has to say."""
+        """Erase the progress line, so that the command can print its result."""
         if self._columns and self._shown > self._started:
             self._console.write_error(b"\r" + b" " * (self._columns - 1) + b"\r")

@@ -1,7 +1,7 @@
-"""The calls that the commands for keys make, each within `--command-timeout`.
+"""The requests that the key commands send. `--command-timeout` limits each request.
 
-Without the flag a cluster that has answered once gets more time: a busy etcd with a million keys
-needs seconds for a page, since it counts all keys behind it.
+If the flag is not set, the timeout is raised after the cluster's first response. A busy etcd with a
+million keys needs seconds to return one page, because it also counts all the keys after that page.
 """
 
 from __future__ import annotations
@@ -32,19 +32,20 @@ from petcd.wire.varint import read_varint
 
 T = TypeVar("T")
 BESIDES: Final = 4
-"""So many keys are read for one that is wanted, before they are read one by one."""
+"""`Cluster.existing` scans at most this many keys per requested key, then reads keys individually.
+"""
 LATER_TIMEOUT_S: Final = 60.0
-"""For each call behind the first."""
+"""Timeout of each request after the first, unless `--command-timeout` is set."""
 RENEWED_AT_ONCE: Final = 100
-"""So many renewals are sent before their answers are read."""
+"""Number of lease keepalive requests that are sent before their responses are read."""
 LEASE_EXISTS: Final = "etcdserver: lease already exists"
 
 
 class Cluster:
-    """What one side of a command is asked."""
+    """Reads and writes the keys and leases of one cluster."""
 
     def __init__(self, session: Session, channel: Channel | None = None) -> None:
-        """`channel`: not that of `--endpoints`. Raises CommandError, ClientError."""
+        """Connect through `channel`, or to `--endpoints`. Raises CommandError or ClientError."""
         self._channel = session.channel if channel is None else channel
         self._calls = Calls(self._channel, session.timeout_s)
         given = "command-timeout" in session.flags.given
@@ -53,7 +54,7 @@ class Cluster:
 
     @property
     def timeout_s(self) -> float:
-        """How long the next call may take."""
+        """The timeout of the next request, in seconds."""
         return self._calls.timeout_s
 
     def _ask(self, call: Call[T]) -> T:
@@ -62,26 +63,27 @@ class Cluster:
         return answer
 
     def children(self, prefix: bytes, **options: object) -> Children[bytes]:
-        """What lies directly below a prefix; options of `Listing`."""
+        """List the direct children of `prefix`. `options` are passed to `Listing`."""
         listing = Listing(self._view, prefix, **options)  # type: ignore[arg-type]
         while listing.call is not None:
             listing.received(self._ask(listing.call))
         return listing.children
 
     def count(self, prefix: bytes) -> Page[bytes]:
-        """`count` keys at `revision`, the newest."""
+        """Count the keys with `prefix`. The result has their `count` and the current `revision`."""
         return self._ask(kv.page(self._view, Get(prefix=prefix, count_only=True)))
 
     def has_between(self, first: bytes, last: bytes) -> bool:
-        """Whether there is a key from the first to the last."""
+        """Return whether any key exists from `first` to `last`, inclusive."""
         wanted = Get(start=first, end=last + b"\0", limit=1, keys_only=True)
         return len(self._ask(kv.page(self._view, wanted))) > 0
 
     def existing(self, keys: list[bytes]) -> dict[bytes, KeyValue[bytes]]:
-        """Those of the keys that exist.
+        """Return the current key-value pair of each key in `keys` that exists.
 
-        They are read as a range where little else lies between them, the rest one by one. Not in
-        a transaction: a member of etcd 3.5.1 dies of one that only reads and runs out of time.
+        Scans the range of `keys` while it contains few other keys, then reads the remaining keys
+        individually. A transaction is not used because etcd 3.5.1 crashes when a read-only
+        transaction times out.
         """
         wanted, last = set(keys), max(keys)
         found: dict[bytes, KeyValue[bytes]] = {}
@@ -94,7 +96,7 @@ class Cluster:
                 found |= {each.raw_key: each for each in page if each.raw_key in wanted}
                 wanted -= {key for key in wanted if page and key <= page[-1].raw_key}
                 seen += len(page)
-        except PermissionDenied:  # a user who may read these keys, but not what is between them
+        except PermissionDenied:  # the user may read these keys, but not the whole range
             pass
         if scan.call is not None:
             for key in wanted:
@@ -104,10 +106,10 @@ class Cluster:
         return found
 
     def pairs(self, prefix: bytes, revision: int) -> Iterator[Pair]:
-        """All keys with a prefix in order, as they were at a revision.
+        """Yield all key-value pairs with `prefix` at `revision`, in key order.
 
-        A stream, where servers have it, is one walk for them. Otherwise, or when it breaks, keys
-        come in pages. Raises ClientError.
+        Uses a range stream, which the server produces in a single pass. Falls back to pagination if
+        the server has no range streams or the stream fails. Raises ClientError.
         """
         last = b""
         try:
@@ -136,25 +138,25 @@ class Cluster:
             stream.send(message.encode(), last=True)
             while (answer := stream.receive(self.timeout_s)) is not None:
                 if answer:
-                    start = read_varint(answer, 1)[1]  # behind the tag of the only field
+                    start = read_varint(answer, 1)[1]  # skip the tag and length of the only field
                     pairs = read_range(answer[start:])[1]
                     yield [Pair(pair[0], pair[4], pair[5]) for pair in pairs]
         finally:
             stream.cancel()
 
     def transact(self, transaction: Txn) -> TransactionResult[bytes]:
-        """Raises ClientError."""
+        """Run a transaction. Raises ClientError."""
         return self._ask(txn.transaction(self._view, transaction))
 
     # -- leases ------------------------------------------------------------------------------------
 
     def lease(self, lease_id: int) -> Lease:
-        """What is left of a lease."""
+        """Return the granted and remaining TTL of a lease. `remaining` is -1 if it has expired."""
         found = self._ask(leases.status(self._view, lease_id))
         return Lease(lease_id, found.ttl, found.remaining_s) if found else Lease(lease_id, 0, -1)
 
     def grant(self, lease: Lease) -> None:
-        """Make a lease with this ID, unless there is one."""
+        """Grant a lease with the ID and TTL of `lease`, unless that ID already exists."""
         try:
             self._ask(leases.grant(max(lease.granted, 1), lease.id))
         except FailedPrecondition as error:
@@ -162,7 +164,7 @@ class Cluster:
                 raise
 
     def renew(self, lease_ids: Iterable[int]) -> list[int]:
-        """Start their time afresh. Returns those that have ended."""
+        """Renew the leases to their full TTL. Return the IDs of the leases that have expired."""
         ended: list[int] = []
         rest = iter(lease_ids)
         stream = self._channel.stream(

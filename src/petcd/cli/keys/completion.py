@@ -1,4 +1,4 @@
-"""`petcd completion`."""
+"""`petcd completion`: prints a shell completion script for `petcd`."""
 
 from __future__ import annotations
 

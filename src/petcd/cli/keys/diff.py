@@ -1,4 +1,4 @@
-"""`petcd diff`: what two clusters, dumps or snapshots do not have in common."""
+"""`petcd diff`: compares the keys and values of two clusters, dumps or snapshots."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def run(session: Session) -> None:
 
 
 def _compare(session: Session, left: Side, right: Side) -> bool:
-    """Print how they differ; whether they do."""
+    """Print the differences between two sides, and return whether there are any."""
     console, flags = session.console, session.flags
     bar = Bar(console, prints_lines=not flags.boolean("quiet"))
     counts = [0, 0, 0]

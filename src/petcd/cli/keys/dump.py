@@ -1,4 +1,4 @@
-"""`petcd dump`: keys as JSON lines, all of one revision."""
+"""`petcd dump`: exports keys as JSON Lines, all read at the same revision."""
 
 from __future__ import annotations
 
@@ -55,12 +55,12 @@ def _lines(session: Session) -> Iterator[Line]:
 
 
 def now() -> str:
-    """The time for the head of a dump."""
+    """Return the current UTC time, formatted for the header of a dump."""
     return datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
 
 
 def dumped_pairs(session: Session, prefix: bytes) -> Iterator[Line]:
-    """The lines of a dump of API 3, each lease before the first key that has it."""
+    """Yield the lines of a v3 dump. Each lease precedes the first key that is attached to it."""
     cluster = Cluster(session)
     counted = cluster.count(prefix)
     bar = Bar(session.console, counted.count)

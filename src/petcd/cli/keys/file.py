@@ -1,8 +1,8 @@
-"""A dump on its way to a file, whole or not there; and a dump that is read, checked first.
+"""Writes dump files atomically, and validates dump files before they are used.
 
-Dumps are read twice: `Dump` goes over all lines before anybody acts on one. What comes from a pipe
-is kept in a temporary file for that. Byte-order marks, UTF-16, CRLF, empty lines and a last line
-without an end are read as what they mean.
+A dump is read twice: `Dump` validates every line before the caller acts on any line. Input from a
+pipe is therefore copied to a temporary file. The reader accepts byte-order marks, UTF-16, CRLF,
+empty lines and a missing final newline.
 """
 
 from __future__ import annotations
@@ -20,22 +20,23 @@ from petcd.cli.special_files import is_stream
 from petcd.storage.files import sync_directory
 
 DAMAGED_SHOWN: Final = 10
-"""Damaged lines that are named; more are counted."""
+"""Maximum number of invalid lines that an error lists. Further invalid lines are only counted."""
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
 class NoDump(Exception):
-    """A file that cannot be used; the text says why, and names the lines."""
+    """The file is not a usable dump. The message gives the cause and the line numbers."""
 
 
 class NewFile:
-    """Written beside `path`, which appears with `finish`. For `with`, which cleans up.
+    """A context manager that writes a temporary file, which `finish` moves to `path`.
 
-    What goes to a device or a pipe is written there at once.
+    The temporary file is in the directory of `path`, and is deleted on exit. If `path` is a device
+    or a pipe, it is written directly.
     """
 
     def __init__(self, path: str, replaces: bool) -> None:
-        """`replaces`: also when there is a file already. Raises OSError."""
+        """Open the file. Raises OSError, also if `path` exists and `replaces` is False."""
         self._path = path
         self._replaces = replaces
         self._part = ""
@@ -52,7 +53,11 @@ class NewFile:
             raise FileExistsError(17, "file exists", self._path)
 
     def finish(self) -> None:
-        """Put the file in its place. Raises OSError, FileExistsError when one came meanwhile."""
+        """Sync the file and move it to its final path.
+
+        Raises OSError. The error is FileExistsError if the path was created in the meantime and may
+        not be replaced.
+        """
         self.file.flush()
         if not self._part:
             return
@@ -64,7 +69,7 @@ class NewFile:
         sync_directory(os.path.dirname(self._path))
 
     def _link(self) -> None:
-        """Unlike `replace` it never takes the place of a file, but not all file systems have it."""
+        """Hard-link the file, which never overwrites. Rename it if links are not supported."""
         try:
             os.link(self._part, self._path)
         except FileExistsError:
@@ -84,15 +89,15 @@ class NewFile:
 
 
 class Dump:
-    """A dump whose every line makes sense.
+    """A dump in which every line has been validated.
 
-    `head` is its first line, `leases` those that its keys may have. `keys` counts them, `size` is
-    in bytes, `is_sorted` tells whether each key stands behind those before it; they lie between
-    `first` and `last`.
+    `head` is the header line, and `leases` holds the lease lines by ID. `keys` is the number of
+    keys, and `size` is the file size in bytes. `is_sorted` is True if the keys are strictly
+    ascending. `first` and `last` are the smallest and largest key.
     """
 
     def __init__(self, file: BinaryIO, name: str) -> None:
-        """Raises NoDump, OSError."""
+        """Validate `file`, which errors refer to as `name`. Raises NoDump or OSError."""
         self._file = seekable(file)
         self.name = name
         self.head = Head(3, 0, "")
@@ -104,23 +109,23 @@ class Dump:
         self.size = self._file.tell()
 
     def close(self) -> None:
-        """Give the file back."""
+        """Close the file."""
         self._file.close()
 
     @property
     def position(self) -> int:
-        """How many bytes the walk through the lines has read."""
+        """The number of bytes that the current iteration has read."""
         return self._file.tell()
 
     def entries(self) -> Iterator[tuple[int, Pair | Node]]:
-        """The keys with the numbers of their lines."""
+        """Yield each key-value pair or v2 node with its line number."""
         for number, text in self._texts():
             line = read(text, self.head.api)
             if isinstance(line, Pair | Node):
                 yield number, line
 
     def _texts(self) -> Iterator[tuple[int, str | bytes]]:
-        """Lines that are not empty, numbered from 1."""
+        """Yield each non-empty line with its line number, counted from 1."""
         self._file.seek(0)
         start = self._file.read(3)
         self._file.seek(3 if start == codecs.BOM_UTF8 else 0)
@@ -166,7 +171,7 @@ class Dump:
             raise NoDump(f'{text}, append the line {{"end":true}}')
 
     def _note(self, line: Line, first: bool) -> None:
-        """Take in one line. Raises Damaged."""
+        """Check one line against the preceding lines, and record it. Raises Damaged."""
         if isinstance(line, Head) != first:
             raise Damaged("the head of a dump is missing" if first else "another head")
         if isinstance(line, Head):
@@ -189,7 +194,7 @@ def seekable(file: BinaryIO) -> BinaryIO:
 
 
 def _from_utf_16(file: BinaryIO) -> Iterator[str]:
-    """The file is read on with each line, so that its position tells how far this is."""
+    """Yield the lines of a UTF-16 file. Reads in chunks, so the file position shows progress."""
     decode = codecs.getincrementaldecoder("utf-16")("replace").decode
     rest = ""
     while piece := file.read(1 << 16):

@@ -1,14 +1,15 @@
-"""The lines of a dump, each a JSON object.
+"""The dump format: one JSON object per line.
 
 ```
-{"dump":1,"api":3,"revision":4711,"time":"2026-01-31T12:00:00Z"}       first: format and revision
-{"lease":"694d7ab1c2d3e4f5","granted":60,"remaining":41}               before the keys that have it
+{"dump":1,"api":3,"revision":4711,"time":"2026-01-31T12:00:00Z"}    header: format and revision
+{"lease":"694d7ab1c2d3e4f5","granted":60,"remaining":41}            precedes the lease's keys
 {"key":"/jobs/7","value":"here","lease":"694d7ab1c2d3e4f5"}
-{"key":{"base64":"/wA="},"value":""}                                   bytes that are no UTF-8
-{"end":true}                                                           last: nothing is cut off
+{"key":{"base64":"/wA="},"value":""}                                bytes that are not UTF-8
+{"end":true}                                                        marks a complete dump
 ```
 
-Of API 2 there are nodes, a directory before what is in it. `ttl` are the seconds that were left:
+A v2 dump contains nodes, with each directory before its children. `ttl` is the remaining time in
+seconds:
 
 ```
 {"dump":1,"api":2,"revision":4711,"time":"2026-01-31T12:00:00Z"}
@@ -17,7 +18,7 @@ Of API 2 there are nodes, a directory before what is in it. `ttl` are the second
 {"end":true}
 ```
 
-A field that the format does not have is an error, for a misspelled one would be lost in silence.
+An unknown field is an error, because a misspelled field would otherwise be dropped silently.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ FORMAT: Final = 1
 
 
 class Head(NamedTuple):
-    """The first line. `revision` is the store's, of API 2 its index."""
+    """The header line. `revision` is the store's revision, or its index for the v2 API."""
 
     api: int
     revision: int
@@ -38,7 +39,7 @@ class Head(NamedTuple):
 
 
 class Lease(NamedTuple):
-    """`granted` and `remaining` are seconds; the lease had ended when `remaining` is below 0."""
+    """A lease, with TTLs in seconds. A negative `remaining` means that the lease had expired."""
 
     id: int
     granted: int
@@ -46,7 +47,7 @@ class Lease(NamedTuple):
 
 
 class Pair(NamedTuple):
-    """A key of API 3; `lease` 0: none."""
+    """A v3 key-value pair. `lease` is 0 if the key has no lease."""
 
     key: bytes
     value: bytes
@@ -54,7 +55,7 @@ class Pair(NamedTuple):
 
 
 class Node(NamedTuple):
-    """A node of API 2; a directory has no value. `ttl` 0: for ever."""
+    """A v2 node. `value` is None for a directory, and `ttl` is 0 if the node never expires."""
 
     key: str
     value: str | None
@@ -62,7 +63,7 @@ class Node(NamedTuple):
 
 
 class End(NamedTuple):
-    """The last line."""
+    """The end marker, whose absence shows that a dump is truncated."""
 
 
 Line = Head | Lease | Pair | Node | End
@@ -71,14 +72,14 @@ _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
 class Damaged(ValueError):
-    """A line that says nothing; the text tells why."""
+    """A line of a dump is invalid. The message gives the cause."""
 
 
 # -- writing ---------------------------------------------------------------------------------------
 
 
 def written(line: Line) -> bytes:
-    """A line, with its end."""
+    """Encode a line, including its newline."""
     return _dumps(_fields(line)).encode() + b"\n"
 
 
@@ -108,7 +109,7 @@ def _text(data: bytes) -> str | dict[str, str]:
 
 
 def read(text: str | bytes, api: int) -> Line:
-    """What a line of a dump of `api` says. Raises Damaged."""
+    """Parse one line of a dump for API version `api`. Raises Damaged."""
     try:
         fields = json.loads(text if isinstance(text, str) else text.decode())
     except UnicodeDecodeError:
@@ -124,7 +125,7 @@ def read(text: str | bytes, api: int) -> Line:
 
 
 def _line(fields: dict[str, Any], api: int) -> Line:
-    """Takes out the fields that it knows."""
+    """Build a line from `fields`, removing each field that is recognized."""
     if "key" in fields:
         return _pair(fields) if api == 3 else _node(fields)
     if "lease" in fields and api == 3:

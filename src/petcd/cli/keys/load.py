@@ -1,13 +1,14 @@
-"""`petcd load`: the keys of a dump, written into a cluster.
+"""`petcd load`: writes the keys of a dump to a cluster.
 
-```
-all lines are checked -> batches of keys, each one transaction:
-    put them if there is no key from the first to the last, else
-    read them, choose (`--existing`), put what is left if nothing moved
-```
+The whole dump is validated first. The keys are then written in batches, one transaction each:
 
-Keys that are there as the dump has them count as done, so that the same command can be repeated
-after whatever has ended it.
+1. Put the batch, on condition that its key range is empty.
+
+2. If the range is not empty, read the existing keys and apply `--existing`. Put the selected keys
+   on condition that none has changed since the read, and retry otherwise.
+
+A key that already matches the dump counts as loaded. The command is therefore idempotent, and can
+be run again after any interruption.
 """
 
 from __future__ import annotations
@@ -35,23 +36,23 @@ from petcd.go_text.units import SECOND, DurationFault, parse_duration
 
 EXISTING: Final = ("keep", "replace", "fail")
 BATCH_BYTES: Final = 1 << 20
-"""A transaction is sent when it is so large; servers take 1.5 MiB."""
+"""Size limit of one transaction. By default, servers accept requests of up to 1.5 MiB."""
 RENEWALS: Final = 3
-"""How often a lease is renewed in its time, while the load goes on."""
+"""Number of times per TTL that leases are renewed during a load."""
 
 
 class Conflict(Exception):
-    """A key is there with another value, and may not be."""
+    """A key exists with a different value or lease, and `--existing` is "fail"."""
 
 
 class Counts:
-    """What became of the keys."""
+    """Counts the keys of a load by outcome."""
 
     def __init__(self) -> None:
         self.new = self.replaced = self.same = self.kept = self.ended = self.leases = 0
 
     def told(self, dry_run: bool) -> str:
-        """A line for people."""
+        """Return a one-line summary of the counts."""
         facts = [
             *(f"{self.new} new", f"{self.replaced} replaced", f"{self.same} there already"),
             f"{self.kept} kept as they were",
@@ -63,12 +64,12 @@ class Counts:
 
 
 class Loader:
-    """Puts batches of pairs. `dry_run` only looks and counts."""
+    """Writes batches of key-value pairs. With `dry_run`, it only reads and counts."""
 
     def __init__(self, cluster: Cluster, dump: Dump, existing: str, *, dry_run: bool) -> None:
         self.counts = Counts()
         self.lost_leases = 0
-        """Leases that ended before the load did, with the keys that they had by then."""
+        """Number of leases that expired during the load, deleting the keys loaded until then."""
         self._cluster = cluster
         self._dump = dump
         self._existing = existing
@@ -76,10 +77,10 @@ class Loader:
         self._leases: dict[int, int] = {}
         self._renew_at = 0.0
         self._meets_none = True
-        """Whether the last keys were all new; then the next are likely to be."""
+        """Whether all keys of the last batch were new, so the next batch probably is new too."""
 
     def put(self, batch: dict[bytes, Pair]) -> None:
-        """All of them, or what `existing` leaves. Raises Conflict, ClientError."""
+        """Write the keys in `batch` that `--existing` selects. Raises Conflict or ClientError."""
         wanted = list(batch.values())
         if self._meets_none and not self.dry_run and self._put_where_none_is(wanted):
             return
@@ -99,24 +100,24 @@ class Loader:
                 return
 
     def _put_where_none_is(self, wanted: list[Pair]) -> bool:
-        """Put them if there is no key from the first to the last: one comparison for all."""
+        """Put the keys if their range is empty, with one comparison. Return whether it was."""
         first, last = min(wanted).key, max(wanted).key
         when = [Key(start=first, end=last + b"\0").create_revision == 0]
         try:
             self._meets_none = self._put(wanted, when)
-        except PermissionDenied:  # a user who may read these keys, but not what is between them
+        except PermissionDenied:  # the user may read these keys, but not the whole range
             self._meets_none = False
         self.counts.new += len(wanted) * self._meets_none
         return self._meets_none
 
     def _put(self, wanted: list[Pair], when: list[Comparison]) -> bool:
-        """Whether the conditions held, so that it happened."""
+        """Put the keys if the comparisons in `when` hold. Return whether they held."""
         self._grant(wanted)
         puts = [Put(pair.key, pair.value, lease=pair.lease or None) for pair in wanted]
         return self._cluster.transact(Txn(when, puts)).succeeded
 
     def _choose(self, wanted: list[Pair], found: list[KeyValue[bytes] | None]) -> dict[bytes, int]:
-        """The keys to put, with the revisions that they have now; the others are counted."""
+        """Return the keys to write with their current revisions, and count the skipped keys."""
         chosen: dict[bytes, int] = {}
         counts = self.counts
         for pair, there in zip(wanted, found, strict=True):
@@ -136,7 +137,7 @@ class Loader:
         return chosen
 
     def _grant(self, wanted: list[Pair]) -> None:
-        """Have their leases made, and the others live on, however long the making takes."""
+        """Grant the leases of `wanted`, renewing earlier leases when due, as grants can be slow."""
         for pair in wanted:
             if self._leases and time.monotonic() >= self._renew_at:
                 self.renew()
@@ -148,7 +149,7 @@ class Loader:
         self.counts.leases = len(self._leases)
 
     def renew(self) -> None:
-        """Give all leases of this load their whole time."""
+        """Renew all leases of this load to their full TTL."""
         if self._leases and not self.dry_run:
             for lease_id in self._cluster.renew(self._leases):
                 self._leases.pop(lease_id, None)
@@ -160,14 +161,14 @@ class Loader:
 
 
 class Batches:
-    """The pairs of a dump in batches. `next_line` is the first whose key is not done."""
+    """Splits a dump into batches. `next_line` is the first line that is not yet loaded."""
 
     def __init__(self, dump: Dump, *, ops_max: int, first_line: int) -> None:
         self._dump = dump
         self._ops_max = max(ops_max, 1)
         self.next_line = first_line
         self.ended = 0
-        """Pairs that were left out, because their lease had ended when they were dumped."""
+        """Number of keys skipped because their lease had expired when the dump was taken."""
 
     def __iter__(self) -> Iterator[dict[bytes, Pair]]:
         batch: dict[bytes, Pair] = {}
@@ -179,7 +180,7 @@ class Batches:
             if pair.lease and leases[pair.lease].remaining < 0:
                 self.ended += 1
                 continue
-            more = 3 * len(pair.key) + len(pair.value)  # compared, put and perhaps read
+            more = 3 * len(pair.key) + len(pair.value)  # a key is compared, put and maybe read
             full = len(batch) == self._ops_max or size + more > BATCH_BYTES
             if batch and (full or pair.key in batch):
                 yield batch
@@ -258,7 +259,7 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
 
 
 def _may_meet_keys(cluster: Cluster, dump: Dump) -> bool:
-    """False where no key can be in the way."""
+    """Return False if the cluster is known to have no keys in the dump's key range."""
     try:
         return dump.keys > 0 and cluster.has_between(dump.first, dump.last)
     except PermissionDenied:
@@ -266,7 +267,7 @@ def _may_meet_keys(cluster: Cluster, dump: Dump) -> bool:
 
 
 def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
-    """Raises CommandError, which says how to go on, and Conflict."""
+    """Load all batches. Raises Conflict, or a CommandError that explains how to resume."""
     flags = session.flags
     batches = Batches(
         dump, ops_max=flags.integer("max-txn-ops"), first_line=flags.integer("from-line")
@@ -283,7 +284,7 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         if loader.dry_run:
             raise CommandError(INTERRUPTED, f"{why}\nnothing was written") from None
         text = f"{why}\n{loader.counts.told(False)}\nThe same command goes on where this ended"
-        if not dump.leases:  # keys that are done may end before it does
+        if not dump.leases:  # loaded keys with a lease could expire before the load resumes
             text += f"; with --from-line {batches.next_line} it does so at once"
         raise CommandError(INTERRUPTED, f"{text}.") from None
     bar.finish()

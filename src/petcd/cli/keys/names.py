@@ -1,4 +1,4 @@
-"""Keys and values as people read them: what cannot be printed is quoted."""
+"""Formats keys and values for display, quoting them if they are not printable."""
 
 from __future__ import annotations
 
@@ -6,17 +6,17 @@ from petcd.client.codecs import to_text
 from petcd.go_text.quoting import quote
 
 VALUE_CHARS = 200
-"""Of longer values the beginning is shown."""
+"""Values longer than this many bytes are truncated for display."""
 
 
 def shown(key: bytes) -> str:
-    """The key itself, or a string literal in which control characters and odd bytes are escaped."""
+    """Return the key as text, or as an escaped string literal if it is not printable UTF-8."""
     text = to_text(key)
     return text if text.isprintable() else quote(text)
 
 
 def shown_value(value: bytes) -> str:
-    """The value, or how it begins."""
+    """Format a value like a key. A long value is truncated, and its size is appended."""
     if len(value) <= VALUE_CHARS:
         return shown(value)
     return f"{shown(value[:VALUE_CHARS])}... {len(value)} bytes"

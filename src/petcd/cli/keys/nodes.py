@@ -1,7 +1,7 @@
-"""`petcd dump --api 2` and the loading of such a dump: nodes of API 2 with their directories.
+"""`petcd dump --api 2`, and `petcd load` for v2 dumps, which contain directories and files.
 
-The tree comes in one answer, which is the only way to see all of it at one index. Hidden nodes,
-whose names begin with `_`, are in no listing and so in no dump.
+The whole tree is read in one request, which is the only way to read it at a single index. Hidden
+nodes, whose names start with `_`, are not listed by the v2 API and so are not dumped.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from petcd.client.v2.keys import Node as Found
 
 NOT_FOUND: Final = 100
 OTHERS_WROTE: Final = (102, 105)
-"""Errors of nodes that are directories now, or exist."""
+"""The v2 errors "Not a file" and "Key already exists", which indicate a concurrent write."""
 FAILURES_MAX: Final = 3
-"""So often a node is tried when endpoints fail while it is written."""
+"""Maximum number of attempts to write a node when endpoints fail."""
 
 
 @contextmanager
 def open_keys(session: Session) -> Iterator[Keys]:
-    """The keys API at `--endpoints`. Raises CommandError."""
+    """Open a v2 keys API client for `--endpoints`. Raises CommandError."""
     parsed = [session.parsed(text) for text in session.endpoint_texts]
     tls = session.tls_for(parsed, "http/1.1")
     user = session.credentials
@@ -50,7 +50,7 @@ def _url(text: str, tls: bool) -> str:
 
 
 def dumped_nodes(session: Session, directory: str, time_now: str) -> Iterator[Line]:
-    """The lines of a dump of API 2. Raises CommandError."""
+    """Yield the lines of a v2 dump of `directory`. Raises CommandError."""
     until = time.monotonic() + session.timeout_s
     try:
         with open_keys(session) as keys:
@@ -63,7 +63,7 @@ def dumped_nodes(session: Session, directory: str, time_now: str) -> Iterator[Li
 
 
 def _below(top: Found) -> Iterator[Node]:
-    """A node and, if it is a directory, what is in it; without the root."""
+    """Yield `top` and its descendants depth-first, omitting the root directory."""
     rest = [top]
     while rest:
         node = rest.pop()
@@ -73,7 +73,7 @@ def _below(top: Found) -> Iterator[Node]:
 
 
 def load_nodes(session: Session, dump: Dump, existing: str) -> None:
-    """Write what is missing, and what `existing` allows. Raises CommandError."""
+    """Write the missing nodes, and handle conflicts as `existing` says. Raises CommandError."""
     with open_keys(session) as keys:
         _load(session, keys, dump, existing)
 
@@ -109,8 +109,7 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
 
 
 def _there(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:
-    """The nodes that the cluster has, from one on downwards: values of files, None for
-    directories."""
+    """Read `top` and its descendants. Map each key to its value, or to None for a directory."""
     try:
         root = keys.get(top, time.monotonic() + timeout_s, True, False, True).node
     except KeysError as error:
@@ -123,7 +122,7 @@ def _there(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:
 def _write(
     keys: Keys, node: Node, there: dict[str, str | None], existing: str, timeout_s: float
 ) -> str:
-    """Write a node unless others have done so since it was read; what became of it."""
+    """Write a node and return the outcome. After a concurrent write, reread and decide again."""
     failures = 0
     while (what := _fate(node, there, existing)) in ("new", "replaced"):
         until = time.monotonic() + timeout_s
@@ -134,7 +133,7 @@ def _write(
         except KeysError as error:
             if error.code not in OTHERS_WROTE:
                 raise
-        except EndpointFailure:  # it may be written; the next call goes to another endpoint
+        except EndpointFailure:  # the write may have succeeded; the next call uses another endpoint
             failures += 1
             if failures == FAILURES_MAX:
                 raise
@@ -144,7 +143,7 @@ def _write(
 
 
 def _fate(node: Node, there: dict[str, str | None], existing: str) -> str:
-    """What becomes of a node of the dump. Directories that are there stay, with what they hold."""
+    """Return the planned outcome for a node. An existing directory is never replaced."""
     if node.key not in there:
         return "new"
     if node.value == there[node.key]:
@@ -154,7 +153,7 @@ def _fate(node: Node, there: dict[str, str | None], existing: str) -> str:
 
 
 def _refuse_conflicts(dump: Dump, there: dict[str, str | None], existing: str) -> None:
-    """Raises CommandError if the nodes cannot all become what `existing` says."""
+    """Raise CommandError if any node has a conflict that `existing` cannot resolve."""
     for number, node in dump.entries():
         assert isinstance(node, Node), node
         file = next((above for above in _above(node.key) if there.get(above) is not None), None)
@@ -171,6 +170,6 @@ def _refuse_conflicts(dump: Dump, there: dict[str, str | None], existing: str) -
 
 
 def _above(key: str) -> Iterator[str]:
-    """The directories that a node is in, without the root."""
+    """Yield the ancestor directories of `key`, omitting the root."""
     while key := key.rpartition("/")[0]:
         yield key

@@ -1,8 +1,8 @@
-"""The keys of a saved snapshot, in order, without a database made of it.
+"""Reads the current keys of a snapshot file in key order, without restoring the snapshot.
 
-The file has the whole history in order of time. Of each key the last row counts, and a tombstone
-means that there is none. What API 2 of petcd writes for its directories is left out, as servers do:
-its notes stand in the file in the same order.
+A snapshot contains the whole key history in revision order. The last row of each key wins, and a
+tombstone means that the key is deleted. Like the server, this module hides the keys that petcd's v2
+API writes for directories. The v2 notes that identify those keys are also stored in revision order.
 """
 
 from __future__ import annotations
@@ -23,8 +23,10 @@ _LEASE_BYTES: Final = 8
 
 
 def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[Pair]]:
-    """The revision of the last change, and the pairs with a prefix. Raises BoltDamaged,
-    DecodeError, OSError."""
+    """Return the revision of the last change, and the key-value pairs with `prefix`.
+
+    Raises BoltDamaged, DecodeError or OSError.
+    """
     last = [0]
     rows = sorted_rows(_rows(file, prefix, last))
     first = list(islice(rows, 1))  # reads the whole file
@@ -38,7 +40,7 @@ def _pairs(rows: Iterable[Row]) -> Iterator[Pair]:
 
 
 def _rows(file: BoltFile, prefix: bytes, last: list[int]) -> Iterator[Row]:
-    """`last` gets the revision of the last row."""
+    """Yield the history of the keys with `prefix`. Stores the latest revision in `last[0]`."""
     notes = _notes(file)
     noted, hidden = next(notes)
     for rows in file.scan_chunks(KEY_BUCKET):
@@ -58,7 +60,7 @@ def _rows(file: BoltFile, prefix: bytes, last: list[int]) -> Iterator[Row]:
 
 
 def _notes(file: BoltFile) -> Iterator[tuple[int, list[bytes]]]:
-    """Revisions of API 2, and the keys that each may have put; then one that never comes."""
+    """Yield the revision of each v2 write with the keys it may have put, then a sentinel."""
     for rows in file.scan_chunks(BUCKET):
         for row, data in rows:
             yield int.from_bytes(row, "big"), Note.decode(data).keys_put()

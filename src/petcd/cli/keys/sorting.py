@@ -1,8 +1,8 @@
-"""Rows in any order, sorted by key with a bounded amount of memory.
+"""External merge sort: sorts rows by key with bounded memory.
 
-    rows -> runs of some megabytes, each sorted, in a temporary file -> merged
+    rows -> sorted runs of up to RUN_BYTES in temporary files -> merge
 
-Of several rows with one key the last counts.
+If several rows have the same key, the last row wins.
 """
 
 from __future__ import annotations
@@ -14,16 +14,16 @@ from struct import Struct
 from typing import BinaryIO, Final
 
 RUN_BYTES: Final = 32 << 20
-"""A run is written when it holds so much."""
+"""A run is written to a temporary file when it reaches this size."""
 ROW_BYTES: Final = 200
-"""What a row costs in memory beside its bytes."""
+"""Estimated memory overhead of a row, in addition to its key and value."""
 _LENGTHS: Final = Struct(">II")
 
 Row = tuple[bytes, bytes]
 
 
 def sorted_rows(rows: Iterable[Row], run_bytes: int = RUN_BYTES) -> Iterator[Row]:
-    """The rows in the order of their keys, each key once. Raises OSError."""
+    """Yield the rows in key order, with the last value of each key. Raises OSError."""
     runs: list[BinaryIO] = []
     run: dict[bytes, bytes] = {}
     size = 0

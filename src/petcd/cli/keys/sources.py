@@ -1,4 +1,4 @@
-"""A side of `petcd diff`: a cluster, a dump or a snapshot, its pairs in the order of their keys."""
+"""The inputs of `petcd diff`: a cluster, a dump or a snapshot, each read in key order."""
 
 from __future__ import annotations
 
@@ -23,8 +23,11 @@ _FILE: Final = b"f"
 
 
 class Side(NamedTuple):
-    """`api` 3, or 2 for a dump of API 2, whose directories count as keys with a value of their
-    own."""
+    """One input of a comparison.
+
+    `api` is 2 for a v2 dump and 3 otherwise. A v2 directory is represented as a key with a marker
+    value.
+    """
 
     name: str
     revision: int
@@ -33,9 +36,9 @@ class Side(NamedTuple):
 
 
 def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> Side:
-    """What an argument names: a file that is there, or else a cluster. `files` closes what is open.
+    """Open `text` as a file if that file exists, and as a list of endpoints otherwise.
 
-    Raises NoDump, ClientError, CommandError, OSError.
+    Opened resources are added to `files`. Raises NoDump, ClientError, CommandError or OSError.
     """
     if os.path.exists(text):
         file = files.enter_context(open(text, "rb"))  # noqa: SIM115
@@ -83,7 +86,7 @@ def _as_pair(entry: Pair | Node) -> Pair:
 
 
 class Difference(NamedTuple):
-    """A key that is on one side only, where the other's value is None, or has two values."""
+    """A key whose values differ. The value is None on a side that does not have the key."""
 
     key: bytes
     left: bytes | None
@@ -93,7 +96,7 @@ class Difference(NamedTuple):
 def differences(
     left: Iterator[Pair], right: Iterator[Pair], seen: Callable[[], None] = lambda: None
 ) -> Iterator[Difference]:
-    """Walk two sides in step. `seen` is called for each key."""
+    """Merge two sorted inputs and yield their differences. Calls `seen` once for each key."""
     one, other = next(left, None), next(right, None)
     while one is not None or other is not None:
         seen()

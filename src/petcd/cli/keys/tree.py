@@ -1,7 +1,8 @@
-"""`petcd tree`: keys as the folders that their separators make.
+"""`petcd tree`: shows keys as a tree of folders, split at a separator.
 
-Without `--sizes` nothing is read but what is shown: folders are counted by their member and left
-out. With it all keys are read once, in order, and each adds to the folders it lies in.
+Without `--sizes`, the command reads only the keys that it shows: the member counts the keys in each
+folder without returning them. With `--sizes`, the command reads all keys once, in order, and adds
+the size of each key to the folders that contain it.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ from petcd.go_text.units import format_size
 
 
 class Branch:
-    """A key or a folder. `size` are the bytes of its keys and values, where they were read."""
+    """A key or a folder. `size` is the total bytes of its keys and values, if they were read."""
 
     __slots__ = ("below", "count", "is_folder", "raw_key", "size")
 
@@ -38,7 +39,7 @@ Below = Callable[[Branch], Sequence[Branch]]
 
 
 class Printer:
-    """Draws a tree line by line. `below` gives what of a folder is to be shown."""
+    """Prints a tree line by line. `below` returns the children of a folder that are shown."""
 
     def __init__(self, session: Session, below: Below, depth_max: int) -> None:
         self._line = session.console.line
@@ -47,7 +48,7 @@ class Printer:
         self._sizes = session.flags.boolean("sizes")
 
     def root(self, root: Branch) -> None:
-        """The whole tree."""
+        """Print the whole tree."""
         self._line(self._described(shown(root.raw_key) if root.raw_key else "(all keys)", root))
         self._children(root, "", 1)
 
@@ -106,9 +107,10 @@ def grow(
     limit: int,
     seen: Callable[[], None] = lambda: None,
 ) -> None:
-    """Hang pairs, which come in order, into a tree, and add up what the folders hold.
+    """Build the tree under `root` from sorted `pairs`, summing each folder's count and size.
 
-    What is deeper than `depth_max`, or behind `limit` children of one folder, is only added up.
+    Keys deeper than `depth_max`, or beyond the first `limit` children of a folder, add to the
+    totals but get no node. 0 disables either limit.
     """
     path = [root]
     for pair in pairs:

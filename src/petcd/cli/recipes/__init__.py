@@ -1,12 +1,12 @@
-"""The commands of `petcd` for recipes: queue, topic, register.
+"""The `petcd` subcommands that are built on the client's recipes: queue, topic and register.
 
 ```
-queue  topic        a command each, with commands below
-register            services, with checks
-worker              has jobs of a queue done, by a command or by printing them
-checks              whether a service is well
-cluster             the client that they use
+queue  topic        one command group each
+register            registers services while their health checks pass
+worker              processes jobs by running a command or by printing them
+checks              the health checks of `register`
+cluster             creates the client and validates common arguments
 ```
 
-What a queue or a topic promises, and how it lies in the store: `petcd.client.aio.recipes`.
+`petcd.client.aio.recipes` documents the guarantees and key layout of queues and topics.
 """

@@ -1,4 +1,4 @@
-"""The client of the recipes' commands, from etcdctl's flags."""
+"""Creates the client for the recipe commands, and validates their common arguments."""
 
 from __future__ import annotations
 
@@ -14,18 +14,19 @@ from petcd.client.requests.view import View
 
 
 class SessionClient(Client[bytes]):
-    """Goes the way to the cluster that etcdctl's flags describe."""
+    """A client that connects with the endpoints, TLS settings and credentials of a session."""
 
     def __init__(self, session: Session) -> None:
-        """Raises CommandError, ClientError."""
+        """Open a channel to the session's endpoints. Raises CommandError or ClientError."""
         channel = session.open_channel(session.endpoint_texts, "")
         self._begin(channel, View(BYTES, b""), session.timeout_s)
 
 
 def open_client(session: Session, prefix: str) -> Client[bytes]:
-    """A client of a cluster that has answered: recipes wait for one, however long that takes.
+    """Return a client, after checking that the cluster responds to a read of `prefix`.
 
-    `prefix` are keys that the command will read. Raises CommandError, ClientError.
+    Recipes retry indefinitely, so without this check a wrong endpoint would hang the command.
+    `prefix` must cover keys that the command reads anyway. Raises CommandError or ClientError.
     """
     try:
         client = SessionClient(session)
@@ -40,14 +41,14 @@ def open_client(session: Session, prefix: str) -> Client[bytes]:
 
 
 def name_of(session: Session, what: str) -> str:
-    """The first argument. Raises CommandError when it is missing."""
+    """Return the first argument, the name of a `what`. Raises CommandError if it is missing."""
     if not session.args or not session.args[0]:
         raise CommandError(BAD_ARGUMENTS, f"the name of the {what} is missing")
     return session.args[0]
 
 
 def seconds(session: Session, name: str) -> int:
-    """A flag's time in whole seconds, at least one. Raises CommandError."""
+    """Return a duration flag in whole seconds. Raises CommandError if it is less than 1s."""
     value = int(session.flags.seconds(name))
     if value < 1:
         raise CommandError(BAD_ARGUMENTS, f"--{name} must be at least 1s")
@@ -55,7 +56,7 @@ def seconds(session: Session, name: str) -> int:
 
 
 def limit(session: Session, name: str) -> int:
-    """A flag's number, at least one. Raises CommandError."""
+    """Return an integer flag. Raises CommandError if it is less than 1."""
     value = session.flags.integer(name)
     if value < 1:
         raise CommandError(BAD_ARGUMENTS, f"--{name} must be at least 1")
@@ -63,7 +64,7 @@ def limit(session: Session, name: str) -> int:
 
 
 def values(session: Session) -> Iterator[bytes]:
-    """The arguments behind the name, or the lines of stdin; empty lines are left out."""
+    """Yield the arguments after the name or, if there are none, the non-empty lines of stdin."""
     if session.args[1:]:
         yield from map(os.fsencode, session.args[1:])
         return

@@ -1,4 +1,4 @@
-"""`petcd queue`: jobs for workers on any machines, from a shell."""
+"""`petcd queue`: pushes, processes and inspects the jobs of a distributed work queue."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`petcd topic`: messages that every subscriber gets, from a shell."""
+"""`petcd topic`: publish/subscribe messaging and consumer groups."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""Has jobs done: a command gets each on its stdin, and its exit code says whether it is done.
+"""Processes jobs by running a command with each job on its stdin. Exit code 0 completes the job.
 
-Without a command a job is done when it is printed. What is under way when a signal comes, or when
-nobody takes the output, is given back.
+Without a command, a job is complete once it is printed. The current job is requeued if a signal
+arrives or if stdout is closed.
 """
 
 from __future__ import annotations
@@ -29,13 +29,13 @@ FLAGS = (
 
 
 def check_command(command: Sequence[str]) -> None:
-    """Before a job is taken for it. Raises CommandError when there is no such program."""
+    """Raise CommandError if the executable does not exist. Call this before taking a job."""
     if command and shutil.which(command[0]) is None:
         raise CommandError(BAD_ARGUMENTS, f"{command[0]}: no such command")
 
 
 def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
-    """One job, or with `--each` all that come. Raises CommandError, ClientError."""
+    """Process one job, or all jobs with `--each`. Raises CommandError or ClientError."""
     flags = session.flags
     is_endless = flags.boolean("each")
     while True:
@@ -62,7 +62,7 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
             session.console.line(job.value)
             session.console.flush()
     except BaseException:
-        with suppress(ClientError):  # it comes back by itself then
+        with suppress(ClientError):  # the job is then redelivered when its lease expires
             job.again()
         raise
     if not job.done():
@@ -70,7 +70,10 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
 
 
 def _run(command: Sequence[str], job: Job[bytes]) -> None:
-    """Raises Failed. A signal to us ends the command, too, before the job is given back."""
+    """Run `command` on the job. Raises Failed.
+
+    If a signal interrupts the worker, the command is terminated before the job is requeued.
+    """
     env = {**os.environ, "PETCD_ATTEMPT": str(job.attempts), "PETCD_TOKEN": str(job.token)}
     with subprocess.Popen(command, stdin=subprocess.PIPE, env=env) as process:
         try:
