@@ -32,10 +32,10 @@ from petcd.version import PETCD_VERSION
 Texts = Iterator[tuple[str, str]]  # each command with its --help output
 
 PROGRAMS = {
-    "etcd": "start a member of an etcd cluster, a proxy or a gateway",
-    "etcdctl": "read, write and look after an etcd cluster",
-    "etcdutl": "look after etcd's files while no member uses them",
-    "petcd": "etcd's commands under one name, and some of its own",
+    "etcd": "start an etcd member, proxy or gateway",
+    "etcdctl": "command-line client for an etcd cluster",
+    "etcdutl": "offline maintenance of etcd data directories and snapshots",
+    "petcd": "run etcd, and manage clusters and their keys",
 }
 HEADING = re.compile(r"^([A-Za-z][\w ]*):\n", re.MULTILINE)
 COLUMNS = re.compile(r"(\S+(?: \S+)*?)(?<!\.) {2,}(\S.*)")

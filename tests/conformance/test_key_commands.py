@@ -25,7 +25,7 @@ def test_keys_go_to_the_real_etcd_and_back(
             client.put(f"jobs/{number % 3}/{number}", str(number), lease=number % 2 and lease)
         client.put(b"\xff", b"\x00\xfe")
     dump = command(ours, "dump")[1].encode()
-    for told in ("loaded: 301 new", "loaded: 0 new, 0 replaced, 301 there already"):
+    for told in ("loaded: 301 new", "loaded: 0 new, 0 replaced, 301 unchanged"):
         assert command(real, "load", "-", stdin=dump)[1].startswith(told)
     assert command(real, "diff", ours, real) == (0, "")
     assert command(real, "tree")[1] == command(ours, "tree")[1]
@@ -36,7 +36,7 @@ def test_keys_go_to_the_real_etcd_and_back(
         client.put("jobs/0/0", "changed")
     assert command(real, "load", "-", stdin=dump)[0] == 1
     assert command(real, "load", "--existing=replace", "-", stdin=dump)[1].startswith(
-        "loaded: 0 new, 1 replaced, 300 there already"
+        "loaded: 0 new, 1 replaced, 300 unchanged"
     )
     nodes = b'{"dump":1,"api":2,"revision":1,"time":""}\n{"key":"/a","dir":true}\n'
     nodes += b'{"key":"/a/b","value":"1"}\n{"end":true}\n'

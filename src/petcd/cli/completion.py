@@ -84,7 +84,7 @@ def bash(program: str, root: Group) -> str:
     """Return a bash script that does not need the bash-completion package."""
     found, name = list(places(root)), _name_of(program)
     lines = [
-        f"# {program} completion for bash: source this, or put it into /etc/bash_completion.d/",
+        f"# {program} completion for bash: source this file, or copy it to /etc/bash_completion.d/",
         f"{name}() {{",
         '  local cur="${COMP_WORDS[COMP_CWORD]}" word place="" words=""',
         *_finding(found, "${COMP_WORDS[@]:1:COMP_CWORD-1}"),
@@ -106,7 +106,7 @@ def zsh(program: str, root: Group) -> str:
     found, name = list(places(root)), _name_of(program)
     lines = [
         f"#compdef {program}",
-        f"# {program} completion for zsh: source this, or put it into $fpath as {name}",
+        f"# {program} completion for zsh: source this file, or copy it to $fpath as {name}",
         f"{name}() {{",
         '  local word place=""',
         "  local -a choices",
@@ -137,7 +137,7 @@ def fish(program: str, root: Group) -> str:
     """Return a completion script for fish."""
     found, name = list(places(root)), f"_{_name_of(program)}_place"
     lines = [
-        f"# {program} completion for fish: put it into ~/.config/fish/completions/{program}.fish",
+        f"# {program} completion for fish: save this as ~/.config/fish/completions/{program}.fish",
         f"function {name}",
         '    set -l place ""',
         "    for word in (commandline -opc)[2..-1]",
@@ -160,7 +160,7 @@ def fish(program: str, root: Group) -> str:
 def powershell(program: str, root: Group) -> str:
     """Return a completion script for PowerShell."""
     lines = [
-        f"# {program} completion for PowerShell: add it to the file that $PROFILE names",
+        f"# {program} completion for PowerShell: append this to your $PROFILE file",
         f"Register-ArgumentCompleter -Native -CommandName '{program}' -ScriptBlock {{",
         "    param($wordToComplete, $commandAst, $cursorPosition)",
         "    $places = @{",

@@ -68,7 +68,10 @@ def _teller(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[str, Any]], N
 
     def tell(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         if isinstance(context.get("exception"), MemoryError):
-            log.warn("out of memory, one task was dropped", what=context.get("message", ""))
+            log.warn(
+                "out of memory; a task was aborted",
+                what=context.get("message", ""),
+            )
         else:
             loop.default_exception_handler(context)
 

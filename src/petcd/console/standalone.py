@@ -44,7 +44,7 @@ MESSAGE_BYTES_MAX: Final = 16 << 20
 DIAL_TIMEOUT_S: Final = 3.0
 FAILURE_WAIT_S: Final = 1.0
 STOP_GRACE_S: Final = 0.2
-NO_KEY: Final = "this page was opened without its key: use the address that petcd console printed"
+NO_KEY: Final = "the access key is missing or wrong; open the URL that petcd console printed"
 
 
 class Standalone:

@@ -91,7 +91,7 @@ def test_what_was_dumped_is_loaded(command: Run, client, tmp_path: Path) -> None
     assert content(client) == before
     assert client.get("a").lease == lease.id
     assert client.leases.status(lease.id).ttl == 100
-    assert "0 new, 0 replaced, 2 there already" in command("load", path)[1]
+    assert "0 new, 0 replaced, 2 unchanged" in command("load", path)[1]
 
 
 @pytest.mark.parametrize(
@@ -160,7 +160,7 @@ def test_a_damaged_dump_writes_nothing(command: Run, client) -> None:
     client.delete("a")
     code, _, err = command("load", "-", stdin=dump)
     assert (code, content(client)) == (1, {})
-    assert "line 3: it has no value" in err and "nothing was written" in err
+    assert "line 3: the value is missing" in err and "nothing was written" in err
 
 
 def test_keys_of_a_lease_that_had_ended_do_not_come_back(command: Run, client) -> None:
@@ -168,7 +168,7 @@ def test_keys_of_a_lease_that_had_ended_do_not_come_back(command: Run, client) -
         b'{"dump":1,"api":3,"revision":9,"time":""}\n{"lease":"7","granted":0,"remaining":-1}\n'
         b'{"key":"a","value":"1","lease":"7"}\n{"key":"b","value":"1"}\n{"end":true}\n'
     )
-    assert "1 left out" in command("load", "-", stdin=lines)[1]
+    assert "1 skipped" in command("load", "-", stdin=lines)[1]
     assert list(content(client)) == [b"b"]
 
 
@@ -190,7 +190,7 @@ def test_keys_whose_lease_ends_during_a_load_are_reported(
     monkeypatch.setattr(load, "RENEWALS", 1e9)
     code, _, err = command("load", "--max-txn-ops=1", "-", stdin=lines)
     assert (code, list(content(client))) == (1, [b"b"])
-    assert "1 leases ended meanwhile" in err
+    assert "1 lease(s) expired during the load" in err
     assert command("load", "-", stdin=lines)[1].startswith("loaded: 1 new")
     assert client.get("a").lease == client.get("b").lease == 7
 
@@ -279,7 +279,7 @@ def test_a_dump_is_compared_as_it_comes_from_a_pipe(command: Run, client, tmp_pa
     command("dump", str(dump))
     for data, code, told in (
         (dump.read_bytes(), 0, ""),
-        (b"\0" * 9, 2, "a snapshot has to be a file"),
+        (b"\0" * 9, 2, "a snapshot cannot be read from a pipe"),
     ):
         reading, writing = os.pipe()
         with open(writing, "wb") as end:

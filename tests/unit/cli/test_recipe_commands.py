@@ -37,7 +37,7 @@ def test_jobs_are_pushed_listed_and_pulled_by_priority(command: Run) -> None:
     assert command("queue", "pull", "mails") == (0, "to eve\n", "")
     words = ("queue", "pull", "--wait=1ms", "mails")
     assert command(*words, "--each") == (0, "to ann\nto bob\n", "")
-    assert command(*words) == (1, "", "Error: no job came in time\n")
+    assert command(*words) == (1, "", "Error: timed out waiting for a job\n")
 
 
 def test_a_job_is_done_when_its_command_says_so(command: Run, tmp_path) -> None:
@@ -55,7 +55,7 @@ def test_a_job_that_fails_too_often_is_dead_until_it_is_revived(command: Run) ->
     command("queue", "push", "mails", "to ann")
     words = ("queue", "pull", "--each", "--attempts=2", "--wait=1ms", "mails", "--", "false")
     code, _, err = command(*words)
-    assert (code, err) == (0, "exit status 1; others can have the job\n" * 2)
+    assert (code, err) == (0, "exit status 1; the job can be redelivered\n" * 2)
     assert command("queue", "list", "mails")[1] == "5   dead    to ann\n"
     assert command("queue", "revive", "mails")[1] == "1\n"
     assert command("queue", "list", "mails")[1] == "5   waiting to ann\n"
@@ -82,13 +82,16 @@ def test_a_job_that_was_done_too_late_is_reported() -> None:
     out, err = io.BytesIO(), io.BytesIO()
     work(Session(flags, (), {}, Console(io.BytesIO(), out, err)), LateQueue(), [])
     assert out.getvalue() == b"to ann\n"
-    assert err.getvalue() == b"the job was done too late; others can have the job\n"
+    assert err.getvalue() == (
+        b"the job finished after this worker's claim on it had expired; "
+        b"the job can be redelivered\n"
+    )
 
 
 def test_no_job_is_taken_for_a_command_that_does_not_exist(command: Run, petcd_server) -> None:
     command("queue", "push", "mails", "to ann")
     code, _, err = command("queue", "pull", "--each", "mails", "--", "no-such-program")
-    assert (code, err) == (128, "Error: no-such-program: no such command\n")
+    assert (code, err) == (128, "Error: no-such-program: command not found\n")
     with petcd.Client(petcd_server.endpoint) as client:
         assert client.range(prefix="mails/jobs/")[0].version == 1
 
@@ -97,7 +100,7 @@ def test_a_full_queue_says_how_many_jobs_it_took(command: Run) -> None:
     code, _, err = command("queue", "push", "--max-jobs=2", "mails", "a", "b", "c")
     assert code == 1
     assert "2 jobs wait already" in err
-    assert err.endswith("; 2 jobs before it were pushed\n")
+    assert err.endswith("; 2 earlier job(s) were pushed\n")
 
 
 def test_messages_come_to_subscribers_from_a_position_on(command: Run) -> None:
@@ -132,7 +135,7 @@ def test_members_of_a_group_share_messages(command: Run) -> None:
         (("queue", "push", "--max-age=1ms", "mails", "a"), "--max-age must be at least 1s"),
         (("queue", "pull", "--ttl=0s", "mails"), "--ttl must be at least 1s"),
         (("queue", "pull", "--attempts=0", "mails"), "--attempts must be at least 1"),
-        (("topic", "pull", "prices"), "the name of the group is missing"),
+        (("topic", "pull", "prices"), "the name of the consumer group is missing"),
     ],
 )
 def test_mistakes_are_told_in_a_line(command: Run, words: tuple[str, ...], complaint: str) -> None:

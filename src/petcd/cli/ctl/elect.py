@@ -57,11 +57,11 @@ ELECT = Command(
     "elect [options] <name> [proposal]",
     run,
     """
-Waits until it leads the election <name>, prints the key and the proposal, and leads until Ctrl-C or
-SIGTERM.  With -l it only prints who leads, now and after each change.""",
+Campaigns in the election <name>. Once elected, prints the leader key and the proposal, and remains
+the leader until Ctrl-C or SIGTERM. With --listen, only prints the leader and each change.""",
     (
-        ("% elect scheduler $(hostname)", "lead, or wait to"),
-        ("% elect -l scheduler", "see who leads"),
+        ("% elect scheduler $(hostname)", "campaign with the host name as the proposal"),
+        ("% elect -l scheduler", "observe the election"),
     ),
-    (Flag("listen", BOOL, False, "only show who leads", "l"),),
+    (Flag("listen", BOOL, False, "observe the election without campaigning", "l"),),
 )

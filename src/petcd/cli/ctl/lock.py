@@ -58,17 +58,18 @@ LOCK = Command(
     "lock [options] <name> [-- command [args]]",
     run,
     """
-Waits until nobody else has the lock <name>, prints the key that stands for it, and holds it until
-Ctrl-C or SIGTERM.
+Acquires the lock <name>, waiting if another client holds it. Then prints the key that represents
+the lock, and holds the lock until Ctrl-C or SIGTERM.
 
-With a command the lock is held while it runs; it finds ETCD_LOCK_KEY and ETCD_LOCK_REV in its
-environment.  Its exit code is ours.  ETCD_LOCK_REV grows from holder to holder: a service that
-remembers the highest one can refuse those who have lost the lock without noticing.
+With a command, holds the lock while the command runs and exits with the command's exit code. The
+command's environment contains ETCD_LOCK_KEY and ETCD_LOCK_REV. ETCD_LOCK_REV is a fencing token
+that increases with each holder: a service that remembers the highest token can reject requests
+from a client that has lost the lock without noticing.
 
-Whoever is gone without a word loses the lock after --ttl seconds.""",
+If the holder crashes or is disconnected, the lock is released after --ttl seconds.""",
     (
-        ("% lock backup", "hold it until Ctrl-C"),
-        ("% lock backup -- make -C /srv backup", "while a command runs"),
+        ("% lock backup", "hold the lock until Ctrl-C"),
+        ("% lock backup -- make -C /srv backup", "hold the lock while a command runs"),
     ),
-    (Flag("ttl", INT, 10, "seconds after which a lost holder's lock is free"),),
+    (Flag("ttl", INT, 10, "TTL of the lock's lease, in seconds"),),
 )

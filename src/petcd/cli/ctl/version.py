@@ -28,5 +28,5 @@ HELP = Command(
     "help [command]",
     _never,
     "",
-    (("% help lease grant", "the same as: etcdctl lease grant --help"),),
+    (("% help lease grant", "equivalent to etcdctl lease grant --help"),),
 )

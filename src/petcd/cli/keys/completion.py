@@ -17,5 +17,5 @@ COMPLETION = Command(
     "completion <bash|zsh|fish|powershell>",
     run,
     DESCRIPTION,
-    (("% completion bash > /etc/bash_completion.d/petcd", "for everybody who uses bash"),),
+    (("% completion bash > /etc/bash_completion.d/petcd", "enable completion for all bash users"),),
 )

@@ -24,13 +24,14 @@ TROUBLE: Final = 2
 
 def run(session: Session) -> None:
     if len(session.args) != 2:
-        raise CommandError(TROUBLE, "diff takes two sides: clusters, dumps or snapshots")
+        raise CommandError(TROUBLE, "diff takes two arguments: clusters, dumps or snapshots")
     try:
         with ExitStack() as files:
             prefix = os.fsencode(session.flags.string("prefix"))
             left, right = [open_side(session, text, prefix, files) for text in session.args]
             if left.api != right.api:
-                raise NoDump(f"{left.name} is of API {left.api}, {right.name} of API {right.api}")
+                names = [f"{side.name} (v{side.api} API)" for side in (left, right)]
+                raise NoDump(f"cannot compare {names[0]} with {names[1]}")
             found = _compare(session, left, right)
     except CommandError as error:
         raise CommandError(TROUBLE, str(error)) from None
@@ -74,20 +75,21 @@ DIFF = Command(
     "diff [options] <left> <right>",
     run,
     """
-Compares the keys and values of two sides.  Each is a cluster (HOST:PORT or a URL, several with
-commas between), a file of `petcd dump`, or a snapshot of `etcdctl snapshot save`.
+Compares the keys and values of <left> and <right>. Each is a cluster (comma-separated HOST:PORT
+addresses or URLs), a file from `petcd dump` or `etcdctl get -w json`, or a snapshot from
+`etcdctl snapshot save`. Each differing key is printed with a marker:
 
-    - only left        + only right        ! another value
+    - only in <left>        + only in <right>        ! different value
 
-The exit code is 0 when they are equal, 1 when they differ, and 2 when that cannot be told.
+The exit code is 0 if the sides are equal, 1 if they differ, and 2 if the comparison fails.
 Revisions and leases are not compared.""",
     (
-        ("% diff 10.0.0.1:2379 10.0.0.9:2379", "two clusters"),
-        ("% diff --prefix /app/ monday.jsonl backup.db", "a dump and a snapshot"),
+        ("% diff 10.0.0.1:2379 10.0.0.9:2379", "compare two clusters"),
+        ("% diff --prefix /app/ monday.jsonl backup.db", "compare a dump with a snapshot"),
     ),
     (
-        Flag("prefix", STRING, "", "compare only keys that begin so"),
-        Flag("values", BOOL, False, "show the values, too"),
-        Flag("quiet", BOOL, False, "print nothing, the exit code tells", "q"),
+        Flag("prefix", STRING, "", "compare only the keys with this prefix"),
+        Flag("values", BOOL, False, "also print the values of differing keys"),
+        Flag("quiet", BOOL, False, "print nothing; report the result only in the exit code", "q"),
     ),
 )

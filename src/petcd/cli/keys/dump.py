@@ -16,12 +16,12 @@ from petcd.cli.keys.file import NewFile
 from petcd.cli.keys.lines import End, Head, Line, Node, Pair, written
 from petcd.cli.special_files import is_stdout
 
-API = Flag("api", UINT, 3, "3, or 2 for the nodes of API 2")
+API = Flag("api", UINT, 3, "API version of the keys to export: 3 or 2")
 
 
 def run(session: Session) -> None:
     if len(session.args) > 1:
-        raise CommandError(BAD_ARGUMENTS, "dump takes one file, or none for standard output")
+        raise CommandError(BAD_ARGUMENTS, "dump takes at most one file argument")
     path = session.args[0] if session.args else "-"
     if path == "-":
         for line in _lines(session):
@@ -36,11 +36,13 @@ def run(session: Session) -> None:
                 revision = line.revision if isinstance(line, Head) else revision
             new.finish()
     except FileExistsError:
-        raise CommandError(IO_ERROR, f"{path} exists; --overwrite replaces it") from None
+        raise CommandError(
+            IO_ERROR, f"{path} already exists; pass --overwrite to replace it"
+        ) from None
     except OSError as error:
         raise CommandError(IO_ERROR, f"{path}: {error.strerror or error}") from None
-    say = session.console.error_line if is_stdout(path) else session.console.line
-    say(f"{keys} keys of revision {revision} saved at {path}")
+    report = session.console.error_line if is_stdout(path) else session.console.line
+    report(f"saved {keys} keys at revision {revision} to {path}")
 
 
 def _lines(session: Session) -> Iterator[Line]:
@@ -50,7 +52,7 @@ def _lines(session: Session) -> Iterator[Line]:
 
         return dumped_nodes(session, os.fsdecode(prefix), now())
     if api != 3:
-        raise CommandError(BAD_ARGUMENTS, f"--api {api}: there are 2 and 3")
+        raise CommandError(BAD_ARGUMENTS, f"invalid --api {api}: expected 2 or 3")
     return dumped_pairs(session, prefix)
 
 
@@ -80,18 +82,18 @@ DUMP = Command(
     "dump [options] [file]",
     run,
     """
-Writes keys, values and their leases as lines of JSON, all as they were at one revision, for
-`petcd load`, `petcd diff` and other programs.  A file appears when it is whole, and replaces
-another one only with --overwrite.
+Exports keys, values and leases as JSON Lines, for `petcd load`, `petcd diff` and other tools. All
+keys are read at the same revision. Without a file, the dump goes to standard output. A file is
+created atomically, and an existing file is replaced only with --overwrite.
 
-With --api 2 it writes the nodes of API 2, with directories and the seconds that they have left.""",
+With --api 2, exports the v2 keys and directories with their remaining TTLs.""",
     (
-        ("% dump monday.jsonl", "everything in a file"),
-        ("% dump --prefix /app/ | gzip > app.jsonl.gz", "what begins so, on standard output"),
+        ("% dump monday.jsonl", "export all keys to a file"),
+        ("% dump --prefix /app/ | gzip > app.jsonl.gz", "export a prefix to standard output"),
     ),
     (
         API,
-        Flag("prefix", STRING, "", "only keys that begin so; with --api 2 a directory"),
-        Flag("overwrite", BOOL, False, "replace a file that is there"),
+        Flag("prefix", STRING, "", "export only the keys with this prefix (--api 2: directory)"),
+        Flag("overwrite", BOOL, False, "replace the output file if it exists"),
     ),
 )

@@ -145,11 +145,12 @@ class Dump:
             try:
                 line = read(text, self.head.api)
                 if behind_end:
-                    raise Damaged("it stands behind the end of the dump")
+                    raise Damaged("unexpected line after the end marker")
                 self._note(line, first)
             except Damaged as error:
                 if first:
-                    raise NoDump(f"{self.name} is no dump: line {number}: {error}") from None
+                    text = f"{self.name} is not a dump or the output of `etcdctl get -w json`"
+                    raise NoDump(f"{text}: line {number}: {error}") from None
                 more += 1
                 if more <= DAMAGED_SHOWN:
                     complaints.append(f"line {number}: {error}")
@@ -165,15 +166,15 @@ class Dump:
         if more > DAMAGED_SHOWN:
             complaints.append(f"and {more - DAMAGED_SHOWN} more")
         if complaints:
-            raise NoDump(f"{self.name} is damaged:\n  " + "\n  ".join(complaints))
+            raise NoDump(f"{self.name} has invalid lines:\n  " + "\n  ".join(complaints))
         if not isinstance(line, End):
-            text = f"{self.name} is cut off behind line {number}; if that is all you want of it"
+            text = f"{self.name} is truncated after line {number}; to use the partial dump anyway"
             raise NoDump(f'{text}, append the line {{"end":true}}')
 
     def _note(self, line: Line, first: bool) -> None:
         """Check one line against the preceding lines, and record it. Raises Damaged."""
         if isinstance(line, Head) != first:
-            raise Damaged("the head of a dump is missing" if first else "another head")
+            raise Damaged("the header line is missing" if first else "duplicate header line")
         if isinstance(line, Head):
             self.head = line
         elif isinstance(line, Lease):
@@ -181,7 +182,7 @@ class Dump:
         elif not isinstance(line, End):
             self.keys += 1
             if isinstance(line, Pair) and line.lease and line.lease not in self.leases:
-                raise Damaged(f"lease {line.lease:x} is in no line before")
+                raise Damaged(f"lease {line.lease:x} is not defined on an earlier line")
 
 
 def seekable(file: BinaryIO) -> BinaryIO:

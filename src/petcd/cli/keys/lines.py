@@ -113,9 +113,9 @@ def read(text: str | bytes, api: int) -> Line:
     try:
         fields = json.loads(text if isinstance(text, str) else text.decode())
     except UnicodeDecodeError:
-        raise Damaged("not UTF-8") from None
+        raise Damaged("not valid UTF-8") from None
     except (ValueError, RecursionError) as error:
-        raise Damaged(f"not JSON: {error}") from None
+        raise Damaged(f"not valid JSON: {error}") from None
     if not isinstance(fields, dict):
         raise Damaged("not a JSON object")
     line = _line(fields, api)
@@ -135,30 +135,30 @@ def _line(fields: dict[str, Any], api: int) -> Line:
         return End()
     if "dump" in fields:
         return _head(fields)
-    raise Damaged("it has no key")
+    raise Damaged("the key is missing")
 
 
 def _head(fields: dict[str, Any]) -> Head:
     number = _whole(fields, "dump")
     if number != FORMAT:
-        raise Damaged(f"format {number}, this petcd reads format {FORMAT}")
+        raise Damaged(f"unsupported dump format {number}; this petcd reads format {FORMAT}")
     head = Head(_whole(fields, "api"), _whole(fields, "revision"), _string(fields, "time"))
     if head.api not in (2, 3):
-        raise Damaged(f"API {head.api}: there are 2 and 3")
+        raise Damaged(f"unsupported API version {head.api}; expected 2 or 3")
     return head
 
 
 def _pair(fields: dict[str, Any]) -> Pair:
     key, value = _bytes(fields, "key"), _bytes(fields, "value")
     if not key:
-        raise Damaged("an empty key")
+        raise Damaged("the key is empty")
     return Pair(key, value, _lease_id(fields) if "lease" in fields else 0)
 
 
 def _node(fields: dict[str, Any]) -> Node:
     key, ttl = _string(fields, "key"), _whole(fields, "ttl") if "ttl" in fields else 0
     if not key.startswith("/") or key == "/":
-        raise Damaged(f"key {key!r:.60} is no path of API 2")
+        raise Damaged(f"key {key!r:.60} is not a valid v2 path")
     if fields.pop("dir", False) is True:
         return Node(key, None, ttl)
     return Node(key, _string(fields, "value"), ttl)
@@ -171,25 +171,26 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes:
         try:
             return b64decode(found["base64"], validate=True)
         except ValueError:
-            raise Damaged(f"the {name} is no base64") from None
+            raise Damaged(f"the {name} is not valid base64") from None
     return _string(fields, name).encode()
 
 
 def _string(fields: dict[str, Any], name: str) -> str:
     found = fields.pop(name, None)
     if not isinstance(found, str):
-        raise Damaged(f"it has no {name}" if found is None else f"the {name} is no text")
+        raise Damaged(f"the {name} is missing" if found is None else f"the {name} is not a string")
     try:
         found.encode()
     except UnicodeEncodeError:
-        raise Damaged(f"the {name} has half a character; other bytes go as base64") from None
+        advice = 'encode non-UTF-8 data as {"base64": "..."}'
+        raise Damaged(f"the {name} contains an unpaired surrogate; {advice}") from None
     return found
 
 
 def _whole(fields: dict[str, Any], name: str, lowest: int = 0) -> int:
     found = fields.pop(name, None)
     if type(found) is not int or not lowest <= found < 1 << 63:
-        raise Damaged(f"{name} is no whole number from {lowest}")
+        raise Damaged(f"{name} must be an integer of at least {lowest}")
     return found
 
 
@@ -200,5 +201,5 @@ def _lease_id(fields: dict[str, Any]) -> int:
     except ValueError:
         found = 0
     if not 0 < found < 1 << 63:
-        raise Damaged(f"lease {text!r:.40} is no hexadecimal ID")
+        raise Damaged(f"lease {text!r:.40} is not a hexadecimal lease ID")
     return found

@@ -54,11 +54,11 @@ class Counts:
     def told(self, dry_run: bool) -> str:
         """Return a one-line summary of the counts."""
         facts = [
-            *(f"{self.new} new", f"{self.replaced} replaced", f"{self.same} there already"),
-            f"{self.kept} kept as they were",
+            *(f"{self.new} new", f"{self.replaced} replaced", f"{self.same} unchanged"),
+            f"{self.kept} kept",
         ]
         if self.ended:
-            facts.append(f"{self.ended} left out, for their lease had ended")
+            facts.append(f"{self.ended} skipped because their lease had expired")
         facts.append(f"{self.leases} leases")
         return ("would load: " if dry_run else "loaded: ") + ", ".join(facts)
 
@@ -126,7 +126,7 @@ class Loader:
             elif there is not None and self._existing == "keep":
                 counts.kept += 1
             elif there is not None and self._existing == "fail":
-                raise Conflict(f"{shown(pair.key)} exists with another value or lease")
+                raise Conflict(f"{shown(pair.key)} already exists with a different value or lease")
             else:
                 chosen[pair.key] = there.revision if there is not None else 0
                 if self.dry_run:
@@ -195,9 +195,9 @@ class Batches:
 def run(session: Session) -> None:
     existing = session.flags.string("existing")
     if len(session.args) != 1:
-        raise CommandError(BAD_ARGUMENTS, "load takes one file, - for standard input")
+        raise CommandError(BAD_ARGUMENTS, "load takes one file argument (- for standard input)")
     if existing not in EXISTING:
-        text = f"--existing {existing}: it is one of {', '.join(EXISTING)}"
+        text = f"invalid --existing {existing!r}: expected one of {', '.join(EXISTING)}"
         raise CommandError(BAD_ARGUMENTS, text)
     path, leased_keys = session.args[0], _leased_keys(session.flags.string("leased-keys"))
     with ExitStack() as files:
@@ -244,7 +244,7 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
         try:
             _put_all(session, dump, Loader(cluster, dump, existing, dry_run=True))
         except Conflict as error:
-            text = f"{error}; nothing was written; --existing=keep or replace decides"
+            text = f"{error}; nothing was written; pass --existing=keep or --existing=replace"
             raise CommandError(ERROR, text) from None
     loader = Loader(cluster, dump, existing, dry_run=dry_run)
     try:
@@ -253,8 +253,11 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
     except Conflict as error:
         raise CommandError(ERROR, f"{error}\n{loader.counts.told(dry_run)}") from None
     if loader.lost_leases:
-        text = f"{loader.counts.told(dry_run)}\n{loader.lost_leases} leases ended meanwhile, and "
-        raise CommandError(ERROR, f"{text}their keys with them; the same command loads these again")
+        raise CommandError(
+            ERROR,
+            f"{loader.lost_leases} lease(s) expired during the load, which deleted their keys; "
+            f"run the command again to load those keys\n{loader.counts.told(dry_run)}",
+        )
     session.console.line(loader.counts.told(dry_run))
 
 
@@ -283,9 +286,9 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         why = str(error) or "interrupted"
         if loader.dry_run:
             raise CommandError(INTERRUPTED, f"{why}\nnothing was written") from None
-        text = f"{why}\n{loader.counts.told(False)}\nThe same command goes on where this ended"
+        text = f"{why}\n{loader.counts.told(False)}\nRun the command again to resume"
         if not dump.leases:  # loaded keys with a lease could expire before the load resumes
-            text += f"; with --from-line {batches.next_line} it does so at once"
+            text += f"; add --from-line {batches.next_line} to skip the keys already loaded"
         raise CommandError(INTERRUPTED, f"{text}.") from None
     bar.finish()
 

@@ -80,7 +80,7 @@ def load_nodes(session: Session, dump: Dump, existing: str) -> None:
 
 def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
     flags = session.flags
-    counts = dict.fromkeys(("new", "replaced", "there already", "kept as they were"), 0)
+    counts = dict.fromkeys(("new", "replaced", "unchanged", "kept"), 0)
     bar = Bar(session.console, dump.size, BYTES)
     number = 0
     try:
@@ -93,16 +93,17 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
             what = _fate(node, there, existing)
             if what in ("new", "replaced") and not flags.boolean("dry-run"):
                 what = _write(keys, node, there, existing, session.timeout_s)
-                if what == "kept as they were" and existing != "keep":
+                if what == "kept" and existing != "keep":
                     bar.finish()
-                    text = f"line {number}: {node.key} was written by others meanwhile"
-                    raise CommandError(ERROR, f"{text}; repeat the command to go on")
+                    text = f"line {number}: {node.key} was modified concurrently"
+                    raise CommandError(ERROR, f"{text}; run the command again to resume")
             counts[what] += 1
             bar.show(dump.position)
     except (V2Failure, KeyboardInterrupt) as error:
         bar.finish()
-        text = f"{str(error) or 'interrupted'}\nThe same command goes on where this ended; "
-        raise CommandError(ERROR, f"{text}with --from-line {number} at once.") from None
+        text = f"{str(error) or 'interrupted'}\nRun the command again to resume; "
+        text += f"add --from-line {number} to skip the keys already loaded."
+        raise CommandError(ERROR, text) from None
     bar.finish()
     told = ", ".join(f"{count} {what}" for what, count in counts.items())
     session.console.line(f"{'would load' if flags.boolean('dry-run') else 'loaded'}: {told}")
@@ -147,9 +148,9 @@ def _fate(node: Node, there: dict[str, str | None], existing: str) -> str:
     if node.key not in there:
         return "new"
     if node.value == there[node.key]:
-        return "there already"
+        return "unchanged"
     is_file = node.value is not None and there[node.key] is not None
-    return "replaced" if existing == "replace" and is_file else "kept as they were"
+    return "replaced" if existing == "replace" and is_file else "kept"
 
 
 def _refuse_conflicts(dump: Dump, there: dict[str, str | None], existing: str) -> None:
@@ -158,15 +159,16 @@ def _refuse_conflicts(dump: Dump, there: dict[str, str | None], existing: str) -
         assert isinstance(node, Node), node
         file = next((above for above in _above(node.key) if there.get(above) is not None), None)
         if file is not None:
-            text = f"line {number}: {node.key} cannot be written, since {file} is a file"
+            text = f"line {number}: {node.key} cannot be written because {file} is a file"
             raise CommandError(ERROR, f"{text}; nothing was written; delete the file first")
-        if existing == "keep" or _fate(node, there, existing) != "kept as they were":
+        if existing == "keep" or _fate(node, there, existing) != "kept":
             continue
         if existing == "replace":
             text = f"line {number}: {node.key} is a file on one side and a directory on the other"
-            raise CommandError(ERROR, f"{text}; nothing was written; delete it first")
-        text = f"line {number}: {node.key} exists with another value; nothing was written"
-        raise CommandError(ERROR, f"{text}; --existing=keep or replace decides")
+            raise CommandError(ERROR, f"{text}; nothing was written; delete the existing key first")
+        text = f"line {number}: {node.key} already exists with a different value"
+        advice = "pass --existing=keep or --existing=replace"
+        raise CommandError(ERROR, f"{text}; nothing was written; {advice}")
 
 
 def _above(key: str) -> Iterator[str]:

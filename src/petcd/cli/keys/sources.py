@@ -49,10 +49,10 @@ def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> S
                 session.warn(warning)
             return Side(text, dump.head.revision, dump.head.api, _dumped(dump, prefix))
         if not file.seekable():
-            raise NoDump(f"{text} is no dump; a snapshot has to be a file")
+            raise NoDump(f"{text} is not a dump, and a snapshot cannot be read from a pipe")
         return _snapshot(text, prefix, files)
     if ":" not in text:
-        raise NoDump(f"{text}: no such file; a cluster is HOST:PORT or a URL")
+        raise NoDump(f"{text}: no such file; to compare a cluster, pass HOST:PORT or a URL")
     channel = session.open_channel(text.split(","))
     files.callback(channel.close)
     cluster = Cluster(session, channel)

@@ -73,7 +73,7 @@ class Printer:
 def run(session: Session) -> None:
     flags = session.flags
     if len(session.args) > 1:
-        raise CommandError(BAD_ARGUMENTS, "tree takes one prefix, or none for all keys")
+        raise CommandError(BAD_ARGUMENTS, "tree takes at most one prefix argument")
     prefix = os.fsencode(session.args[0]) if session.args else b""
     separator, limit = os.fsencode(flags.string("separator")), flags.integer("max")
     if not separator:
@@ -137,17 +137,17 @@ TREE = Command(
     """
 Shows keys as a tree, with the number of keys in each folder.
 
-Folders are counted and not read, so that a small depth is quick however many keys there are; etcd's
-members, unlike petcd's, look at every key to count them.""",
+Keys in folders are counted without being read, so a shallow tree is fast on a petcd cluster of any
+size. An etcd member has to visit every key to count it.""",
     (
-        ("% tree", "the upper two levels"),
-        ("% tree --depth 0 /registry/pods/", "everything below a prefix"),
-        ("% tree --separator : --sizes", "other names, and how much each folder takes"),
+        ("% tree", "show the top two levels"),
+        ("% tree --depth 0 /registry/pods/", "show all keys under a prefix"),
+        ("% tree --separator : --sizes", "split keys at colons, and show each folder's size"),
     ),
     (
-        Flag("depth", UINT, 2, "levels to show, 0 for all"),
-        Flag("max", UINT, 100, "most children of a folder to show, 0 for all"),
-        Flag("separator", STRING, "/", "what stands between the parts of a key"),
-        Flag("sizes", BOOL, False, "show the bytes of keys and values; reads them all"),
+        Flag("depth", UINT, 2, "number of tree levels to show (0: all)"),
+        Flag("max", UINT, 100, "maximum number of children to show per folder (0: all)"),
+        Flag("separator", STRING, "/", "string that separates the path segments of a key"),
+        Flag("sizes", BOOL, False, "show the total size of keys and values (reads every key)"),
     ),
 )

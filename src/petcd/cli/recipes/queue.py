@@ -28,7 +28,7 @@ def push(session: Session) -> None:
                 queue.push(job, priority=flags.integer("priority"))
                 pushed += 1
         except ClientError as error:
-            before = f"; {pushed} jobs before it were pushed" if pushed else ""
+            before = f"; {pushed} earlier job(s) were pushed" if pushed else ""
             raise CommandError(ERROR, f"{error}{before}") from None
 
 
@@ -66,35 +66,36 @@ PUSH = Command(
     "push [options] <name> [job ...]",
     push,
     """
-Adds jobs to a queue: the arguments, or each line of stdin when there are none.
+Adds each job argument to the queue <name>. Without job arguments, adds each line of stdin.
 
-A job is text or bytes, up to about a megabyte.  It goes when nobody has done it for --max-age, and
-a queue with --max-jobs takes no more, so that a queue without workers does not fill the store.""",
+A job is text or binary data of up to about 1 MB. Two limits keep a queue without workers from
+filling the store: a job expires after --max-age, and a queue that already holds --max-jobs jobs
+rejects new jobs.""",
     (
-        ("% queue push mails 'to ann' 'to bob'", "two jobs"),
-        ("ls *.png | % queue push --priority 9 images", "a job for each file, after all others"),
+        ("% queue push mails 'to ann' 'to bob'", "add two jobs"),
+        ("ls *.png | % queue push --priority 9 images", "add a low-priority job for each file"),
     ),
     (
-        Flag("priority", UINT, 5, "0 to 999; 0 comes first"),
-        Flag("max-jobs", UINT, 100_000, "refuse the job when so many are there"),
-        Flag("max-age", DURATION, WEEK, "drop the job after this"),
+        Flag("priority", UINT, 5, "job priority from 0 to 999; lower numbers are delivered first"),
+        Flag("max-jobs", UINT, 100_000, "reject a job if the queue already holds this many jobs"),
+        Flag("max-age", DURATION, WEEK, "time after which an unfinished job expires"),
     ),
 )
 PULL = Command(
     "pull [options] <name> [-- command [args]]",
     pull,
     """
-Waits for a job and gives it to the command on its stdin.  Exit code 0 says that the job is done,
-and takes it out of the queue.  With any other code the job is given back for the next worker, and
-`pull` ends with that code.  Without a command the job is printed, and done.
+Waits for a job and runs the command with the job on its stdin. If the command exits with 0, the job
+is complete and is removed from the queue. Otherwise the job is requeued, and `pull` exits with the
+command's exit code. Without a command, the job is printed and counts as complete.
 
-When a worker dies, others get its job after --ttl.  So a job may be begun twice, and a command
-should be able to begin again.  In its environment it finds PETCD_ATTEMPT, 1 for the first time, and
-PETCD_TOKEN, which grows each time the job is given out.""",
+Delivery is at-least-once: if a worker dies, its job is redelivered after --ttl, so the command
+should be idempotent. The command's environment contains PETCD_ATTEMPT, which starts at 1, and
+PETCD_TOKEN, a fencing token that increases with each delivery.""",
     (
-        ("% queue pull mails", "print a job, which is done then"),
-        ("% queue pull --each mails -- ./send-mail", "a worker, until Ctrl-C or SIGTERM"),
-        ("% queue pull --each --wait 1s mails -- ./send-mail", "until the queue is empty"),
+        ("% queue pull mails", "print one job and remove it from the queue"),
+        ("% queue pull --each mails -- ./send-mail", "process jobs until Ctrl-C or SIGTERM"),
+        ("% queue pull --each --wait 1s mails -- ./send-mail", "stop when the queue is empty"),
     ),
     FLAGS,
 )
@@ -102,15 +103,16 @@ LIST = Command(
     "list <name>",
     list_jobs,
     """
-Shows the jobs of a queue: priority, state and job, in the order in which they are given out.
+Prints the priority, state and content of each job in the queue <name>, in delivery order.
 
-They are waiting, taken by a worker, or dead: given out too often without being done.""",
-    (("% queue list mails", "all jobs"),),
+The state is "waiting", "taken" (a worker is processing the job) or "dead" (the job used up its
+delivery attempts and is in the dead-letter queue).""",
+    (("% queue list mails", "list all jobs"),),
 )
 REVIVE = Command(
     "revive <name>",
     revive,
     """
-Gives dead jobs out again, as if they were new, and prints how many.""",
-    (("% queue revive mails", "after the mistake in the worker was corrected"),),
+Moves all dead-letter jobs back into the queue <name> as new jobs, and prints their number.""",
+    (("% queue revive mails", "retry the failed jobs after fixing the worker"),),
 )

@@ -12,7 +12,7 @@ from petcd.cli.recipes.cluster import limit, name_of, open_client, seconds, valu
 from petcd.cli.recipes.queue import WEEK
 from petcd.cli.recipes.worker import FLAGS, check_command, work
 
-AFTER = Flag("after", UINT, 0, "begin behind this position, 0 for all; without it from now on")
+AFTER = Flag("after", UINT, 0, "start after this position (0: oldest message; unset: new messages)")
 
 
 def publish(session: Session) -> None:
@@ -43,7 +43,7 @@ def subscribe(session: Session) -> None:
 def pull(session: Session) -> None:
     name = name_of(session, "topic")
     if len(session.args) < 2 or not session.args[1]:
-        raise CommandError(BAD_ARGUMENTS, "the name of the group is missing")
+        raise CommandError(BAD_ARGUMENTS, "the name of the consumer group is missing")
     group_name, *command = session.args[1:]
     ttl, attempts = seconds(session, "ttl"), limit(session, "attempts")
     check_command(command)
@@ -64,44 +64,45 @@ PUBLISH = Command(
     "publish [options] <name> [message ...]",
     publish,
     """
-Publishes messages: the arguments, or each line of stdin when there are none.  Prints the position
-of each, which grows from message to message.
+Publishes each message argument to the topic <name>. Without message arguments, publishes each line
+of stdin. Prints the position of each message; positions increase monotonically.
 
-Messages are kept for subscribers that come later, for --max-age.  With --max-messages only so many
-are left, whoever published them.""",
+Messages are retained for --max-age, so that later subscribers can read them. With --max-messages,
+only that many of the newest messages are retained, regardless of their publisher.""",
     (
-        ("% topic publish prices 'apples 3'", "one message"),
-        ("tail -f access.log | % topic publish visits", "each line as it comes"),
+        ("% topic publish prices 'apples 3'", "publish one message"),
+        ("tail -f access.log | % topic publish visits", "publish each line as it is written"),
     ),
     (
-        Flag("max-messages", UINT, 0, "delete the oldest when there are more; 0 deletes none"),
-        Flag("max-age", DURATION, WEEK, "delete the message after this"),
+        Flag("max-messages", UINT, 0, "maximum number of messages to retain (0: no limit)"),
+        Flag("max-age", DURATION, WEEK, "time after which a message expires"),
     ),
 )
 SUBSCRIBE = Command(
     "subscribe [options] <name>",
     subscribe,
     """
-Prints each message as a line, until Ctrl-C or SIGTERM.
+Prints each message of the topic <name> on its own line, until Ctrl-C or SIGTERM.
 
-All subscribers get all messages in the same order.  One that keeps the last position can go on
-behind it later, and misses only what is kept no more.""",
+Every subscriber receives all messages in the same order. To resume later, save the last position
+and pass it to --after. The subscriber then misses only messages that are no longer retained.""",
     (
-        ("% topic subscribe prices", "from now on"),
-        ("% topic subscribe --after 0 --positions prices", "all that are kept, with positions"),
+        ("% topic subscribe prices", "print new messages"),
+        ("% topic subscribe --after 0 --positions prices", "start at the oldest retained message"),
     ),
     (
         AFTER,
-        Flag("count", UINT, 0, "end after so many messages; 0 goes on"),
-        Flag("positions", BOOL, False, "print the position in front of the message"),
+        Flag("count", UINT, 0, "exit after this many messages (0: no limit)"),
+        Flag("positions", BOOL, False, "print each message's position before its content"),
     ),
 )
 PULL = Command(
     "pull [options] <name> <group> [-- command [args]]",
     pull,
     """
-Waits for a message that no other member of the group has, and gives it to the command on its stdin,
-as `queue pull` does with jobs.  --after counts for the first member, which begins the group.""",
-    (("% topic pull --each visits billing -- ./bill", "one of several that share the work"),),
+Joins the consumer group <group>, whose workers share the messages of the topic <name>. Waits for a
+message that no other worker has taken, and processes it as `petcd queue pull` processes a job.
+--after applies only to the first worker, which creates the group.""",
+    (("% topic pull --each visits billing -- ./bill", "run one worker of the group billing"),),
     (AFTER, *FLAGS),
 )

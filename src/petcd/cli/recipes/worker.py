@@ -21,17 +21,17 @@ from petcd.client.errors import ClientError
 from petcd.go_text.units import SECOND
 
 FLAGS = (
-    Flag("each", BOOL, False, "go on with the next jobs, also when the command fails"),
-    Flag("wait", DURATION, 0, "end when no job comes for so long; 0 waits for ever"),
-    Flag("ttl", DURATION, 10 * SECOND, "others get the job when this worker is dead for so long"),
-    Flag("attempts", UINT, 5, "a job that fails so often is given out no more"),
+    Flag("each", BOOL, False, "keep processing jobs, even after the command fails"),
+    Flag("wait", DURATION, 0, "exit if no job arrives within this time (0: wait forever)"),
+    Flag("ttl", DURATION, 10 * SECOND, "time until a dead worker's job is redelivered"),
+    Flag("attempts", UINT, 5, "delivery attempts before a job is moved to the dead-letter queue"),
 )
 
 
 def check_command(command: Sequence[str]) -> None:
     """Raise CommandError if the executable does not exist. Call this before taking a job."""
     if command and shutil.which(command[0]) is None:
-        raise CommandError(BAD_ARGUMENTS, f"{command[0]}: no such command")
+        raise CommandError(BAD_ARGUMENTS, f"{command[0]}: command not found")
 
 
 def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
@@ -43,13 +43,13 @@ def work(session: Session, queue: Queue[bytes], command: Sequence[str]) -> None:
         if job is None and is_endless:
             return
         if job is None:
-            raise CommandError(ERROR, "no job came in time")
+            raise CommandError(ERROR, "timed out waiting for a job")
         try:
             _do(session, job, command)
         except Failed as failure:
             if not is_endless:
                 raise CommandError(failure.code, str(failure)) from None
-            session.console.error_line(f"{failure}; others can have the job")
+            session.console.error_line(f"{failure}; the job can be redelivered")
         if not is_endless:
             return
 
@@ -66,7 +66,7 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
             job.again()
         raise
     if not job.done():
-        raise Failed(ERROR, "the job was done too late")
+        raise Failed(ERROR, "the job finished after this worker's claim on it had expired")
 
 
 def _run(command: Sequence[str], job: Job[bytes]) -> None:
