@@ -40,7 +40,7 @@ PROGRAMS = {
 HEADING = re.compile(r"^([A-Za-z][\w ]*):\n", re.MULTILINE)
 COLUMNS = re.compile(r"(\S+(?: \S+)*?)(?<!\.) {2,}(\S.*)")
 TERMS_WIDTH_MAX = 38  # half the width of a terminal
-SAID_ONCE = {"version", "api version", "global options"}  # not repeated for each command
+PROGRAM_SECTIONS = {"version", "api version", "global options"}  # not repeated for each command
 
 
 def pages() -> dict[str, str]:
@@ -58,7 +58,7 @@ def page(program: str, text: str, commands: Texts) -> str:
     lines = [f'.TH {program.upper()} 1 "" "petcd {PETCD_VERSION}"', ".SH NAME"]
     lines += [f"{program} \\- {_escaped(PROGRAMS[program])}", *_sections(text, ".SH", {"name"})]
     for command, help_text in commands:
-        lines += [f'.SH "{_escaped(command)}"', *_sections(help_text, ".SS", SAID_ONCE)]
+        lines += [f'.SH "{_escaped(command)}"', *_sections(help_text, ".SS", PROGRAM_SECTIONS)]
     others = [f"{name}(1)" for name in PROGRAMS if name != program]
     return "\n".join([*lines, '.SH "SEE ALSO"', ", ".join(others), ""])
 
@@ -100,14 +100,14 @@ def _below(run: etcdctl.Run, group: Group, title: str, *path: str, api: str = ""
 # -- formatting for man ----------------------------------------------------------------------------
 
 
-def _sections(text: str, macro: str, left_out: set[str]) -> list[str]:
-    """Format help text, using `macro` for its headings and omitting sections in `left_out`."""
+def _sections(text: str, macro: str, omitted: set[str]) -> list[str]:
+    """Format help text, using `macro` for its headings and omitting sections in `omitted`."""
     before, *rest = HEADING.split(text)
     lines = _blocks(before)
     for title, body in zip(rest[::2], rest[1::2], strict=True):
-        if title.lower() == "name" and not left_out & {"name"}:
+        if title.lower() == "name" and not omitted & {"name"}:
             lines += [".PP", _escaped(body.strip().partition(" - ")[2])]
-        elif title.lower() not in left_out:
+        elif title.lower() not in omitted:
             lines += [f'{macro} "{title.upper()}"', *_blocks(body)]
     return lines
 

@@ -179,7 +179,7 @@ def find(root: Group, words: Sequence[str]) -> Found:
         child = node.child(left[position])
         if child is None:
             if node is root:
-                raise UnknownCommand(_complaint(root, left[position]))
+                raise UnknownCommand(_cobra_error(root, left[position]))
             break
         del left[position]
         path.append(child)
@@ -240,11 +240,11 @@ def _first_argument(words: Sequence[str], known: Sequence[Flag]) -> int | None:
     return None
 
 
-def _complaint(root: Group, word: str) -> str:
+def _cobra_error(root: Group, word: str) -> str:
     text = f"unknown command {quote(word)} for {quote(root.name)}"
-    meant = [entry.name for entry in root.entries if _is_similar(word, entry.name)]
-    if meant:
-        text += "\n\nDid you mean this?\n" + "".join([f"\t{name}\n" for name in meant])
+    similar = [entry.name for entry in root.entries if _is_similar(word, entry.name)]
+    if similar:
+        text += "\n\nDid you mean this?\n" + "".join([f"\t{name}\n" for name in similar])
     return text
 
 

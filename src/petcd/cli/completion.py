@@ -21,7 +21,7 @@ from petcd.cli.commands import Entry, Group
 from petcd.cli.flags import HELP, Flag
 
 
-class Place(NamedTuple):
+class Completions(NamedTuple):
     """A command path, with the subcommands and flags that may follow it, as (name, help) pairs."""
 
     path: str
@@ -34,15 +34,17 @@ class Place(NamedTuple):
         return self.commands + self.flags
 
 
-def places(node: Group | Entry, above: Sequence[Flag] = (), path: str = "") -> Iterator[Place]:
+def places(
+    node: Group | Entry, above: Sequence[Flag] = (), path: str = ""
+) -> Iterator[Completions]:
     """Yield the completions for `node`, then for each of its descendants."""
     if isinstance(node, Entry):
         own = node.load().flags
-        yield Place(path, [], _flags((*own, HELP, *node.accepted(above))))
+        yield Completions(path, [], _flags((*own, HELP, *node.accepted(above))))
         return
     flags = (*node.flags, *above)
     children = [(child.name, child.summary) for child in node.entries]
-    yield Place(path, children, _flags((HELP, *flags)))
+    yield Completions(path, children, _flags((HELP, *flags)))
     for child in node.entries:
         yield from places(child, flags, f"{path} {child.name}".lstrip())
 
@@ -63,12 +65,12 @@ def _quoted(text: str) -> str:
 # -- bash and zsh ----------------------------------------------------------------------------------
 
 
-def _steps(found: Sequence[Place]) -> list[str]:
+def _steps(found: Sequence[Completions]) -> list[str]:
     """Return a quoted `path/subcommand` pattern for every subcommand of every path."""
     return [_quoted(f"{place.path}/{name}") for place in found for name, _ in place.commands]
 
 
-def _finding(found: Sequence[Place], words: str) -> list[str]:
+def _finding(found: Sequence[Completions], words: str) -> list[str]:
     """Return the bash and zsh code that computes the command path from the typed `words`."""
     return [
         f'  for word in "{words}"; do',

@@ -40,7 +40,7 @@ def serve(service: Service, log: Log, on_ready: Callable[[], None] = lambda: Non
 async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> None:
     stopped = asyncio.Event()
     loop = asyncio.get_running_loop()
-    loop.set_exception_handler(_teller(log))
+    loop.set_exception_handler(_exception_handler(log))
     for number in (signal.SIGINT, signal.SIGTERM):
         loop.add_signal_handler(number, stopped.set)
     starting = asyncio.ensure_future(service.start())
@@ -50,8 +50,8 @@ async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> No
     try:
         if starting.done():
             starting.result()
-            _tell(notifier, READY, log)
-            _keep_telling(loop, notifier, log)
+            _notify(notifier, READY, log)
+            _ping_watchdog(loop, notifier, log)
             on_ready()
             await waiting
         else:
@@ -59,14 +59,14 @@ async def _serve(service: Service, log: Log, on_ready: Callable[[], None]) -> No
             await asyncio.wait((starting,))
     finally:
         waiting.cancel()
-        _tell(notifier, STOPPING, log)
+        _notify(notifier, STOPPING, log)
         await service.stop()
 
 
-def _teller(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[str, Any]], None]:
+def _exception_handler(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[str, Any]], None]:
     """Return the event loop's handler for unhandled exceptions."""
 
-    def tell(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    def handle(loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         if isinstance(context.get("exception"), MemoryError):
             log.warn(
                 "out of memory; a task was aborted",
@@ -75,18 +75,18 @@ def _teller(log: Log) -> Callable[[asyncio.AbstractEventLoop, dict[str, Any]], N
         else:
             loop.default_exception_handler(context)
 
-    return tell
+    return handle
 
 
-def _tell(notifier: Notifier, state: str, log: Log) -> None:
+def _notify(notifier: Notifier, state: str, log: Log) -> None:
     try:
         notifier.send(state)
     except OSError as error:
         log.warn("failed to notify systemd", state=state, error=str(error))
 
 
-def _keep_telling(loop: asyncio.AbstractEventLoop, notifier: Notifier, log: Log) -> None:
+def _ping_watchdog(loop: asyncio.AbstractEventLoop, notifier: Notifier, log: Log) -> None:
     """Send systemd watchdog pings from the serving event loop, so that they stop if it hangs."""
     if notifier.watchdog_s:
-        _tell(notifier, ALIVE, log)
-        loop.call_later(notifier.watchdog_s, _keep_telling, loop, notifier, log)
+        _notify(notifier, ALIVE, log)
+        loop.call_later(notifier.watchdog_s, _ping_watchdog, loop, notifier, log)

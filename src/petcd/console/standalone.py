@@ -83,24 +83,24 @@ class Standalone:
         """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
         self._connections = MemberConnections(Dialling(self._dial_timeout_s), self._tls)
-        forwarding = self._way_to(self._urls)
+        forwarding = self._forwarding_to(self._urls)
         router = forwarded(forwarding)
         if self._is_read_only:
             router = reading_only(router)
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
         pages = Pages(hosts=(self._host,))
         self._plain = PlainMode(self._gateway, router, pages)
-        lookups = forwarded_lookups(forwarding, [self._way_to([url]) for url in self._urls])
+        lookups = forwarded_lookups(forwarding, [self._forwarding_to([url]) for url in self._urls])
         if self._is_read_only:
             lookups = reading_only(lookups)
-        self._door = ConsoleDoor(
+        self._routes = ConsoleDoor(
             lookups, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
         )
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))
         self._listener = Listener(Router(), self.handle, limits)
         _, self._port = await self._listener.start(self._host, self._port)
 
-    def _way_to(self, urls: Sequence[str]) -> GrpcForwarding:
+    def _forwarding_to(self, urls: Sequence[str]) -> GrpcForwarding:
         upstreams = Upstreams(FAILURE_WAIT_S, asyncio.get_running_loop().time, self._log)
         upstreams.replace(urls)
         return GrpcForwarding(upstreams, self._connections, readonly=False)
@@ -116,23 +116,23 @@ class Standalone:
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
         """Handle one request. Static files are public; other requests need the access key."""
         path = urlsplit(request.target).path
-        if not self._is_at_home(request):
+        if not self._has_trusted_host(request):
             refuse(respond, 421, PROTECTION)
         elif request.method == "GET" and path == "/":
             respond.send(307, [*PROTECTION, (b"location", PREFIX.encode() + b"/")], b"")
         elif request.method == "GET" and path.startswith(PREFIX):
-            self._door.handle(request, respond)
+            self._routes.handle(request, respond)
         elif not is_from_here(request) or not self._has_key(request):
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
         elif path.startswith(PREFIX):
-            self._door.handle(request, respond)
+            self._routes.handle(request, respond)
         else:
             self._plain.handle(request, respond, PROTECTION)
 
     def _has_key(self, request: HttpRequest) -> bool:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
-    def _is_at_home(self, request: HttpRequest) -> bool:
+    def _has_trusted_host(self, request: HttpRequest) -> bool:
         """Return whether the Host header is an IP address, localhost or the listen host.
 
         Rejecting all other names prevents DNS rebinding.

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from petcd.cli.keys.file import Dump, NewFile, NoDump
-from petcd.cli.keys.lines import Damaged, End, Head, Lease, Line, Node, Pair, read, written
+from petcd.cli.keys.file import Dump, InvalidDump, NewFile
+from petcd.cli.keys.lines import End, Head, InvalidLine, Lease, Line, Node, Pair, read, written
 from petcd.cli.keys.sorting import sorted_rows
 from petcd.cli.keys.sources import Difference, differences
 from petcd.cli.keys.tree import Branch, grow
@@ -56,7 +56,7 @@ def test_a_line_is_read_as_it_was_written(api: int, line: Line) -> None:
     ],
 )
 def test_a_damaged_line_says_why(text: bytes, why: str) -> None:
-    with pytest.raises(Damaged, match=why):
+    with pytest.raises(InvalidLine, match=why):
         read(text, 3)
 
 
@@ -74,7 +74,7 @@ def test_files_are_read_as_editors_and_shells_write_them() -> None:
 
 
 def test_damaged_lines_are_named_by_their_numbers() -> None:
-    with pytest.raises(NoDump) as told:
+    with pytest.raises(InvalidDump) as told:
         keys_in(HEAD + b'{"key":1}\n\n' + written(Pair(b"a", b"", 5)) + b"x\n" + END)
     assert [line.partition(":")[0] for line in str(told.value).split("\n")[1:]] == [
         *("  line 2", "  line 4", "  line 5"),
@@ -93,7 +93,7 @@ def test_damaged_lines_are_named_by_their_numbers() -> None:
     ],
 )
 def test_a_dump_that_is_none_or_not_whole_is_refused(data: bytes, why: str) -> None:
-    with pytest.raises(NoDump, match=why):
+    with pytest.raises(InvalidDump, match=why):
         keys_in(data)
 
 

@@ -222,7 +222,7 @@ def dump_of_nodes(*lines: str) -> bytes:
 def test_nodes_that_others_write_during_a_load_are_decided_on_anew(
     command: Run, monkeypatch: pytest.MonkeyPatch, existing: str, code: int, value: str
 ) -> None:
-    name, read = f"/written-{existing}", nodes._there
+    name, read = f"/written-{existing}", nodes._read_tree
 
     def read_and_write(keys: Keys, top: str, timeout_s: float) -> object:
         found = read(keys, top, timeout_s)
@@ -230,7 +230,7 @@ def test_nodes_that_others_write_during_a_load_are_decided_on_anew(
             keys.set(name, "theirs", None)
         return found
 
-    monkeypatch.setattr(nodes, "_there", read_and_write)
+    monkeypatch.setattr(nodes, "_read_tree", read_and_write)
     dump = dump_of_nodes(f'{{"key":"{name}","value":"1"}}')
     assert command("load", f"--existing={existing}", "-", stdin=dump)[0] == code
     assert f'{{"key":"{name}","value":"{value}"}}' in command("dump", "--api=2")[1].splitlines()

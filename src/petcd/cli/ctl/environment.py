@@ -52,7 +52,7 @@ def apply(
         if variable in used:
             continue
         if variable in given:
-            _refuse(variable, log)
+            _reject_conflict(variable, log)
         if variable.startswith(PREFIX):
             shown: dict[str, str | int] = {"environment-variable": f"{variable}={text}"}
             log("warn", CALLER, "unrecognized environment variable", shown)
@@ -79,7 +79,7 @@ def apply_as_defaults(
     return warnings + [f"ignoring unrecognized environment variable {name}" for name in unknown]
 
 
-def _refuse(variable: str, log: Log) -> None:
+def _reject_conflict(variable: str, log: Log) -> None:
     message = (
         "conflicting environment variable is shadowed by corresponding command-line flag "
         "(either unset environment variable or disable flag))"

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from petcd.client.tls import ClientTls
 
-    _Answer = TypeVar("_Answer", bound=Message)
+    _Response = TypeVar("_Response", bound=Message)
 
 
 class Session:
@@ -254,22 +254,24 @@ class Session:
         self,
         path: bytes,
         request: Message,
-        answer: type[_Answer],
+        answer: type[_Response],
         *,
         repeatable: bool = False,
         timed: bool = True,
         channel: Channel | None = None,
-    ) -> _Answer:
+    ) -> _Response:
         """Send a unary request and return the decoded response. Raises ClientError.
 
         `timed` applies `--command-timeout`. Set `repeatable` if the request is safe to retry.
         """
-        way = self.channel if channel is None else channel
+        target = self.channel if channel is None else channel
         timeout_s = self.timeout_s if timed else None
-        return decode(answer, way.unary(path, request.encode(), timeout_s, repeatable=repeatable))
+        return decode(
+            answer, target.unary(path, request.encode(), timeout_s, repeatable=repeatable)
+        )
 
 
-def decode(answer: type[_Answer], body: bytes) -> _Answer:
+def decode(answer: type[_Response], body: bytes) -> _Response:
     """Decode a server's response. Raises CommandError if it is malformed."""
     try:
         return answer.decode(body)

@@ -38,9 +38,9 @@ class Bell:
 
     def __init__(self) -> None:
         self.is_interrupted = False
-        self._rung, self._rope = os.pipe()
-        os.set_blocking(self._rope, False)
-        signal.set_wakeup_fd(self._rope)
+        self._read_fd, self._write_fd = os.pipe()
+        os.set_blocking(self._write_fd, False)
+        signal.set_wakeup_fd(self._write_fd)
         for one in SIGNALS:
             signal.signal(one, self._interrupt)
 
@@ -50,11 +50,11 @@ class Bell:
 
     def ring(self) -> None:
         """Wake the current or next call of `wait`."""
-        os.write(self._rope, b"\0")
+        os.write(self._write_fd, b"\0")
 
     def wait(self) -> None:
         """Block until another thread wakes this one or a signal arrives."""
-        if os.read(self._rung, 1) != b"\0":
+        if os.read(self._read_fd, 1) != b"\0":
             self.is_interrupted = True
 
     @staticmethod
@@ -67,14 +67,14 @@ class Bell:
 class Ownership:
     """Ownership of a lock, or leadership of an election, through the key of `waiter`."""
 
-    def __init__(self, session: Session, waiter: Waiter, bell: Bell) -> None:
+    def __init__(self, session: Session, waiter: Waiter, wakeup: Bell) -> None:
         self.waiter = waiter
         self._session = session
-        self._bell = bell
+        self._wakeup = wakeup
 
     def hold(self) -> bool:
         """Block until a signal arrives (True) or until the key or its lease is lost (False)."""
-        channel, key, ring = dedicated_channel(self._session), self.waiter.key, self._bell.ring
+        channel, key, ring = dedicated_channel(self._session), self.waiter.key, self._wakeup.ring
 
         def watch() -> None:
             with suppress(ClientError):  # the lease renewal thread still detects expiry
@@ -82,8 +82,8 @@ class Ownership:
                 ring()
 
         start_new_thread(watch, ())
-        self._bell.wait()
-        return self._bell.is_interrupted
+        self._wakeup.wait()
+        return self._wakeup.is_interrupted
 
 
 def ignore_signals() -> None:
@@ -102,26 +102,26 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
     channel = session.channel
     request = LeaseGrantRequest(TTL=ttl_s)
     lease_id = LeaseGrantResponse.decode(channel.unary(methods.LEASE_GRANT, request.encode())).ID
-    bell = Bell()
+    wakeup = Bell()
     try:
         renewing = dedicated_channel(session)
-        _start(lambda: keep_lease(renewing, lease_id), bell)
+        _start(lambda: keep_lease(renewing, lease_id), wakeup)
         waiter = Waiter(channel, os.fsencode(session.args[0]), lease_id)
-        outcome = _start(lambda: waiter.acquire(value), bell)
-        bell.wait()
+        outcome = _start(lambda: waiter.acquire(value), wakeup)
+        wakeup.wait()
         if not outcome:
-            reason = "context canceled" if bell.is_interrupted else lost
+            reason = "context canceled" if wakeup.is_interrupted else lost
             raise CommandError(ERROR, reason)
         if outcome[0] is not None:
             raise CommandError(ERROR, str(outcome[0]) or lost)
-        yield Ownership(session, waiter, bell)
+        yield Ownership(session, waiter, wakeup)
     finally:
-        bell.stop_listening()
+        wakeup.stop_listening()
         channel.log = silent  # a thread may still be blocked on this channel
         _revoke(session, lease_id, ttl_s)
 
 
-def _start(work: Callable[[], None], bell: Bell) -> list[Exception | None]:
+def _start(work: Callable[[], None], wakeup: Bell) -> list[Exception | None]:
     """Run `work` in a thread, then wake the main thread.
 
     The returned list receives the exception that `work` raised, or None on success.
@@ -135,7 +135,7 @@ def _start(work: Callable[[], None], bell: Bell) -> list[Exception | None]:
             outcome.append(error)
         else:
             outcome.append(None)
-        bell.ring()
+        wakeup.ring()
 
     start_new_thread(run, ())
     return outcome

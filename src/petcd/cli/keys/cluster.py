@@ -31,12 +31,12 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 from petcd.wire.varint import read_varint
 
 T = TypeVar("T")
-BESIDES: Final = 4
+SCAN_FACTOR: Final = 4
 """`Cluster.existing` scans at most this many keys per requested key, then reads keys individually.
 """
 LATER_TIMEOUT_S: Final = 60.0
 """Timeout of each request after the first, unless `--command-timeout` is set."""
-RENEWED_AT_ONCE: Final = 100
+RENEWAL_BATCH: Final = 100
 """Number of lease keepalive requests that are sent before their responses are read."""
 LEASE_EXISTS: Final = "etcdserver: lease already exists"
 
@@ -57,26 +57,26 @@ class Cluster:
         """The timeout of the next request, in seconds."""
         return self._calls.timeout_s
 
-    def _ask(self, call: Call[T]) -> T:
-        answer = self._calls.send(call)
+    def _send(self, call: Call[T]) -> T:
+        response = self._calls.send(call)
         self._calls.timeout_s = self._later_timeout_s
-        return answer
+        return response
 
     def children(self, prefix: bytes, **options: object) -> Children[bytes]:
         """List the direct children of `prefix`. `options` are passed to `Listing`."""
         listing = Listing(self._view, prefix, **options)  # type: ignore[arg-type]
         while listing.call is not None:
-            listing.received(self._ask(listing.call))
+            listing.received(self._send(listing.call))
         return listing.children
 
     def count(self, prefix: bytes) -> Page[bytes]:
         """Count the keys with `prefix`. The result has their `count` and the current `revision`."""
-        return self._ask(kv.page(self._view, Get(prefix=prefix, count_only=True)))
+        return self._send(kv.page(self._view, Get(prefix=prefix, count_only=True)))
 
     def has_between(self, first: bytes, last: bytes) -> bool:
         """Return whether any key exists from `first` to `last`, inclusive."""
         wanted = Get(start=first, end=last + b"\0", limit=1, keys_only=True)
-        return len(self._ask(kv.page(self._view, wanted))) > 0
+        return len(self._send(kv.page(self._view, wanted))) > 0
 
     def existing(self, keys: list[bytes]) -> dict[bytes, KeyValue[bytes]]:
         """Return the current key-value pair of each key in `keys` that exists.
@@ -90,8 +90,8 @@ class Cluster:
         scan = Scan(self._view, Get(start=min(keys), end=last + b"\0"))
         seen = 0
         try:
-            while scan.call is not None and seen < BESIDES * len(keys) + BESIDES:
-                page = self._ask(scan.call)
+            while scan.call is not None and seen < SCAN_FACTOR * len(keys) + SCAN_FACTOR:
+                page = self._send(scan.call)
                 scan.received(page)
                 found |= {each.raw_key: each for each in page if each.raw_key in wanted}
                 wanted -= {key for key in wanted if page and key <= page[-1].raw_key}
@@ -100,7 +100,7 @@ class Cluster:
             pass
         if scan.call is not None:
             for key in wanted:
-                one = self._ask(kv.get(self._view, key))
+                one = self._send(kv.get(self._view, key))
                 if one is not None:
                     found[key] = one
         return found
@@ -113,8 +113,8 @@ class Cluster:
         """
         last = b""
         try:
-            for piece in self._streamed(prefix, revision):
-                for pair in piece:
+            for chunk in self._streamed(prefix, revision):
+                for pair in chunk:
                     yield pair
                     last = pair.key
         except ClientError:
@@ -126,7 +126,7 @@ class Cluster:
         wanted = Get(start=start, end=None if end == FROM_KEY else end, revision=revision)
         scan = Scan(self._view, wanted)
         while scan.call is not None:
-            page = self._ask(scan.call)
+            page = self._send(scan.call)
             scan.received(page)
             for found in page:
                 yield Pair(found.raw_key, found.raw_value, found.lease)
@@ -136,29 +136,29 @@ class Cluster:
         stream = self._channel.stream(methods.RANGE_STREAM, until=time.monotonic() + self.timeout_s)
         try:
             stream.send(message.encode(), last=True)
-            while (answer := stream.receive(self.timeout_s)) is not None:
-                if answer:
-                    start = read_varint(answer, 1)[1]  # skip the tag and length of the only field
-                    pairs = read_range(answer[start:])[1]
+            while (response := stream.receive(self.timeout_s)) is not None:
+                if response:
+                    start = read_varint(response, 1)[1]  # skip the tag and length of the only field
+                    pairs = read_range(response[start:])[1]
                     yield [Pair(pair[0], pair[4], pair[5]) for pair in pairs]
         finally:
             stream.cancel()
 
     def transact(self, transaction: Txn) -> TransactionResult[bytes]:
         """Run a transaction. Raises ClientError."""
-        return self._ask(txn.transaction(self._view, transaction))
+        return self._send(txn.transaction(self._view, transaction))
 
     # -- leases ------------------------------------------------------------------------------------
 
     def lease(self, lease_id: int) -> Lease:
         """Return the granted and remaining TTL of a lease. `remaining` is -1 if it has expired."""
-        found = self._ask(leases.status(self._view, lease_id))
+        found = self._send(leases.status(self._view, lease_id))
         return Lease(lease_id, found.ttl, found.remaining_s) if found else Lease(lease_id, 0, -1)
 
     def grant(self, lease: Lease) -> None:
         """Grant a lease with the ID and TTL of `lease`, unless that ID already exists."""
         try:
-            self._ask(leases.grant(max(lease.granted, 1), lease.id))
+            self._send(leases.grant(max(lease.granted, 1), lease.id))
         except FailedPrecondition as error:
             if error.message != LEASE_EXISTS:
                 raise
@@ -171,16 +171,16 @@ class Cluster:
             methods.LEASE_KEEP_ALIVE, until=time.monotonic() + self.timeout_s
         )
         try:
-            while some := list(islice(rest, RENEWED_AT_ONCE)):
+            while some := list(islice(rest, RENEWAL_BATCH)):
                 for lease_id in some:
                     stream.send(LeaseKeepAliveRequest(ID=lease_id).encode())
                 for _ in some:
                     message = stream.receive(self.timeout_s)
                     if message is None:
                         return ended
-                    answer = LeaseKeepAliveResponse.decode(message)
-                    if answer.TTL <= 0:
-                        ended.append(answer.ID)
+                    response = LeaseKeepAliveResponse.decode(message)
+                    if response.TTL <= 0:
+                        ended.append(response.ID)
         finally:
             stream.cancel()
         return ended

@@ -11,7 +11,7 @@ from petcd.cli.ctl.exits import CommandError, Ended
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.cli.keys.bar import Bar
-from petcd.cli.keys.file import NoDump
+from petcd.cli.keys.file import InvalidDump
 from petcd.cli.keys.names import shown, shown_value
 from petcd.cli.keys.sources import Difference, Side, differences, open_side
 from petcd.client.errors import ClientError
@@ -19,27 +19,27 @@ from petcd.storage.bbolt_page import BoltDamaged
 from petcd.wire.codec import DecodeError
 
 DIFFERENT: Final = 1
-TROUBLE: Final = 2
+FAILED: Final = 2
 
 
 def run(session: Session) -> None:
     if len(session.args) != 2:
-        raise CommandError(TROUBLE, "diff takes two arguments: clusters, dumps or snapshots")
+        raise CommandError(FAILED, "diff takes two arguments: clusters, dumps or snapshots")
     try:
         with ExitStack() as files:
             prefix = os.fsencode(session.flags.string("prefix"))
             left, right = [open_side(session, text, prefix, files) for text in session.args]
             if left.api != right.api:
                 names = [f"{side.name} (v{side.api} API)" for side in (left, right)]
-                raise NoDump(f"cannot compare {names[0]} with {names[1]}")
+                raise InvalidDump(f"cannot compare {names[0]} with {names[1]}")
             found = _compare(session, left, right)
     except CommandError as error:
-        raise CommandError(TROUBLE, str(error)) from None
-    except (NoDump, ClientError, BoltDamaged, DecodeError) as error:
-        raise CommandError(TROUBLE, str(error)) from None
+        raise CommandError(FAILED, str(error)) from None
+    except (InvalidDump, ClientError, BoltDamaged, DecodeError) as error:
+        raise CommandError(FAILED, str(error)) from None
     except OSError as error:
         text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
-        raise CommandError(TROUBLE, text) from None
+        raise CommandError(FAILED, text) from None
     if found:
         raise Ended(DIFFERENT)
 

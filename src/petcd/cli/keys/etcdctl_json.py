@@ -21,7 +21,7 @@ from base64 import b64decode
 from collections.abc import Iterator
 from typing import Any, BinaryIO, Final, Literal, NamedTuple
 
-from petcd.cli.keys.file import Dump, NoDump, seekable
+from petcd.cli.keys.file import Dump, InvalidDump, seekable
 from petcd.cli.keys.lines import End, Head, Lease, Line, Pair, written
 from petcd.cli.keys.names import shown
 from petcd.saved_text import UnreadableText, decode, encoding_of
@@ -54,7 +54,7 @@ def open_dump(
 ) -> Opened:
     """Open a file written by `petcd dump` or by `etcdctl get -w json`, and validate all of it.
 
-    `leased_keys` and `allow_empty_values` apply only to etcdctl's output. Raises NoDump if the
+    `leased_keys` and `allow_empty_values` apply only to etcdctl's output. Raises InvalidDump if the
     file is invalid, and OSError if it cannot be read.
     """
     file = seekable(file)
@@ -67,7 +67,7 @@ def open_dump(
         responses = _read_responses(file.read(), name)
     pairs = [pair for response in responses for pair in response.pairs]
     if pairs and not allow_empty_values and not any(pair.value for pair in pairs):
-        raise NoDump(
+        raise InvalidDump(
             f"{name} has keys but no values, like the output of `etcdctl get --keys-only`; "
             "export the keys with their values, or pass --allow-empty-values"
         )
@@ -76,7 +76,7 @@ def open_dump(
         warnings.append(f"{name} was exported with --limit and holds only part of the key range")
     leased = [pair for pair in pairs if pair.lease]
     if leased and leased_keys == "fail":
-        raise NoDump(
+        raise InvalidDump(
             f"{name} has {len(leased)} key(s) with a lease, such as {shown(leased[0].key)}, but "
             "etcdctl does not export lease TTLs; pass --leased-keys=skip, --leased-keys=permanent "
             "or a TTL such as --leased-keys=60s"
@@ -112,11 +112,13 @@ def _read_responses(data: bytes, name: str) -> list[_Response]:
             document, position = parse(text, found.start())
             responses.append(_response(document))
     except UnreadableText as error:
-        raise NoDump(f"{name}: {error}") from None
+        raise InvalidDump(f"{name}: {error}") from None
     except (json.JSONDecodeError, RecursionError) as error:
-        raise NoDump(f"{name} is truncated or is not valid JSON: {error}") from None
+        raise InvalidDump(f"{name} is truncated or is not valid JSON: {error}") from None
     except ValueError as error:
-        raise NoDump(f"{name} is not usable output of `etcdctl get -w json`: {error}") from None
+        raise InvalidDump(
+            f"{name} is not usable output of `etcdctl get -w json`: {error}"
+        ) from None
     return responses
 
 

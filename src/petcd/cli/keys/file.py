@@ -15,16 +15,16 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import BinaryIO, Final, Self
 
-from petcd.cli.keys.lines import Damaged, End, Head, Lease, Line, Node, Pair, read
+from petcd.cli.keys.lines import End, Head, InvalidLine, Lease, Line, Node, Pair, read
 from petcd.cli.special_files import is_stream
 from petcd.storage.files import sync_directory
 
-DAMAGED_SHOWN: Final = 10
+INVALID_LINES_SHOWN: Final = 10
 """Maximum number of invalid lines that an error lists. Further invalid lines are only counted."""
 _UTF_16: Final = (codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)
 
 
-class NoDump(Exception):
+class InvalidDump(Exception):
     """The file is not a usable dump. The message gives the cause and the line numbers."""
 
 
@@ -43,12 +43,12 @@ class NewFile:
         if is_stream(path):
             self.file: BinaryIO = open(path, "wb", 1 << 20)  # noqa: SIM115
             return
-        self._refuse_other()
-        folder, name = os.path.split(path)
-        fd, self._part = tempfile.mkstemp(prefix=f".{name}.", suffix=".part", dir=folder or ".")
+        self._reject_existing()
+        directory, name = os.path.split(path)
+        fd, self._part = tempfile.mkstemp(prefix=f".{name}.", suffix=".part", dir=directory or ".")
         self.file = os.fdopen(fd, "wb", 1 << 20)
 
-    def _refuse_other(self) -> None:
+    def _reject_existing(self) -> None:
         if not self._replaces and os.path.lexists(self._path):
             raise FileExistsError(17, "file exists", self._path)
 
@@ -75,7 +75,7 @@ class NewFile:
         except FileExistsError:
             raise
         except OSError:
-            self._refuse_other()
+            self._reject_existing()
             os.replace(self._part, self._path)
 
     def __enter__(self) -> Self:
@@ -97,7 +97,7 @@ class Dump:
     """
 
     def __init__(self, file: BinaryIO, name: str) -> None:
-        """Validate `file`, which errors refer to as `name`. Raises NoDump or OSError."""
+        """Validate `file`, which errors refer to as `name`. Raises InvalidDump or OSError."""
         self._file = seekable(file)
         self.name = name
         self.head = Head(3, 0, "")
@@ -137,23 +137,23 @@ class Dump:
                 yield number, text
 
     def _check(self) -> None:
-        complaints: list[str] = []
+        problems: list[str] = []
         before, number, more = b"", 0, 0
         line: Line | None = None
         for number, text in self._texts():
-            first, behind_end = line is None, isinstance(line, End)
+            first, after_end = line is None, isinstance(line, End)
             try:
                 line = read(text, self.head.api)
-                if behind_end:
-                    raise Damaged("unexpected line after the end marker")
-                self._note(line, first)
-            except Damaged as error:
+                if after_end:
+                    raise InvalidLine("unexpected line after the end marker")
+                self._record(line, first)
+            except InvalidLine as error:
                 if first:
                     text = f"{self.name} is not a dump or the output of `etcdctl get -w json`"
-                    raise NoDump(f"{text}: line {number}: {error}") from None
+                    raise InvalidDump(f"{text}: line {number}: {error}") from None
                 more += 1
-                if more <= DAMAGED_SHOWN:
-                    complaints.append(f"line {number}: {error}")
+                if more <= INVALID_LINES_SHOWN:
+                    problems.append(f"line {number}: {error}")
                 continue
             if isinstance(line, Pair | Node):
                 key = line.key if isinstance(line, Pair) else line.key.encode()
@@ -162,19 +162,19 @@ class Dump:
                 self.last = max(self.last, key)
                 before = key
         if line is None:
-            raise NoDump(f"{self.name} is empty")
-        if more > DAMAGED_SHOWN:
-            complaints.append(f"and {more - DAMAGED_SHOWN} more")
-        if complaints:
-            raise NoDump(f"{self.name} has invalid lines:\n  " + "\n  ".join(complaints))
+            raise InvalidDump(f"{self.name} is empty")
+        if more > INVALID_LINES_SHOWN:
+            problems.append(f"and {more - INVALID_LINES_SHOWN} more")
+        if problems:
+            raise InvalidDump(f"{self.name} has invalid lines:\n  " + "\n  ".join(problems))
         if not isinstance(line, End):
             text = f"{self.name} is truncated after line {number}; to use the partial dump anyway"
-            raise NoDump(f'{text}, append the line {{"end":true}}')
+            raise InvalidDump(f'{text}, append the line {{"end":true}}')
 
-    def _note(self, line: Line, first: bool) -> None:
-        """Check one line against the preceding lines, and record it. Raises Damaged."""
+    def _record(self, line: Line, first: bool) -> None:
+        """Check one line against the preceding lines, and record it. Raises InvalidLine."""
         if isinstance(line, Head) != first:
-            raise Damaged("the header line is missing" if first else "duplicate header line")
+            raise InvalidLine("the header line is missing" if first else "duplicate header line")
         if isinstance(line, Head):
             self.head = line
         elif isinstance(line, Lease):
@@ -182,7 +182,7 @@ class Dump:
         elif not isinstance(line, End):
             self.keys += 1
             if isinstance(line, Pair) and line.lease and line.lease not in self.leases:
-                raise Damaged(f"lease {line.lease:x} is not defined on an earlier line")
+                raise InvalidLine(f"lease {line.lease:x} is not defined on an earlier line")
 
 
 def seekable(file: BinaryIO) -> BinaryIO:
@@ -198,7 +198,7 @@ def _from_utf_16(file: BinaryIO) -> Iterator[str]:
     """Yield the lines of a UTF-16 file. Reads in chunks, so the file position shows progress."""
     decode = codecs.getincrementaldecoder("utf-16")("replace").decode
     rest = ""
-    while piece := file.read(1 << 16):
-        *lines, rest = (rest + decode(piece)).split("\n")
+    while chunk := file.read(1 << 16):
+        *lines, rest = (rest + decode(chunk)).split("\n")
         yield from lines
     yield rest

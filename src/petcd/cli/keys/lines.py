@@ -71,7 +71,7 @@ Line = Head | Lease | Pair | Node | End
 _dumps = json.JSONEncoder(ensure_ascii=False, separators=(",", ":")).encode
 
 
-class Damaged(ValueError):
+class InvalidLine(ValueError):
     """A line of a dump is invalid. The message gives the cause."""
 
 
@@ -109,18 +109,18 @@ def _text(data: bytes) -> str | dict[str, str]:
 
 
 def read(text: str | bytes, api: int) -> Line:
-    """Parse one line of a dump for API version `api`. Raises Damaged."""
+    """Parse one line of a dump for API version `api`. Raises InvalidLine."""
     try:
         fields = json.loads(text if isinstance(text, str) else text.decode())
     except UnicodeDecodeError:
-        raise Damaged("not valid UTF-8") from None
+        raise InvalidLine("not valid UTF-8") from None
     except (ValueError, RecursionError) as error:
-        raise Damaged(f"not valid JSON: {error}") from None
+        raise InvalidLine(f"not valid JSON: {error}") from None
     if not isinstance(fields, dict):
-        raise Damaged("not a JSON object")
+        raise InvalidLine("not a JSON object")
     line = _line(fields, api)
     if fields:
-        raise Damaged(f"unknown field {next(iter(fields))!r:.60}")
+        raise InvalidLine(f"unknown field {next(iter(fields))!r:.60}")
     return line
 
 
@@ -130,35 +130,35 @@ def _line(fields: dict[str, Any], api: int) -> Line:
         return _pair(fields) if api == 3 else _node(fields)
     if "lease" in fields and api == 3:
         lease = _lease_id(fields)
-        return Lease(lease, _whole(fields, "granted"), _whole(fields, "remaining", -1))
+        return Lease(lease, _integer(fields, "granted"), _integer(fields, "remaining", -1))
     if fields.pop("end", False) is True:
         return End()
     if "dump" in fields:
         return _head(fields)
-    raise Damaged("the key is missing")
+    raise InvalidLine("the key is missing")
 
 
 def _head(fields: dict[str, Any]) -> Head:
-    number = _whole(fields, "dump")
+    number = _integer(fields, "dump")
     if number != FORMAT:
-        raise Damaged(f"unsupported dump format {number}; this petcd reads format {FORMAT}")
-    head = Head(_whole(fields, "api"), _whole(fields, "revision"), _string(fields, "time"))
+        raise InvalidLine(f"unsupported dump format {number}; this petcd reads format {FORMAT}")
+    head = Head(_integer(fields, "api"), _integer(fields, "revision"), _string(fields, "time"))
     if head.api not in (2, 3):
-        raise Damaged(f"unsupported API version {head.api}; expected 2 or 3")
+        raise InvalidLine(f"unsupported API version {head.api}; expected 2 or 3")
     return head
 
 
 def _pair(fields: dict[str, Any]) -> Pair:
     key, value = _bytes(fields, "key"), _bytes(fields, "value")
     if not key:
-        raise Damaged("the key is empty")
+        raise InvalidLine("the key is empty")
     return Pair(key, value, _lease_id(fields) if "lease" in fields else 0)
 
 
 def _node(fields: dict[str, Any]) -> Node:
-    key, ttl = _string(fields, "key"), _whole(fields, "ttl") if "ttl" in fields else 0
+    key, ttl = _string(fields, "key"), _integer(fields, "ttl") if "ttl" in fields else 0
     if not key.startswith("/") or key == "/":
-        raise Damaged(f"key {key!r:.60} is not a valid v2 path")
+        raise InvalidLine(f"key {key!r:.60} is not a valid v2 path")
     if fields.pop("dir", False) is True:
         return Node(key, None, ttl)
     return Node(key, _string(fields, "value"), ttl)
@@ -171,26 +171,28 @@ def _bytes(fields: dict[str, Any], name: str) -> bytes:
         try:
             return b64decode(found["base64"], validate=True)
         except ValueError:
-            raise Damaged(f"the {name} is not valid base64") from None
+            raise InvalidLine(f"the {name} is not valid base64") from None
     return _string(fields, name).encode()
 
 
 def _string(fields: dict[str, Any], name: str) -> str:
     found = fields.pop(name, None)
     if not isinstance(found, str):
-        raise Damaged(f"the {name} is missing" if found is None else f"the {name} is not a string")
+        raise InvalidLine(
+            f"the {name} is missing" if found is None else f"the {name} is not a string"
+        )
     try:
         found.encode()
     except UnicodeEncodeError:
         advice = 'encode non-UTF-8 data as {"base64": "..."}'
-        raise Damaged(f"the {name} contains an unpaired surrogate; {advice}") from None
+        raise InvalidLine(f"the {name} contains an unpaired surrogate; {advice}") from None
     return found
 
 
-def _whole(fields: dict[str, Any], name: str, lowest: int = 0) -> int:
+def _integer(fields: dict[str, Any], name: str, lowest: int = 0) -> int:
     found = fields.pop(name, None)
     if type(found) is not int or not lowest <= found < 1 << 63:
-        raise Damaged(f"{name} must be an integer of at least {lowest}")
+        raise InvalidLine(f"{name} must be an integer of at least {lowest}")
     return found
 
 
@@ -201,5 +203,5 @@ def _lease_id(fields: dict[str, Any]) -> int:
     except ValueError:
         found = 0
     if not 0 < found < 1 << 63:
-        raise Damaged(f"lease {text!r:.40} is not a hexadecimal lease ID")
+        raise InvalidLine(f"lease {text!r:.40} is not a hexadecimal lease ID")
     return found

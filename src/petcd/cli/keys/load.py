@@ -26,7 +26,7 @@ from petcd.cli.flags import BOOL, STRING, UINT, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.cluster import Cluster
 from petcd.cli.keys.etcdctl_json import LeasedKeys, open_dump
-from petcd.cli.keys.file import Dump, NoDump
+from petcd.cli.keys.file import Dump, InvalidDump
 from petcd.cli.keys.lines import Pair
 from petcd.cli.keys.names import shown
 from petcd.client.errors import ClientError, PermissionDenied
@@ -49,16 +49,16 @@ class Counts:
     """Counts the keys of a load by outcome."""
 
     def __init__(self) -> None:
-        self.new = self.replaced = self.same = self.kept = self.ended = self.leases = 0
+        self.new = self.replaced = self.same = self.kept = self.expired = self.leases = 0
 
-    def told(self, dry_run: bool) -> str:
+    def summary(self, dry_run: bool) -> str:
         """Return a one-line summary of the counts."""
         facts = [
             *(f"{self.new} new", f"{self.replaced} replaced", f"{self.same} unchanged"),
             f"{self.kept} kept",
         ]
-        if self.ended:
-            facts.append(f"{self.ended} skipped because their lease had expired")
+        if self.expired:
+            facts.append(f"{self.expired} skipped because their lease had expired")
         facts.append(f"{self.leases} leases")
         return ("would load: " if dry_run else "loaded: ") + ", ".join(facts)
 
@@ -76,19 +76,19 @@ class Loader:
         self.dry_run = dry_run
         self._leases: dict[int, int] = {}
         self._renew_at = 0.0
-        self._meets_none = True
+        self._expects_new_keys = True
         """Whether all keys of the last batch were new, so the next batch probably is new too."""
 
     def put(self, batch: dict[bytes, Pair]) -> None:
         """Write the keys in `batch` that `--existing` selects. Raises Conflict or ClientError."""
         wanted = list(batch.values())
-        if self._meets_none and not self.dry_run and self._put_where_none_is(wanted):
+        if self._expects_new_keys and not self.dry_run and self._put_if_range_empty(wanted):
             return
         while wanted:
-            there = self._cluster.existing([pair.key for pair in wanted])
-            found = [there.get(pair.key) for pair in wanted]
+            current = self._cluster.existing([pair.key for pair in wanted])
+            found = [current.get(pair.key) for pair in wanted]
             chosen = self._choose(wanted, found)
-            self._meets_none = not any(found)
+            self._expects_new_keys = not any(found)
             if self.dry_run or not chosen:
                 return
             wanted = [batch[key] for key in chosen]
@@ -99,16 +99,16 @@ class Loader:
                 self.counts.new += len(chosen) - replaced
                 return
 
-    def _put_where_none_is(self, wanted: list[Pair]) -> bool:
+    def _put_if_range_empty(self, wanted: list[Pair]) -> bool:
         """Put the keys if their range is empty, with one comparison. Return whether it was."""
         first, last = min(wanted).key, max(wanted).key
         when = [Key(start=first, end=last + b"\0").create_revision == 0]
         try:
-            self._meets_none = self._put(wanted, when)
+            self._expects_new_keys = self._put(wanted, when)
         except PermissionDenied:  # the user may read these keys, but not the whole range
-            self._meets_none = False
-        self.counts.new += len(wanted) * self._meets_none
-        return self._meets_none
+            self._expects_new_keys = False
+        self.counts.new += len(wanted) * self._expects_new_keys
+        return self._expects_new_keys
 
     def _put(self, wanted: list[Pair], when: list[Comparison]) -> bool:
         """Put the keys if the comparisons in `when` hold. Return whether they held."""
@@ -120,18 +120,21 @@ class Loader:
         """Return the keys to write with their current revisions, and count the skipped keys."""
         chosen: dict[bytes, int] = {}
         counts = self.counts
-        for pair, there in zip(wanted, found, strict=True):
-            if there is not None and (there.raw_value, there.lease) == (pair.value, pair.lease):
+        for pair, current in zip(wanted, found, strict=True):
+            if current is not None and (current.raw_value, current.lease) == (
+                pair.value,
+                pair.lease,
+            ):
                 counts.same += 1
-            elif there is not None and self._existing == "keep":
+            elif current is not None and self._existing == "keep":
                 counts.kept += 1
-            elif there is not None and self._existing == "fail":
+            elif current is not None and self._existing == "fail":
                 raise Conflict(f"{shown(pair.key)} already exists with a different value or lease")
             else:
-                chosen[pair.key] = there.revision if there is not None else 0
+                chosen[pair.key] = current.revision if current is not None else 0
                 if self.dry_run:
-                    counts.new += there is None
-                    counts.replaced += there is not None
+                    counts.new += current is None
+                    counts.replaced += current is not None
                     self._leases.setdefault(pair.lease, 0)
         counts.leases = len(self._leases.keys() - {0})
         return chosen
@@ -167,7 +170,7 @@ class Batches:
         self._dump = dump
         self._ops_max = max(ops_max, 1)
         self.next_line = first_line
-        self.ended = 0
+        self.expired = 0
         """Number of keys skipped because their lease had expired when the dump was taken."""
 
     def __iter__(self) -> Iterator[dict[bytes, Pair]]:
@@ -178,7 +181,7 @@ class Batches:
             if number < self.next_line:
                 continue
             if pair.lease and leases[pair.lease].remaining < 0:
-                self.ended += 1
+                self.expired += 1
                 continue
             more = 3 * len(pair.key) + len(pair.value)  # a key is compared, put and maybe read
             full = len(batch) == self._ops_max or size + more > BATCH_BYTES
@@ -212,7 +215,7 @@ def run(session: Session) -> None:
                 allow_empty_values=session.flags.boolean("allow-empty-values"),
             )
             files.callback(dump.close)
-        except NoDump as error:
+        except InvalidDump as error:
             raise CommandError(ERROR, f"{error}\nnothing was written") from None
         except OSError as error:
             raise CommandError(IO_ERROR, f"{path}: {error.strerror or error}") from None
@@ -240,7 +243,7 @@ def _leased_keys(text: str) -> LeasedKeys:
 
 def _load(session: Session, dump: Dump, existing: str) -> None:
     cluster, dry_run = Cluster(session), session.flags.boolean("dry-run")
-    if existing == "fail" and not dry_run and _may_meet_keys(cluster, dump):
+    if existing == "fail" and not dry_run and _may_conflict(cluster, dump):
         try:
             _put_all(session, dump, Loader(cluster, dump, existing, dry_run=True))
         except Conflict as error:
@@ -251,17 +254,17 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
         _put_all(session, dump, loader)
         loader.renew()
     except Conflict as error:
-        raise CommandError(ERROR, f"{error}\n{loader.counts.told(dry_run)}") from None
+        raise CommandError(ERROR, f"{error}\n{loader.counts.summary(dry_run)}") from None
     if loader.lost_leases:
         raise CommandError(
             ERROR,
             f"{loader.lost_leases} lease(s) expired during the load, which deleted their keys; "
-            f"run the command again to load those keys\n{loader.counts.told(dry_run)}",
+            f"run the command again to load those keys\n{loader.counts.summary(dry_run)}",
         )
-    session.console.line(loader.counts.told(dry_run))
+    session.console.line(loader.counts.summary(dry_run))
 
 
-def _may_meet_keys(cluster: Cluster, dump: Dump) -> bool:
+def _may_conflict(cluster: Cluster, dump: Dump) -> bool:
     """Return False if the cluster is known to have no keys in the dump's key range."""
     try:
         return dump.keys > 0 and cluster.has_between(dump.first, dump.last)
@@ -280,13 +283,13 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         for batch in batches:
             loader.put(batch)
             bar.show(dump.position)
-        loader.counts.ended = batches.ended
+        loader.counts.expired = batches.expired
     except (ClientError, KeyboardInterrupt) as error:
         bar.finish()
         why = str(error) or "interrupted"
         if loader.dry_run:
             raise CommandError(INTERRUPTED, f"{why}\nnothing was written") from None
-        text = f"{why}\n{loader.counts.told(False)}\nRun the command again to resume"
+        text = f"{why}\n{loader.counts.summary(False)}\nRun the command again to resume"
         if not dump.leases:  # loaded keys with a lease could expire before the load resumes
             text += f"; add --from-line {batches.next_line} to skip the keys already loaded"
         raise CommandError(INTERRUPTED, f"{text}.") from None

@@ -23,7 +23,7 @@ from petcd.client.v2.keys import Keys
 from petcd.client.v2.keys import Node as Found
 
 NOT_FOUND: Final = 100
-OTHERS_WROTE: Final = (102, 105)
+CONCURRENT_WRITE_CODES: Final = (102, 105)
 """The v2 errors "Not a file" and "Key already exists", which indicate a concurrent write."""
 FAILURES_MAX: Final = 3
 """Maximum number of attempts to write a node when endpoints fail."""
@@ -84,15 +84,15 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
     bar = Bar(session.console, dump.size, BYTES)
     number = 0
     try:
-        there = _there(keys, "/", session.timeout_s)
-        _refuse_conflicts(dump, there, existing)
+        current = _read_tree(keys, "/", session.timeout_s)
+        _check_conflicts(dump, current, existing)
         for number, node in dump.entries():
             assert isinstance(node, Node), node
             if number < flags.integer("from-line"):
                 continue
-            what = _fate(node, there, existing)
+            what = _outcome(node, current, existing)
             if what in ("new", "replaced") and not flags.boolean("dry-run"):
-                what = _write(keys, node, there, existing, session.timeout_s)
+                what = _write(keys, node, current, existing, session.timeout_s)
                 if what == "kept" and existing != "keep":
                     bar.finish()
                     text = f"line {number}: {node.key} was modified concurrently"
@@ -105,11 +105,11 @@ def _load(session: Session, keys: Keys, dump: Dump, existing: str) -> None:
         text += f"add --from-line {number} to skip the keys already loaded."
         raise CommandError(ERROR, text) from None
     bar.finish()
-    told = ", ".join(f"{count} {what}" for what, count in counts.items())
-    session.console.line(f"{'would load' if flags.boolean('dry-run') else 'loaded'}: {told}")
+    summary = ", ".join(f"{count} {what}" for what, count in counts.items())
+    session.console.line(f"{'would load' if flags.boolean('dry-run') else 'loaded'}: {summary}")
 
 
-def _there(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:
+def _read_tree(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:
     """Read `top` and its descendants. Map each key to its value, or to None for a directory."""
     try:
         root = keys.get(top, time.monotonic() + timeout_s, True, False, True).node
@@ -121,47 +121,49 @@ def _there(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:
 
 
 def _write(
-    keys: Keys, node: Node, there: dict[str, str | None], existing: str, timeout_s: float
+    keys: Keys, node: Node, current: dict[str, str | None], existing: str, timeout_s: float
 ) -> str:
     """Write a node and return the outcome. After a concurrent write, reread and decide again."""
     failures = 0
-    while (what := _fate(node, there, existing)) in ("new", "replaced"):
+    while (what := _outcome(node, current, existing)) in ("new", "replaced"):
         until = time.monotonic() + timeout_s
         try:
             prev_exist = False if what == "new" else None
             keys.set(node.key, node.value, until, node.ttl, prev_exist)
             return what
         except KeysError as error:
-            if error.code not in OTHERS_WROTE:
+            if error.code not in CONCURRENT_WRITE_CODES:
                 raise
         except EndpointFailure:  # the write may have succeeded; the next call uses another endpoint
             failures += 1
             if failures == FAILURES_MAX:
                 raise
-        there.pop(node.key, None)
-        there |= _there(keys, node.key, timeout_s)
+        current.pop(node.key, None)
+        current |= _read_tree(keys, node.key, timeout_s)
     return what
 
 
-def _fate(node: Node, there: dict[str, str | None], existing: str) -> str:
+def _outcome(node: Node, current: dict[str, str | None], existing: str) -> str:
     """Return the planned outcome for a node. An existing directory is never replaced."""
-    if node.key not in there:
+    if node.key not in current:
         return "new"
-    if node.value == there[node.key]:
+    if node.value == current[node.key]:
         return "unchanged"
-    is_file = node.value is not None and there[node.key] is not None
+    is_file = node.value is not None and current[node.key] is not None
     return "replaced" if existing == "replace" and is_file else "kept"
 
 
-def _refuse_conflicts(dump: Dump, there: dict[str, str | None], existing: str) -> None:
+def _check_conflicts(dump: Dump, current: dict[str, str | None], existing: str) -> None:
     """Raise CommandError if any node has a conflict that `existing` cannot resolve."""
     for number, node in dump.entries():
         assert isinstance(node, Node), node
-        file = next((above for above in _above(node.key) if there.get(above) is not None), None)
+        file = next(
+            (above for above in _ancestors(node.key) if current.get(above) is not None), None
+        )
         if file is not None:
             text = f"line {number}: {node.key} cannot be written because {file} is a file"
             raise CommandError(ERROR, f"{text}; nothing was written; delete the file first")
-        if existing == "keep" or _fate(node, there, existing) != "kept":
+        if existing == "keep" or _outcome(node, current, existing) != "kept":
             continue
         if existing == "replace":
             text = f"line {number}: {node.key} is a file on one side and a directory on the other"
@@ -171,7 +173,7 @@ def _refuse_conflicts(dump: Dump, there: dict[str, str | None], existing: str) -
         raise CommandError(ERROR, f"{text}; nothing was written; {advice}")
 
 
-def _above(key: str) -> Iterator[str]:
+def _ancestors(key: str) -> Iterator[str]:
     """Yield the ancestor directories of `key`, omitting the root."""
     while key := key.rpartition("/")[0]:
         yield key

@@ -18,7 +18,7 @@ from petcd.mvcc.revision import KEY_BUCKET, parse_row_key
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.wire.hot import decode_kv
 
-_GONE: Final = b""
+_DELETED: Final = b""
 _LEASE_BYTES: Final = 8
 
 
@@ -35,7 +35,7 @@ def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[Pair]]:
 
 def _pairs(rows: Iterable[Row]) -> Iterator[Pair]:
     for key, value in rows:
-        if value != _GONE:
+        if value != _DELETED:
             yield Pair(key, value[_LEASE_BYTES:], int.from_bytes(value[:_LEASE_BYTES], "big"))
 
 
@@ -54,7 +54,7 @@ def _rows(file: BoltFile, prefix: bytes, last: list[int]) -> Iterator[Row]:
                 noted, hidden = next(notes)
             is_hidden = noted == main and key.endswith(b"/") and key in hidden
             if is_tombstone or is_hidden:
-                yield key, _GONE
+                yield key, _DELETED
             else:
                 yield key, lease.to_bytes(_LEASE_BYTES, "big", signed=True) + value
 

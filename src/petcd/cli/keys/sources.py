@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from petcd.cli.ctl.session import Session
 from petcd.cli.keys.cluster import Cluster
 from petcd.cli.keys.etcdctl_json import open_dump
-from petcd.cli.keys.file import Dump, NoDump
+from petcd.cli.keys.file import Dump, InvalidDump
 from petcd.cli.keys.lines import Node, Pair
 from petcd.cli.keys.snapshots import read_snapshot
 from petcd.cli.keys.sorting import sorted_rows
@@ -38,7 +38,7 @@ class Side(NamedTuple):
 def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> Side:
     """Open `text` as a file if that file exists, and as a list of endpoints otherwise.
 
-    Opened resources are added to `files`. Raises NoDump, ClientError, CommandError or OSError.
+    Opened resources are added to `files`. Raises InvalidDump, ClientError, CommandError or OSError.
     """
     if os.path.exists(text):
         file = files.enter_context(open(text, "rb"))  # noqa: SIM115
@@ -49,10 +49,10 @@ def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> S
                 session.warn(warning)
             return Side(text, dump.head.revision, dump.head.api, _dumped(dump, prefix))
         if not file.seekable():
-            raise NoDump(f"{text} is not a dump, and a snapshot cannot be read from a pipe")
+            raise InvalidDump(f"{text} is not a dump, and a snapshot cannot be read from a pipe")
         return _snapshot(text, prefix, files)
     if ":" not in text:
-        raise NoDump(f"{text}: no such file; to compare a cluster, pass HOST:PORT or a URL")
+        raise InvalidDump(f"{text}: no such file; to compare a cluster, pass HOST:PORT or a URL")
     channel = session.open_channel(text.split(","))
     files.callback(channel.close)
     cluster = Cluster(session, channel)
@@ -66,7 +66,7 @@ def _snapshot(path: str, prefix: bytes, files: ExitStack) -> Side:
         revision, pairs = read_snapshot(file, prefix)
         return Side(path, revision, 3, pairs)
     except BoltDamaged as error:
-        raise NoDump(f"{path} is neither a dump nor a snapshot: {error.why}") from None
+        raise InvalidDump(f"{path} is neither a dump nor a snapshot: {error.why}") from None
 
 
 def _dumped(dump: Dump, prefix: bytes) -> Iterator[Pair]:
