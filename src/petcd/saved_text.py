@@ -1,10 +1,10 @@
-"""Text files as people save them: editors, Windows and spreadsheets each have their ways.
+"""Decodes text files in the forms that editors, Windows and spreadsheets save them in.
 
-    byte-order mark, UTF-16, UTF-32    decoded by what the file itself marks
-    CRLF and lone CR                   line ends like any other
-    a legacy code page                 refused with the line, since nothing tells which one it is
+    byte-order mark, UTF-16, UTF-32    the encoding is detected from the first bytes
+    CRLF and CR                        treated as line endings
+    a legacy code page                 rejected with the line number: it cannot be identified
 
-It does not trim values or guess what they mean.
+Values are neither trimmed nor interpreted. `from_os` and `to_os` keep text UTF-8 in any locale.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # before UTF-16, whose mark it begins with
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # checked first: it starts with UTF-16's mark
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -29,11 +29,11 @@ MARK = "\ufeff"
 
 
 class UnreadableText(ValueError):
-    """The bytes are no text that can be read without guessing."""
+    """The bytes cannot be decoded without guessing their encoding."""
 
 
 def decode(data: bytes) -> str:
-    """The text without a byte-order mark, its lines ended by `\\n`. Raises UnreadableText."""
+    """Decode a file, drop its byte-order mark and normalize line endings. Raises UnreadableText."""
     encoding, body = encoding_of(data)
     try:
         text = body.decode(encoding)
@@ -46,15 +46,19 @@ def decode(data: bytes) -> str:
 
 
 def variables(environment: Mapping[str, str], prefix: str) -> dict[str, str]:
-    """Variables whose names begin with `prefix`, without what a file of them may have left over:
-    the mark before the first name, and a carriage return behind each value."""
+    """Return the environment variables whose names start with `prefix`.
+
+    An environment file from Windows leaves a byte-order mark before the first name and a carriage
+    return after each value. Both are removed.
+    """
     found = ((name.removeprefix(MARK), text.rstrip("\r")) for name, text in environment.items())
     return {name: text for name, text in found if name.startswith(prefix)}
 
 
 def lines(stream: BinaryIO) -> Iterator[bytes]:
-    """Lines of UTF-8 or other bytes as they come, without their ends. Text in UTF-16 is read whole.
+    """Yield the lines of a stream as they arrive, without their line endings.
 
+    UTF-16 input is read completely and converted to UTF-8; other bytes pass through unchanged.
     Raises UnreadableText.
     """
     first = stream.readline()
@@ -68,7 +72,7 @@ def lines(stream: BinaryIO) -> Iterator[bytes]:
 
 
 def encoding_of(data: bytes) -> tuple[str, bytes]:
-    """The encoding, and the data without a byte-order mark."""
+    """Detect the encoding. Return its name, and the data without a byte-order mark."""
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return encoding, data[len(mark) :]

@@ -1,4 +1,4 @@
-"""`petcd dns`: registered services, and keys in SkyDNS' layout, for all that can ask for a name."""
+"""`petcd dns`: the flags and messages of the DNS server in `petcd.dns_server`."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
     from petcd.dns_server.service import NameServer
 
 SKYDNS_ABSENT_S = 30
-"""How long it is believed that a name is not there; CoreDNS' number."""
+"""The negative caching TTL of SkyDNS zones, the same as in CoreDNS."""
 
 
 def run(session: Session) -> None:
-    # they need dnspython and asyncio, which are slow to import
+    # These modules import dnspython and asyncio, which would slow down `--help`.
     from functools import partial
 
     import dns.name
@@ -107,7 +107,7 @@ def _serve(server: NameServer, zones: str, console: Console) -> None:
 
 
 def _address(text: str) -> tuple[str, int]:
-    """Raises CommandError."""
+    """Parse `--listen-addr`. The default host is 127.0.0.1. Raises CommandError."""
     try:
         host, port = split_host_port(text)
     except AddressError as error:

@@ -1,4 +1,4 @@
-"""What `petcd init` does for its flags; each action returns the text to print."""
+"""Maps the flags of `petcd init` to operations on its directory, and builds the output."""
 
 import datetime
 import os
@@ -21,7 +21,10 @@ CLIENT = "root"
 
 
 def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
-    """Carry out `action`, the name of a flag, or "" to make or add. Raises ValueError, OSError."""
+    """Run the action that the flag `action` names ("" creates or adds), and return its output.
+
+    Raises ValueError, OSError.
+    """
     path = os.path.abspath((flags.args or [FOLDER])[0])
     folder = Folder(path, now, datetime.timedelta(days=flags.integer("days")))
     if not action and not folder.exists:
@@ -92,7 +95,7 @@ def _change_authorities(folder: Folder) -> str:
 
 
 def _news(folder: Folder) -> str:
-    """What was replaced, and how members get it."""
+    """List the replaced files, and explain how to copy them to the members."""
     if not folder.written:
         return ""
     copying = copy_lines(folder)

@@ -1,4 +1,4 @@
-"""What `petcd init` prints: lines to be pasted as they stand, and the list of certificates."""
+"""The output of `petcd init`: commands that are ready to paste, and the certificate table."""
 
 import os
 import shlex
@@ -15,7 +15,7 @@ Settings = Mapping[str, Any]
 
 
 def start_lines(folder: Folder, names: Iterable[str]) -> str:
-    """How to bring members their files, if they are on other hosts, and to start them."""
+    """Return the commands that copy the named members' files, if necessary, and start them."""
     lines = []
     for name, values in folder.configurations().items():
         if name in names:
@@ -28,13 +28,13 @@ def start_lines(folder: Folder, names: Iterable[str]) -> str:
 
 
 def copy_lines(folder: Folder) -> str:
-    """How to bring changed files to the members that do not read them here."""
+    """Return the commands that copy files to the members that read them from another place."""
     found = [_copy_line(folder, *each) for each in folder.configurations().items()]
     return "".join(found)
 
 
 def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> str:
-    """A call of etcdctl that reaches the members."""
+    """Return an etcdctl command that connects as `client` to all members except `without`."""
     endpoints = ",".join(
         values["advertise-client-urls"]
         for name, values in folder.configurations().items()
@@ -48,7 +48,7 @@ def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> 
 
 
 def table(entries: Sequence[Entry], folder: Folder) -> str:
-    """One line for each certificate."""
+    """Format a table with one row for each certificate."""
     rows = [("FILE", "FOR", "SIGNED BY", "UNTIL", "")]
     for entry in entries:
         left = (entry.ends - folder.now).days
@@ -62,7 +62,7 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
 
 
 def program_called(name: str) -> str:
-    """How a command of this installation is called from the user's shell."""
+    """Return how the user's shell can invoke the command `name` of this installation."""
     if DOOR in os.environ:
         return os.environ[DOOR] + name
     beside, found = os.path.join(os.path.dirname(sys.executable), name), shutil.which(name)
@@ -72,12 +72,12 @@ def program_called(name: str) -> str:
 
 
 def _place_of(values: Settings) -> str:
-    """The folder where a member finds its files."""
+    """Return the directory from which a member reads its certificates."""
     return os.path.dirname(str(values["client-transport-security"]["cert-file"]))
 
 
 def _copy_line(folder: Folder, name: str, values: Settings) -> str:
-    """Copies are written into the files that are there, which so keep their owner."""
+    """Return the copy command for one member. It overwrites in place, which keeps file owners."""
     source, place = os.path.join(folder.path, "members", name), _place_of(values)
     if place == source:
         return ""

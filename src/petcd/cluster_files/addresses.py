@@ -8,7 +8,7 @@ EVERYWHERE = "0.0.0.0"
 
 @dataclass(frozen=True, slots=True)
 class Place:
-    """Where one member is reached."""
+    """A member's name, host, ports and URL scheme."""
 
     name: str
     host: str
@@ -18,16 +18,16 @@ class Place:
 
     @property
     def peer_url(self) -> str:
-        """What the other members call."""
+        """The URL that the member advertises to its peers."""
         return self._url(self.host, self.peer_port)
 
     @property
     def client_url(self) -> str:
-        """What clients call."""
+        """The URL that the member advertises to clients."""
         return self._url(self.host, self.client_port)
 
     def listen_url(self, port: int) -> str:
-        """Sockets are bound to addresses; for a host's name that is all of them."""
+        """Return the URL to listen on. A host name other than localhost becomes 0.0.0.0."""
         try:
             ipaddress.ip_address(self.host)
         except ValueError:
@@ -37,7 +37,7 @@ class Place:
 
     @property
     def listen_client_urls(self) -> str:
-        """The loopback address beside the member's own, so that a local etcdctl needs no flags."""
+        """The client listen URLs. They include loopback, so that a local etcdctl needs no flags."""
         own = self.listen_url(self.client_port)
         local = self._url("127.0.0.1", self.client_port)
         reached = ("127.", "[::]", "localhost", EVERYWHERE)

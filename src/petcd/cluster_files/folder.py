@@ -1,15 +1,17 @@
-"""The folder that `petcd init` makes, and what is done to it later.
+"""Creates and maintains the directory of `petcd init`.
 
-    ca.key  peer-ca.key       the authorities of clients' ports and of peer ports: keep them here
-    ca.pem                    what clients trust
+    ca.key  peer-ca.key       the client CA and the peer CA; never copied to members
+    ca.pem                    the CA certificates that clients trust
     clients/NAME.pem          a client's key and certificate
     members/NAME/etcd.yaml    a member's configuration
-                 server.pem   its key and certificate for clients; ca.pem: whose clients it trusts
-                 peer.pem     the same among members;              peer-ca.pem
+                 server.pem   its key and certificate for the client port
+                 ca.pem       the CA certificates for verifying clients
+                 peer.pem     its key and certificate for the peer port
+                 peer-ca.pem  the CA certificates for verifying peers
 
-The authorities' files decide what all others should hold. Changing one replaces it first, then
-brings the others into line, each in one step: a run that was interrupted is finished by the next,
-and whatever it has left in between fits together.
+The CA files determine what all other files should contain. A CA rotation replaces the CA file
+first, then updates each of the other files atomically. An interrupted run leaves files that work
+together, and the next run completes it.
 """
 
 import contextlib
@@ -40,13 +42,13 @@ from petcd.storage.files import OsFiles, replace_file, sync_directory
 
 CONFIGURATION = "etcd.yaml"
 UNFINISHED = ".part"
-"""The folder in which all is made at first. While it is there, the rest may be incomplete."""
+"""The staging directory of `create`. While it exists, the other files may be incomplete."""
 MADE = ("members", "clients", "ca.pem", "peer-ca.key", "ca.key")
-"""In the order of their appearance: the last one says that all are there."""
+"""In the order in which `create` moves them into place. The last one marks completion."""
 
 
 class Role(NamedTuple):
-    """One authority: its file, where others find whom to trust, and what it has signed."""
+    """One CA: its name, its key file, and globs for its trust bundles and issued certificates."""
 
     title: str
     key: str
@@ -66,11 +68,11 @@ ROLES = (
 
 
 class FolderError(ValueError):
-    """What stops a command: one line with the way out."""
+    """An operation cannot proceed. The one-line message says what to do."""
 
 
 class Entry(NamedTuple):
-    """A certificate that is there. `authority` is the name of the one that signed it."""
+    """A certificate in the directory. `authority` is the common name of its issuer."""
 
     path: str
     name: str
@@ -86,7 +88,7 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
-    """Where members find their files; "" is the place for a member of this machine."""
+    """The configuration and data directories on the members' hosts. "" selects the default."""
 
     config_dir: str = ""
     data_dir: str = ""
@@ -94,9 +96,9 @@ class Hosts:
 
 @dataclass(slots=True)
 class Folder:
-    """The folder at an absolute `path`. Methods raise FolderError and OSError.
+    """The `petcd init` directory at the absolute `path`. Methods raise FolderError and OSError.
 
-    `written` gathers the files that a run has made or replaced, relative to the folder.
+    `written` collects the files that this run created or replaced, relative to `path`.
     """
 
     path: str
@@ -111,7 +113,7 @@ class Folder:
     # -- making and adding -------------------------------------------------------------------------
 
     def create(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
-        """Make all of it, or nothing. The folder may be there, empty: it may be a mounted one."""
+        """Create all files, or none. The directory may already exist if empty, as a mount does."""
         is_new = not os.path.lexists(self.path)
         make_directory(self.path)
         with self.locked():
@@ -134,7 +136,7 @@ class Folder:
             sync_directory(self.path)
 
     def _clear(self) -> None:
-        """Remove what an unfinished run has made."""
+        """Remove the files of an interrupted `create`."""
         for name in (*MADE, UNFINISHED):
             OsFiles().remove(self._at(name))
 
@@ -152,7 +154,7 @@ class Folder:
             self._add_client(name)
 
     def add(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
-        """More clients, and a member that is to join the running cluster."""
+        """Add clients, and at most one member that will join the running cluster."""
         if len(members) > 1:
             raise FolderError("members join a running cluster one by one: give one --member")
         names = [f"clients/{name}.pem" for name in clients]
@@ -169,12 +171,12 @@ class Folder:
             self._add_client(name)
 
     def _add_member(self, member: Member, values: dict[str, Any]) -> None:
-        """Its folder appears when all is in it."""
+        """Write a member's files to a temporary directory, then rename it into place."""
         part, final = f"members/.{member.name}.part", f"members/{member.name}"
         shutil.rmtree(self._at(part), ignore_errors=True)
         clients, peers = (self._authority(role) for role in ROLES)
         everywhere = list(dict.fromkeys([*member.hosts, *LOCAL]))
-        # The others compare the address that a member connects from: on one machine any of LOCAL.
+        # Peers verify a member's source address, which on one machine can be any of LOCAL.
         hosts = everywhere if member.is_here else member.hosts
         server = self._sign(clients, member.name, everywhere, SERVER)
         texts = {
@@ -204,7 +206,7 @@ class Folder:
     # -- renewing ----------------------------------------------------------------------------------
 
     def renew(self, *, everything: bool) -> None:
-        """New certificates instead of those that end soon, or of all."""
+        """Renew the certificates that expire soon, or all of them if `everything` is true."""
         for role in ROLES:
             self._settle(role, self._authority(role), lambda old: everything or self._is_due(old))
 
@@ -212,7 +214,7 @@ class Folder:
         return old.ends_soon(self.now)
 
     def change_authorities(self) -> None:
-        """New authorities sign everything anew; the former ones are still trusted."""
+        """Start a CA rotation: new CAs reissue all certificates, and the old CAs stay trusted."""
         found = {role: self._authority(role) for role in ROLES}
         in_change = all(authority.former for authority in found.values())
         for role, authority in found.items():
@@ -224,7 +226,7 @@ class Folder:
             raise FolderError("the authorities are being changed already: --end-old-ca is next")
 
     def end_former_authorities(self) -> None:
-        """Only the new authorities are trusted from now on."""
+        """Finish a CA rotation: remove the old CAs from all files."""
         found = {role: self._authority(role) for role in ROLES}
         if not any(authority.former for authority in found.values()):
             raise FolderError("there is no former authority: --new-ca makes new ones first")
@@ -234,12 +236,12 @@ class Folder:
                     raise FolderError(f"{self._at(path)} is of a former authority: repeat --new-ca")
         for role, authority in found.items():
             self._settle(role, authority.alone())
-            self._write(role.key, authority.alone().identity.pem())  # last: until then it is undone
+            self._write(role.key, authority.alone().identity.pem())  # last, as it marks completion
 
     def _settle(
         self, role: Role, authority: Authority, is_due: Callable[[Identity], bool] = lambda _: False
     ) -> None:
-        """Bring every file into line with its authority: first whom to trust, then the rest."""
+        """Update a CA's trust bundles first, and then the certificates that it issues."""
         for path in self._files(role.trusted):
             self._write(path, authority.trusted())
         for path in self._files(role.identities):
@@ -253,7 +255,7 @@ class Folder:
     # -- looking -----------------------------------------------------------------------------------
 
     def entries(self) -> list[Entry]:
-        """The authorities' certificates, then all others."""
+        """List the CA certificates, followed by all other certificates."""
         paths = [role.key for role in ROLES]
         paths += self._files([pattern for role in ROLES for pattern in role.identities])
         return [self._entry(path) for path in paths]
@@ -264,12 +266,12 @@ class Folder:
         return Entry(path, found.name, found.hosts, issuer, ends, found.ends_soon(self.now))
 
     def a_client(self) -> str:
-        """One that there is, for examples."""
+        """Return the name of an existing client, for use in example commands."""
         names = [os.path.basename(path) for path in self._files(["clients/*.pem"])]
         return names[0].removesuffix(".pem") if names else "root"
 
     def configurations(self) -> dict[str, dict[str, Any]]:
-        """The members' settings by their names."""
+        """Read each member's configuration file. The result is keyed by member name."""
         found = {}
         for path in self._files([f"members/*/{CONFIGURATION}"]):
             try:
@@ -300,7 +302,7 @@ class Folder:
         return os.path.join(self.path, name)
 
     def _write(self, name: str, text: bytes) -> None:
-        """Unless it holds this already."""
+        """Replace a file atomically, unless it already has this content."""
         path = self._at(name)
         if not os.path.exists(path) or _read(path) != text:
             replace_file(path, text)
@@ -308,7 +310,7 @@ class Folder:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        """Keep other runs out."""
+        """Lock the directory against concurrent runs of `petcd init`."""
         fd = os.open(self.path, os.O_RDONLY | os.O_CLOEXEC)
         try:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -333,7 +335,7 @@ def _placed(
     token: str,
     state: str,
 ) -> dict[str, Any]:
-    """The settings of a member, with the folders for its host: this one, or one elsewhere."""
+    """Build a member's settings, with default directories for a local or a remote host."""
     here = os.path.join(path, "members"), os.path.dirname(path)
     config_dir, data_dir = here if member.is_here else ("/etc/etcd", "/var/lib/etcd")
     return settings(

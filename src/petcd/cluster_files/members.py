@@ -1,9 +1,9 @@
-"""Who is in a new cluster: members from NAME=HOST,..., and the configuration file of each.
+"""Parses the members of a new cluster from NAME=HOST,... and builds their configurations.
 
-    m1=10.0.0.1,node1.example        reached at the first; its certificates are for all of them
-    m2=127.0.0.1:2479                with the port for clients; that for members is the next one
+    m1=10.0.0.1,node1.example    advertises the first host; its certificates cover all hosts
+    m2=127.0.0.1:2479            sets the client port; the peer port is the next port
 
-The file is YAML for `--config-file`, of petcd and of etcd.
+The configuration is a YAML file for the `--config-file` flag of petcd or etcd.
 """
 
 import ipaddress
@@ -18,9 +18,9 @@ from petcd.cluster_files.addresses import Place
 
 CLIENT_PORT = 2379
 PORT_MAX = 65534
-"""One more follows it."""
+"""The highest client port. It leaves one port for peers."""
 LOCAL = ("localhost", "127.0.0.1", "::1")
-"""Certificates of servers are for these too, so that programs beside a member can use them."""
+"""Added to every server certificate, so that clients on a member's host can connect locally."""
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}")
 _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_.-]{0,249}[A-Za-z0-9_])?")
@@ -28,7 +28,7 @@ _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_.-]{0,249}[A-Za-z0-9_])
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """Where a member is reached, and all that its certificates are for."""
+    """A member's address, and all hosts that its certificates are valid for."""
 
     place: Place
     hosts: tuple[str, ...]
@@ -39,14 +39,17 @@ class Member:
 
     @property
     def is_here(self) -> bool:
-        """Whether only this machine reaches it."""
+        """Whether the member advertises a loopback address."""
         host = self.place.host
         return host == "localhost" or (_is_address(host) and ipaddress.ip_address(host).is_loopback)
 
 
 def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Member]:
-    """Members from a list split at its commas. Those without a port that share a host, also with
-    those `taken`, get ports of their own. Raises ValueError."""
+    """Parse the comma-separated words of `--member`. Raises ValueError.
+
+    A member without a port gets ports that no other member on its host uses, including those in
+    `taken`.
+    """
     groups: list[tuple[str, list[str]]] = []
     for word in words:
         name, equals, host = word.partition("=")
@@ -65,7 +68,7 @@ def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Mem
 
 
 def checked_name(name: str) -> str:
-    """The name of a member or client, which names files too. Raises ValueError."""
+    """Validate a member or client name, which is also used as a file name. Raises ValueError."""
     if not _NAME.fullmatch(name):
         raise ValueError(f"a name has 1 to 64 letters, digits and any of _ . @ -, not {name!r}")
     return name
@@ -87,7 +90,7 @@ def _member(name: str, hosts: Sequence[str], others: Sequence[Member]) -> Member
 
 
 def _split(text: str) -> tuple[str, int]:
-    """Host and port, 0 when there is none."""
+    """Split HOST[:PORT]. The port is 0 if it is omitted."""
     if text.count(":") != 1 and not text.startswith("["):
         return text, 0
     host, _, port = text.removeprefix("[").rpartition("]:" if text.startswith("[") else ":")
@@ -123,7 +126,7 @@ def settings(
     token: str,
     state: str,
 ) -> dict[str, Any]:
-    """What a member's configuration file says; `folder` is where it will find its own."""
+    """Build a member's settings. `folder` is the directory of its certificates on its host."""
     place = member.place
     return {
         "name": member.name,
@@ -150,14 +153,14 @@ def _security(folder: str, identity: str, authority: str) -> dict[str, Any]:
 
 
 def configuration(values: Mapping[str, Any]) -> bytes:
-    """The file's text."""
+    """Serialize settings as a YAML configuration file."""
     title = "# Start with: etcd --config-file FILE. Every flag of etcd may stand here.\n"
     text: str = yaml.safe_dump(dict(values), sort_keys=False, allow_unicode=True, width=1000)
     return (title + text).encode()
 
 
 def member_of(values: Mapping[str, Any]) -> Member:
-    """Who a configuration file is for. Raises KeyError, ValueError."""
+    """Return the member that a configuration file describes. Raises KeyError, ValueError."""
     (member,) = members_from([f"{values['name']}={_host_port(values['advertise-client-urls'])}"])
     _, peer_port = _split(_host_port(values["initial-advertise-peer-urls"]))
     return replace(member, place=replace(member.place, peer_port=peer_port))

@@ -22,7 +22,7 @@ CONFIG_FILE = "/etc/etcd/etcd.conf"
 
 
 def unit(program: str) -> str:
-    """The unit file."""
+    """Return the systemd unit that runs `program`."""
     return f"""[Unit]
 Description=Etcd Server
 Documentation=https://etcd.io/docs/
@@ -49,12 +49,12 @@ WantedBy=multi-user.target
 
 
 def sysusers() -> str:
-    """The user, in the format of systemd-sysusers."""
+    """Return the systemd-sysusers entry for the etcd user."""
     return f'u etcd - "etcd member" {STATE_DIR.rstrip("/")}\n'
 
 
 def environment_file(place: Place, members: Sequence[Place], data_dir: str, token: str) -> str:
-    """The settings of the member at `place` in a new cluster of `members`."""
+    """Return the environment file for the member at `place` in a new cluster of `members`."""
     values = {
         "name": place.name,
         "data-dir": data_dir,

@@ -1,13 +1,15 @@
-"""`petcd config render`: files of other programs, kept up to date from keys, as confd does it.
+"""The template renderer of `petcd config render`: generates configuration files from keys.
 
 ```
 settings    confd.toml, translated to flags
-resources   conf.d/*.toml: which keys, which template, which file, which commands
-readers     the keys, and the wait for their next change; API 3 and 2
-functions   what templates may call: getv, gets, ls, json, ...
-staging     the new text beside the old file: checked, compared, put in its place
+resources   conf.d/*.toml: the keys, template, destination and commands of each file
+readers     read and watch the keys through the v3 or v2 API
+functions   the template functions: getv, gets, ls, json, ...
+dates       the result of `datetime`
+jinja       Jinja2 templates
+staging     validates the new content and replaces the destination atomically
 renderer    renders all resources, once or after every change
 ```
 
-Source: confd's documentation and behaviour.
+It is compatible with confd. Source: confd's documentation and behaviour.
 """

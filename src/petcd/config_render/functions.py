@@ -1,7 +1,7 @@
-"""The functions that confd's templates call, with its names, arguments and orders.
+"""confd's template functions, with the same names, arguments and result order.
 
-Those for keys see the keys of one resource, whose prefix is taken off: `getv "/port"`. Patterns are
-those of Go's `path.Match`: `*` stops at slashes.
+The key functions see only the keys of one resource, without its prefix: `getv "/port"`. Patterns
+follow Go's `path.Match`, in which `*` does not match a slash.
 """
 
 from __future__ import annotations
@@ -28,12 +28,12 @@ _PATTERN: Final = re.compile(r"\*|\?|\[(\^?)((?:\\.|[^\]\\])+)\]|\\(.)|([^*?\[\\
 
 
 def pair(key: str, value: str) -> Record:
-    """What `get` and `gets` give."""
+    """Build the key-value record that `get` and `gets` return."""
     return Record("memkv.KVPair", {"Key": key, "Value": value})
 
 
 def matcher(pattern: str) -> Callable[[str], bool]:
-    """Go's `path.Match`. Raises Fault."""
+    """Compile a pattern of Go's `path.Match` to a predicate. Raises Fault."""
     expression, position = "", 0
     while position < len(pattern):
         match = _PATTERN.match(pattern, position)
@@ -54,13 +54,13 @@ def matcher(pattern: str) -> Callable[[str], bool]:
 
 
 class Keys:
-    """The keys that a template sees."""
+    """The keys that are visible to one template, and the functions that read them."""
 
     def __init__(self, values: Mapping[str, str]) -> None:
         self._values = values
 
     def functions(self) -> dict[str, Function]:
-        """By their names in templates."""
+        """Return the key functions by their names in templates."""
         return {
             "exists": Function(lambda key: key in self._values, "string"),
             "get": Function(self.get, "string"),
@@ -75,7 +75,7 @@ class Keys:
         }
 
     def get(self, key: str) -> Record:
-        """A key with its value. Raises Fault."""
+        """Implement `get`: return a key and its value. Raises Fault if the key is missing."""
         if key not in self._values:
             raise Fault(f"there is no key {key}{self._hint(key)}")
         return pair(key, self._values[key])
@@ -88,29 +88,29 @@ class Keys:
         return f'; getv "{key}" "..." has a default, and {{{{if exists "{key}"}}}} asks first'
 
     def value(self, key: str, *default: str) -> str:
-        """Raises Fault where there is neither the key nor a default."""
+        """Implement `getv`. Raises Fault if the key is missing and there is no default."""
         if key not in self._values and default:
             return default[0]
         found: str = self.get(key).fields["Value"]
         return found
 
     def pairs(self, pattern: str) -> list[Record]:
-        """In the order of their keys."""
+        """Implement `gets`: return the matching key-value pairs, sorted by key."""
         matches = matcher(pattern)
         return [pair(key, self._values[key]) for key in sorted(self._values) if matches(key)]
 
     def _parts_below(self, folder: str) -> list[list[str]]:
-        """For each key in a folder the parts of its name behind that of the folder."""
+        """Return the path segments, relative to `folder`, of each key under `folder`."""
         above = posixpath.normpath(folder).rstrip("/") + "/"
         return [key[len(above) :].split("/") for key in self._values if key.startswith(above)]
 
     def names(self, folder: str) -> list[str]:
-        """What lies directly in a folder; a key itself has its own name."""
+        """Implement `ls`: list the direct children. If `folder` is a key, add its base name."""
         own = {posixpath.basename(folder)} if folder in self._values else set()
         return sorted({parts[0] for parts in self._parts_below(folder)} | own)
 
     def folders(self, folder: str) -> list[str]:
-        """The folders directly in a folder."""
+        """Implement `lsdir`: list the direct children that have children of their own."""
         return sorted({parts[0] for parts in self._parts_below(folder) if len(parts) > 1})
 
 
@@ -118,7 +118,7 @@ class Keys:
 
 
 def _json(kind: type, text: str) -> Any:
-    """JSON; numbers are floats, as in Go."""
+    """Parse a JSON object or array. As in Go, all numbers are floats. Raises Fault."""
     try:
         found = _whole(json.loads(text, parse_int=float, parse_constant=_reject_constant))
     except (ValueError, RecursionError) as error:
@@ -138,7 +138,7 @@ def _reject_constant(name: str) -> None:
 
 
 def _whole(value: Any) -> Any:
-    """Without halves of surrogate pairs, which no file can hold: U+FFFD, as in Go."""
+    """Replace unpaired surrogates, which UTF-8 cannot encode, with U+FFFD, as Go does."""
     if isinstance(value, str):
         return replace_surrogates(value)
     if isinstance(value, list):
@@ -207,7 +207,7 @@ def _truth(text: str) -> bool:
 
 
 def _divided(one: int, other: int) -> int:
-    """Towards zero, as Go does."""
+    """Divide and truncate towards zero, as Go does."""
     if not other:
         raise Fault("division by zero")
     size = abs(one) // abs(other)
@@ -246,7 +246,7 @@ def _variable(name: str, *default: str) -> str:
 
 
 def _addresses(host: str) -> list[str]:
-    """In order, so that files do not change with every answer; none when there is no such host."""
+    """Resolve a host, or return []. The result is sorted to keep the output stable."""
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
@@ -255,7 +255,7 @@ def _addresses(host: str) -> list[str]:
 
 
 def _services(service: str, protocol: str, domain: str) -> list[Record]:
-    """SRV records, in order; none when there is no such name."""
+    """Look up SRV records and sort them. Return [] if the lookup fails."""
     import dns.exception  # slow to import and seldom needed
     import dns.resolver
 
@@ -313,4 +313,4 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     "toUpper": Function(_upper, "string"),
     "trimSuffix": Function(str.removesuffix, "string string"),
 }
-"""All that need no keys."""
+"""The template functions that do not read keys."""

@@ -1,6 +1,6 @@
-"""Templates whose names end in `.j2`: Jinja2 in its sandbox, with the same functions.
+"""Renders `*.j2` templates in Jinja2's sandbox, with the same functions as Go templates.
 
-Records are mappings there: `kv.Key`, `kv.Value`. What is not defined is an error.
+Records become mappings: `kv.Key`, `kv.Value`. An undefined name is an error.
 """
 
 from __future__ import annotations
@@ -16,23 +16,23 @@ from petcd.go_template.values import Function, Record, Source
 
 
 class JinjaError(Exception):
-    """A template that cannot be read or executed, with the place as `FILE:LINE`."""
+    """A template failed to parse or execute. The message starts with `FILE:LINE`."""
 
 
 def execute(source: Source, functions: Mapping[str, Function]) -> str:
-    """What the template writes. Raises JinjaError."""
+    """Execute the template and return its output. Raises JinjaError."""
     environment = SandboxedEnvironment(undefined=StrictUndefined, keep_trailing_newline=True)
     environment.globals.update({name: _plain(name, each) for name, each in functions.items()})
     try:
         return environment.from_string(source.text).render()
     except TemplateSyntaxError as error:
         raise JinjaError(f"{source.name}:{error.lineno}: {error.message}") from None
-    except Exception as error:  # whatever its expressions raise: division by zero, wrong types
+    except Exception as error:  # expressions can raise anything, such as ZeroDivisionError
         raise JinjaError(f"{source.name}:{_line(error)}: {error}") from None
 
 
 def _line(error: Exception) -> int:
-    """The line of the template that raised it: Jinja2 puts its own places into the traceback."""
+    """Return the template line that raised `error`. Jinja2 adds it to the traceback."""
     frames = traceback.extract_tb(error.__traceback__)
     lines = [frame.lineno for frame in frames if frame.filename == "<template>"]
     return (lines[-1] if lines else 0) or 1
@@ -47,7 +47,7 @@ def _plain(name: str, function: Function) -> Callable[..., Any]:
 
 
 def _value(value: Any) -> Any:
-    """Records as mappings, or as their text if they have one."""
+    """Convert a record to its string form if it has one, and otherwise to a mapping."""
     if isinstance(value, list):
         return [_value(each) for each in value]
     if isinstance(value, Record):

@@ -1,12 +1,12 @@
-"""The keys of all resources, and the wait for a change of them.
+"""Reads the keys of all resources, and waits for them to change.
 
 | API | read | wait |
 | --- | --- | --- |
-| 3 | pages or a stream, all at one revision | one stream with a watch for each key |
-| 2 | one answer for each key | long polls on the folder that all lie in, from the first answer on |
+| v3 | paginated, all at one revision | one stream with a watch for each key range |
+| v2 | one request for each key | long polls on the common parent, from the first response's index |
 
-Both come back when connections, members or the history that they need are lost: changes that were
-missed show as a newer revision, at which everything is read again.
+Both readers recover from lost connections, lost members and compacted history: `wait` returns, and
+the caller reads all keys again.
 """
 
 from __future__ import annotations
@@ -44,14 +44,14 @@ NOT_FOUND: Final = 100
 UNAUTHORIZED: Final = 110
 """The v2 error code for a request that the user has no permission for."""
 INDEX_CLEARED: Final = 401
-"""etcd's number for a wait that begins before the history it keeps."""
+"""The v2 error code for a watch that starts before the retained event history."""
 RETRY_S: Final = 1.0
 POLL_S: Final = 2.0
 """The polling interval for a v2 user who may read the keys but not watch their common parent."""
 
 
 class Unreachable(Exception):
-    """No member answers; the text says why."""
+    """No member responds. The message gives the reason."""
 
 
 class OutageTooLong(Exception):
@@ -67,18 +67,20 @@ class WatchCanceled(Exception):
 
 
 class Reader(Protocol):
-    """Where the values come from."""
+    """The source of the values that templates see."""
 
     def read(self) -> dict[str, str]:
-        """All values. Raises Unreachable, ReadFailed, ClientError."""
+        """Return all keys with their values. Raises Unreachable, ReadFailed, ClientError."""
 
     def wait(self) -> None:
-        """Return when something has changed since `read`, or may have while no member answered.
-        Raises WatchCanceled or OutageTooLong when it cannot be known any more."""
+        """Block until a key has changed since `read`, or may have changed during an outage.
+
+        Raises WatchCanceled or OutageTooLong if changes can no longer be detected.
+        """
 
 
 class Outage:
-    """Reports that no member answers, once, and ends the command after `limit_s` (0: never)."""
+    """Reports each cluster outage once, and gives up after `limit_s` seconds (0: never)."""
 
     def __init__(self, limit_s: float, report: Callable[[str], None]) -> None:
         self._limit_s = limit_s
@@ -86,7 +88,7 @@ class Outage:
         self._since: float | None = None
 
     def begin(self, why: str = "") -> None:
-        """No member answers. Raises OutageTooLong."""
+        """Record that no member responds. Raises OutageTooLong once the limit has passed."""
         now = time.monotonic()
         if self._since is None:
             self._since = now
@@ -95,7 +97,7 @@ class Outage:
             raise OutageTooLong(f"no member has answered for {self._limit_s:g} s")
 
     def end(self) -> None:
-        """A member answers."""
+        """Record that a member responds."""
         if self._since is not None:
             self._report("a member answers again")
         self._since = None
@@ -212,7 +214,7 @@ class V3Reader:
                 self._outage.begin()
                 was_lost = True
                 continue
-            if was_lost:  # what came back may be a backup, with lower revisions
+            if was_lost:  # the cluster may have been restored from a backup with lower revisions
                 self._close_watcher()
                 return
             updates = watcher.wait()
@@ -226,7 +228,7 @@ class V3Reader:
                 return
 
     def _is_news(self, update: WatchUpdate) -> bool:
-        """Whether it has a change that `read` has not seen."""
+        """Return whether `update` contains a change newer than the last `read`."""
         pairs = [event.kv for event in update.events or () if event.kv is not None]
         return any(pair.mod_revision > self._revision for pair in pairs)
 
@@ -239,7 +241,7 @@ class V3Reader:
 
 
 class V2Reader:
-    """Nodes of API 2."""
+    """Reads and watches keys through the v2 API."""
 
     def __init__(self, api: Keys, timeout_s: float, keys: Sequence[str]) -> None:
         self._api = api
@@ -247,7 +249,7 @@ class V2Reader:
         self._keys = outermost(keys)
         self._folder = posixpath.commonpath(self._keys) if self._keys else "/"
         self._index = 0
-        """The store's at the first answer of the last `read`."""
+        """The etcd index in the first response of the last `read`."""
 
     def read(self) -> dict[str, str]:
         found: dict[str, str] = {}
@@ -267,7 +269,7 @@ class V2Reader:
             self._index = self._index or error.index
             return {}
         except V2Failure as error:
-            if is_connecting(error) or isinstance(error, ClusterUnavailable):  # or has no leader
+            if is_connecting(error) or isinstance(error, ClusterUnavailable):  # includes no leader
                 raise Unreachable(str(error).strip()) from None
             raise ReadFailed(str(error)) from None
         self._index = self._index or event.index
@@ -295,7 +297,7 @@ class V2Reader:
                     time.sleep(POLL_S)
                     return
                 raise WatchCanceled(str(error)) from None
-            except V2Failure:  # what comes back may be a backup, with lower indexes
+            except V2Failure:  # the cluster may come back from a backup with lower indexes
                 time.sleep(RETRY_S)
                 return
             index = event.node.modified_index + 1
@@ -304,7 +306,7 @@ class V2Reader:
 
 
 def outermost(keys: Sequence[str]) -> list[str]:
-    """The keys without those that lie below others."""
+    """Return the keys, sorted, without those that are under another of the keys."""
     found: list[str] = []
     for key in sorted(set(keys), key=len):
         if not any(is_below(key, above) for above in found):

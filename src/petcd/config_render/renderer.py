@@ -1,7 +1,7 @@
-"""`petcd config render`: write files from keys, once or with every change.
+"""Renders the resources, once or after every change.
 
-The keys of all resources are read, then each resource is rendered. One that fails is reported, and
-keeps none of the others from being written.
+The keys of all resources are read first, then each resource is rendered. A resource that fails is
+reported and does not stop the others.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from petcd.go_template.execution import Template
 from petcd.go_template.values import Function, Source, TemplateError
 
 RETRY_S: Final = 2.0
-"""Before keys that could not be read are read again."""
+"""The delay before retrying a read that no member responded to."""
 
 
 class Output(Protocol):
@@ -38,7 +38,7 @@ def rendered(resource: Resource, values: Mapping[str, str]) -> str:
     """Execute a resource's template on the keys that it may see. Raises BadResource."""
     try:
         text = read_text(resource.template)
-        if not text:  # what a failed copy leaves would empty the file of a program that runs
+        if not text:  # probably a failed copy; rendering it would empty a live configuration
             raise BadResource(f"{resource.template} is empty")
         source = Source(resource.template, text=text)
         functions = {**FUNCTIONS, **Keys(values).functions()}
@@ -65,19 +65,19 @@ def _jinja(source: Source, functions: Mapping[str, Function]) -> str:
 
 
 class Renderer:
-    """The files of all resources."""
+    """Keeps the destination files of all resources up to date."""
 
     def __init__(self, output: Output, wanted: Sequence[Resource], *, shows_only: bool) -> None:
         self._output = output
         self._shows_only = shows_only
         self._wanted = wanted
         self._unloaded: set[str] = set()
-        """Files that were replaced and whose reload failed."""
+        """The destinations that were replaced but whose `reload_cmd` failed."""
         self._warnings: dict[str, list[str]] = {}
         """The warnings of each resource's last update, which are not repeated."""
 
     def update(self, values: Mapping[str, str]) -> int:
-        """Write what has changed; returns how many resources failed."""
+        """Write the files that have changed. Returns the number of resources that failed."""
         failed = 0
         for resource in self._wanted:
             warnings: list[str] = []

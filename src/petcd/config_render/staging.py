@@ -1,11 +1,12 @@
-"""A new text on its way to the file it is for.
+"""Replaces a destination file with newly rendered content.
 
 ```
-compare with the file -> write beside it -> check_cmd -> rename over it -> reload_cmd
+compare -> write a temporary file next to it -> check_cmd -> rename -> reload_cmd
 ```
 
-A reader sees the old file or the new one, whole. When the check fails the old one stays. When the
-reload fails it is tried again the next time, although the file is up to date by then.
+The rename is atomic, so a reader sees either the old file or the new file. If the check fails, the
+old file is kept. If the reload fails, the renderer retries it on the next update, even though the
+file is up to date by then.
 """
 
 from __future__ import annotations
@@ -27,19 +28,19 @@ from petcd.saved_text import from_os, to_os
 from petcd.storage.files import sync_directory
 
 OUTPUT_BYTES_MAX: Final = 10_000
-"""Of a failed command, to show."""
+"""How much of a failed command's output is shown."""
 MODE: Final = 0o644
-"""Of a new file whose resource names none."""
+"""The mode of a new file whose resource sets no mode."""
 NOT_ALLOWED: Final = (errno.EPERM, errno.EACCES, errno.EINVAL, errno.ENOTSUP)
 """Errors of `chown` and `chmod` that are only warnings. EINVAL is an ID that the user namespace
 does not map."""
 
 
 class Staged:
-    """The text of one resource, beside what its file holds."""
+    """The rendered content of one resource, and the current state of its destination."""
 
     def __init__(self, resource: Resource, text: str) -> None:
-        """Raises BadResource."""
+        """Read the destination file, if it exists. Raises BadResource."""
         self._resource = resource
         self._path = to_os(resource.dest)
         self._old: bytes | None = None
@@ -49,7 +50,7 @@ class Staged:
         except UnicodeEncodeError:
             raise BadResource(f"{resource.template} writes half a surrogate pair") from None
         try:
-            if not stat.S_ISREG(os.stat(self._path).st_mode):  # /dev/null, a pipe
+            if not stat.S_ISREG(os.stat(self._path).st_mode):  # such as /dev/null or a pipe
                 raise BadResource(f"{resource.dest} stays as it is: it is not a regular file")
             with open(self._path, "rb") as file:
                 self._old, self._status = file.read(), os.fstat(file.fileno())
@@ -60,13 +61,13 @@ class Staged:
 
     @property
     def is_new(self) -> bool:
-        """Whether the file has another text, mode or owner, or is not there."""
+        """Whether the destination is missing, or differs in content, mode or ownership."""
         if self._status is None:
             return True
         return self._new != self._old or self._rights() != _permissions(self._status)
 
     def _rights(self) -> tuple[int, int, int]:
-        """Mode, owner and group that the file is to have."""
+        """Return the mode, user ID and group ID that the destination should have."""
         resource, status = self._resource, self._status
         mode = status.st_mode & 0o7777 if status else MODE
         uid = status.st_uid if status else os.geteuid()
@@ -78,7 +79,7 @@ class Staged:
         )
 
     def difference(self) -> str:
-        """What would change, as `diff -u` shows it."""
+        """Return the pending change in the format of `diff -u`."""
         dest = self._resource.dest
         old, new = (
             (each or b"").decode("utf-8", "surrogateescape").splitlines(keepends=True)
@@ -182,10 +183,10 @@ def _permissions(status: os.stat_result) -> tuple[int, int, int]:
 
 
 def run(command: str, complaint: str) -> None:
-    """Run a shell's command and wait. Raises BadResource with the complaint and what it printed."""
+    """Run a shell command. If it fails, raise BadResource with `complaint` and its output."""
     try:
         code, said = _ended(command)
-    except OSError as error:  # no memory for a process, no room for its output
+    except OSError as error:  # no memory for the process, or no disk space for its output
         raise _failed(f"{complaint}: {command}", error) from None
     if code:
         how = f"exit code {code}" if code > 0 else "killed by a signal"
@@ -193,8 +194,8 @@ def run(command: str, complaint: str) -> None:
 
 
 def _ended(command: str) -> tuple[int, str]:
-    """Exit code and output of a shell's command. Raises OSError."""
-    with tempfile.TemporaryFile() as output:  # a pipe would stay open in services it has started
+    """Run a shell command and return its exit code and output. Raises OSError."""
+    with tempfile.TemporaryFile() as output:  # a daemon that it starts would keep a pipe open
         done = subprocess.run(
             ["/bin/sh", "-c", to_os(command)],
             stdin=subprocess.DEVNULL,

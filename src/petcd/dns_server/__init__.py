@@ -1,18 +1,18 @@
-"""`petcd dns`: keys as names, for whatever can ask a name server.
+"""The authoritative DNS server of `petcd dns`, which serves records from keys.
 
 ```
-records     what a key stands for: services of the registry, and SkyDNS' JSON
-zones       domain names and networks as zones
-directory   the records by name, and what lies below a name
-answers     a question -> records, NXDOMAIN, or nothing where it is not for us
-replies     the bytes of a question -> the bytes of the reply
-mirror      the keys, followed by a watch, and since when the cluster is away
+records     converts registered services and SkyDNS JSON values to records
+zones       parses domain names and networks as zones
+directory   indexes the records by name
+answers     resolves a query to records, NXDOMAIN or REFUSED
+replies     parses queries, and encodes and caches responses
+mirror      watches the keys and tracks cluster outages
 listeners   UDP and TCP
 service     connects the mirror to the listeners
 ```
 
-The first five are pure: they know no clock, socket or cluster. It asks no other server: names that
-lie elsewhere are refused, and those that a record points to are left to whoever asks.
+The first five modules do no I/O. The server is not recursive: it refuses names outside its zones,
+and leaves it to the client's resolver to follow a CNAME that points outside them.
 
-Sources: RFC 1035, 2308, 2782, 6891, 7766; the layout of keys is SkyDNS', as CoreDNS reads it.
+Sources: RFC 1035, 2308, 2782, 6891 and 7766; the SkyDNS key layout, as CoreDNS reads it.
 """

@@ -1,17 +1,17 @@
-"""A question -> the records that answer it.
+"""Resolves a query to the records that answer it.
 
-| asked for | answered with |
+| query type | answer |
 | --- | --- |
-| A, AAAA, TXT | the values below the name, those of the names that they point to included |
-| SRV, MX | a host and a port for each, and the hosts' addresses beside them |
-| CNAME, PTR | what the name itself points to |
-| NS | what is registered as `ns.dns.ZONE`, for the zone itself |
-| SOA | the zone |
+| A, AAAA, TXT | the values at or under the name, and those of the names that they point to |
+| SRV, MX | one record for each host, with the addresses in the additional section |
+| CNAME, PTR | the target of exactly this name |
+| NS | at the zone apex: the hosts registered under `ns.dns.ZONE` |
+| SOA | at the zone apex: the zone's SOA record |
 
-A name that points to a single other one is answered with a CNAME and what follows. Names outside of
-the zones are not looked up: the CNAME is the answer, and whoever asked goes on from there.
+A name that points to exactly one other name is answered with a CNAME chain and the final records. A
+target outside the zones is not resolved: the answer ends with the CNAME.
 
-Another `turn` is another order.
+`turn` rotates the order of the records, for round-robin load balancing.
 """
 
 from __future__ import annotations
@@ -31,31 +31,31 @@ from petcd.dns_server.directory import Directory, Labels, labels_of
 from petcd.dns_server.records import Record, value_of
 
 NAMES_MAX: Final = 100
-"""That are followed for a question. CoreDNS follows ten, one behind the other."""
+"""How many names are followed for one query. CoreDNS follows a chain of at most ten."""
 APEX: Final = Name([b"apex", b"dns"])
 SERVERS: Final = Name([b"ns", b"dns"])
 MAILBOX: Final = Name([b"hostmaster"])
-"""What lies at these names below a zone belongs to the zone itself."""
+"""Relative names for the zone's own addresses, its name servers and its SOA mailbox."""
 PROTOCOLS: Final = (b"_tcp", b"_udp")
 REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86400
-"""For servers that copy a zone, which nobody can; CoreDNS' numbers."""
+"""CoreDNS's SOA timers. Only secondaries use them, and zone transfers are not supported."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """`is_ours`: the name lies in a zone of this server."""
+    """The sections of a DNS response. `is_ours` is true if the response is authoritative."""
 
     rcode: Rcode = NOERROR
     records: Sequence[RRset] = ()
     zone: Sequence[RRset] = ()
-    """The zone's SOA where there are no records: for how long to believe that."""
+    """The zone's SOA if there are no records. It sets the TTL for negative caching."""
     beside: Sequence[RRset] = ()
     is_ours: bool = True
 
 
 @dataclass(slots=True)
 class Values:
-    """Records of one name and kind. Doubles go with the answer, which holds each once."""
+    """Collects the records of one name and type. The resulting RRset drops duplicates."""
 
     ttl_s: int = 2**31 - 1
     values: list[Rdata] = field(default_factory=list)
@@ -65,7 +65,7 @@ class Values:
         self.ttl_s = min(self.ttl_s, ttl_s)
 
     def named(self, name: Name, turn: int = 0) -> list[RRset]:
-        """As an answer has them; nothing when there are none."""
+        """Return the values as one RRset for `name`, rotated by `turn`, or [] if there are none."""
         values = self.values
         if not values:
             return []
@@ -74,8 +74,11 @@ class Values:
 
 
 class Answers:
-    """`zones` are the names that we answer for, with the seconds for which it may be believed that
-    a name is not there. Services are found below `domain`, also as `_web._tcp`."""
+    """Resolves queries against a `Directory`.
+
+    `zones` maps each served zone to its negative caching TTL in seconds. Registered services are
+    under `domain`, where they also have RFC 2782 names such as `_web._tcp`.
+    """
 
     def __init__(self, directory: Directory, zones: Mapping[Name, int], domain: Name) -> None:
         self._directory = directory
@@ -84,11 +87,11 @@ class Answers:
 
     @property
     def changes(self) -> int:
-        """While this stays, so do the answers."""
+        """A change counter. Cached responses stay valid until it changes."""
         return self._directory.changes
 
     def answer(self, name: Name, kind: RdataType, *, turn: int, records_max: int) -> Answer:
-        """See the module. `records_max` is more than can be sent."""
+        """Resolve one query. `records_max` is an upper bound on what fits into the response."""
         zone = self._zone_of(name)
         if zone is None:
             pointers = self._exactly(name, PTR) if kind == PTR else []
@@ -134,14 +137,17 @@ class Answers:
         return found
 
     def _is_protocol(self, name: Name) -> bool:
-        """Whether services are below it, as `_tcp.services.petcd.local`: resolvers that go down
-        label by label take NXDOMAIN for all that is below."""
+        """Return whether `name` is an empty non-terminal such as `_tcp.services.petcd.local`.
+
+        Such a name must not get NXDOMAIN: a resolver that queries label by label (QNAME
+        minimization) would conclude that nothing under it exists.
+        """
         is_below = labels_of(name)[1:][-len(self._domain) :] == self._domain
         is_one = is_below and name.labels[0].lower() in PROTOCOLS
         return is_one and self._find(name.parent()) is not None
 
     def _start(self, name: Name, kind: RdataType) -> list[Record]:
-        """The zone itself has addresses of its own, or those of all names in it."""
+        """Find the records of `name`. A zone uses its `apex.dns` records if it has any."""
         if kind != TXT and labels_of(name) in self._zones:
             found = self._directory.find(APEX + name)
             if found is not None:
@@ -151,7 +157,7 @@ class Answers:
     # -- what is asked for -------------------------------------------------------------------------
 
     def _followed(self, found: list[Record], name: Name, kind: RdataType, turn: int) -> list[RRset]:
-        """The values of a name, which has these records, and the way to them."""
+        """Return the CNAME chain and the final values for `name`, whose records are `found`."""
         way: list[RRset] = []
         seen = {labels_of(name)}
         while len(known := _of_kind(found, kind)) == 1 and (host := known[0].host) is not None:
@@ -163,7 +169,7 @@ class Answers:
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
         values = self._values(found, kind, seen).named(name, turn)
-        if not values:  # one of those that others know: a name has one CNAME only
+        if not values:  # choose one external target: a name can have only one CNAME
             outside = [each for each in known if each.host and self._zone_of(each.host) is None]
             if outside:
                 chosen = outside[turn % len(outside)]
@@ -172,7 +178,7 @@ class Answers:
         return [*way, *values] if values else []
 
     def _values(self, found: list[Record], kind: RdataType, seen: set[Labels]) -> Values:
-        """Those of some records, and of all names in our zones that they point to."""
+        """Collect the values of `found`, and of all in-zone names that they point to."""
         values, left = Values(), [found]
         while left:
             for record in left.pop():
@@ -188,7 +194,7 @@ class Answers:
     def _hosts(
         self, name: Name, kind: RdataType, turn: int, records_max: int
     ) -> tuple[list[RRset], list[RRset]]:
-        """Where services or mail are taken."""
+        """Return the SRV or MX records of `name`, and the addresses of their targets."""
         found = [each for each in self._find(name) or [] if each.has_address or each.host]
         weights: dict[int, int] = {}
         for each in found:
@@ -205,7 +211,7 @@ class Answers:
         return values.named(name, turn), self._addresses(used)
 
     def _addresses(self, records: Iterable[Record]) -> list[RRset]:
-        """Of the hosts that these records name."""
+        """Return the addresses of the records' targets, for the additional section."""
         known: dict[tuple[Name, RdataType], Values] = {}
         hosts: dict[Name, None] = {}
         for record in records:
@@ -240,7 +246,7 @@ class Answers:
 
 
 def _of_kind(records: Iterable[Record], kind: RdataType) -> list[Record]:
-    """Those that have to do with it: addresses of both kinds, or texts, and names."""
+    """Keep aliases, plus TXT values for a TXT query or all addresses for any other query."""
     if kind == TXT:
         return [each for each in records if each.value is None or not each.has_address]
     return [each for each in records if each.has_address or each.host is not None]

@@ -1,12 +1,12 @@
-"""Records by name.
+"""Indexes DNS records by name.
 
     a.web.skydns.local   10.0.0.7  ─┐
     b.web.skydns.local   10.0.0.8  ─┴─  web.skydns.local has both, and so has skydns.local
 
-A name has what lies below it, at any depth, and its own record only where nothing does. `*` stands
-for any label. Large and small letters are the same.
+A name resolves to all records under it, at any depth. Its own record is used only if there are none
+under it. `*` matches any label, and names are case-insensitive.
 
-Each record is listed under all names above it, so that a question costs no search.
+Each record is indexed under all of its ancestors, so that a lookup needs no search.
 """
 
 from __future__ import annotations
@@ -20,33 +20,33 @@ from dns.name import Name
 from petcd.dns_server.records import Record
 
 RECORDS_MAX: Final = 4000
-"""That a question looks at, of all kinds: as many addresses fit into a reply."""
+"""The most records, of all types, that one query considers. This many A records fit a response."""
 WILDCARD: Final = b"*"
 ANY: Final = b"any"
-"""SkyDNS' other word for it, unless there is such a name."""
+"""SkyDNS's alias for the wildcard. It applies only if the literal name does not exist."""
 
 Labels = tuple[bytes, ...]
 
 
 def labels_of(name: Name) -> Labels:
-    """In small letters, the first one first; the root is the empty label at the end."""
+    """Return the labels in lower case, leftmost first. The last one is the empty root label."""
     return tuple([label.lower() for label in name.labels])
 
 
 class Directory:
-    """See the module."""
+    """The records of all keys, indexed by their name and by each ancestor of their name."""
 
     def __init__(self) -> None:
         self.revision = 0
-        """The newest change that has been seen."""
+        """The highest revision that has been applied."""
         self.changes = 0
-        """How often answers may have become others."""
+        """The number of updates so far. Each update invalidates cached responses."""
         self._of_key: dict[str, Sequence[Record]] = {}
         self._at: dict[Labels, dict[Record, None]] = {}
         self._below: dict[Labels, dict[Record, None]] = {}
 
     def change(self, records: Iterable[tuple[str, Sequence[Record]]], revision: int) -> None:
-        """Keys have other records now; none, where they are gone."""
+        """Replace the records of the given keys. A deleted key has no records."""
         for key, new in records:
             for record in self._of_key.pop(key, ()):
                 self._drop(record)
@@ -70,11 +70,11 @@ class Directory:
             _take_out(self._below, name[length:], record)
 
     def exactly(self, name: Name) -> list[Record]:
-        """The records of this name alone."""
+        """Return the records of exactly this name, without those under it."""
         return _in_order(self._at.get(labels_of(name), ()))
 
     def find(self, name: Name) -> list[Record] | None:
-        """The records of a name; None where there is no such name."""
+        """Return the records that `name` resolves to, or None if the name does not exist."""
         labels = labels_of(name)
         if WILDCARD in labels:
             return self._matching(labels)
@@ -86,8 +86,11 @@ class Directory:
         return None
 
     def _matching(self, labels: Labels) -> list[Record] | None:
-        """Those that a name with `*` stands for: all below the labels behind the last one, whose
-        names end as this one."""
+        """Return the records that match a wildcard name.
+
+        The candidates are all records under the labels that follow the last `*`. A candidate
+        matches if its name ends with the pattern.
+        """
         last = len(labels) - labels[::-1].index(WILDCARD)
         below = self._below.get(labels[last:])
         if below is None:
@@ -116,8 +119,10 @@ def _matches(name: Labels, pattern: Labels) -> bool:
 
 
 def grouped(records: list[Record]) -> list[Record]:
-    """Those that belong together: the group of the records that lie highest, and all without a
-    group. Where the highest are in several groups all are returned."""
+    """Apply SkyDNS groups: keep the group of the shallowest keys, and all ungrouped records.
+
+    If the shallowest keys have no group or several groups, all records are kept.
+    """
     if not any(record.group for record in records):
         return records
     highest = min(record.key.count("/") for record in records)

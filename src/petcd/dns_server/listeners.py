@@ -1,7 +1,7 @@
-"""Questions over UDP and TCP, at one address.
+"""Listens for DNS queries over UDP and TCP on one address.
 
-Over TCP each question and reply has its length in front, and several may come on a connection. One
-that is silent for `IDLE_S` is closed, and so is one that comes while `CONNECTIONS_MAX` are open.
+Over TCP, each message has a length prefix and a connection may carry several queries. A connection
+is closed after `IDLE_S` without a query, or immediately if `CONNECTIONS_MAX` are already open.
 """
 
 from __future__ import annotations
@@ -16,24 +16,24 @@ LENGTH_BYTES: Final = 2
 
 
 class Reply(Protocol):
-    """The bytes of a question -> those of the reply, None for none."""
+    """Maps an encoded query to the encoded response, or to None if none should be sent."""
 
     def __call__(self, question: bytes, *, is_udp: bool) -> bytes | None: ...
 
 
 class Listeners:
-    """See the module."""
+    """The UDP and TCP sockets of the server."""
 
     def __init__(self, host: str, port: int, reply: Reply) -> None:
         self.address = host, port
-        """Where it listens; port 0 is another one after the start."""
+        """The listen address. `start` replaces port 0 with the bound port."""
         self._reply = reply
         self._server: asyncio.Server | None = None
         self._datagrams: list[asyncio.DatagramTransport] = []
         self._connections: set[Connection] = set()
 
     async def start(self) -> None:
-        """Raises OSError."""
+        """Bind the sockets and start serving. Raises OSError."""
         loop = asyncio.get_running_loop()
         host, port = self.address
         self._server = await loop.create_server(
@@ -43,9 +43,9 @@ class Listeners:
             sock = socket(listening.family, SOCK_DGRAM)
             try:
                 sock.setblocking(False)
-                if listening.family == AF_INET6:  # as TCP's, so that both serve the same clients
+                if listening.family == AF_INET6:  # match the TCP socket
                     sock.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, 1)
-                sock.bind(listening.getsockname())  # uvloop would not say why it cannot
+                sock.bind(listening.getsockname())  # uvloop's own bind hides the reason
                 transport, _ = await loop.create_datagram_endpoint(
                     lambda: Datagrams(self._reply), sock=sock
                 )
@@ -56,7 +56,7 @@ class Listeners:
         self.address = host, self._server.sockets[0].getsockname()[1]
 
     def stop(self) -> None:
-        """No question is answered afterwards."""
+        """Close all sockets and connections."""
         if self._server is not None:
             self._server.close()
         for transport in self._datagrams:
@@ -66,7 +66,7 @@ class Listeners:
 
 
 class Datagrams(asyncio.DatagramProtocol):
-    """A question in each packet."""
+    """Serves queries over UDP, one in each datagram."""
 
     def __init__(self, reply: Reply) -> None:
         self._reply = reply
@@ -81,8 +81,12 @@ class Datagrams(asyncio.DatagramProtocol):
 
 
 class Connection(asyncio.Protocol):
-    """Questions behind one another: others have their turn before each, and nothing is read before
-    all have been answered. While the replies are not taken none is."""
+    """Serves pipelined queries over one TCP connection.
+
+    One query is answered per event-loop iteration, so that other clients are not starved. Reading
+    pauses until all buffered queries are answered, and answering pauses while the client does not
+    read the responses.
+    """
 
     def __init__(self, reply: Reply, others: set[Connection]) -> None:
         self._reply = reply
@@ -102,7 +106,7 @@ class Connection(asyncio.Protocol):
         self._others.discard(self)
 
     def end(self) -> None:
-        """At once."""
+        """Close the connection immediately."""
         self._transport.abort()
 
     def _wait(self) -> None:
@@ -122,12 +126,12 @@ class Connection(asyncio.Protocol):
         self._answer()
 
     def _question_end(self) -> int:
-        """0 while the next one has not come whole."""
+        """Return the end offset of the next query, or 0 if it is incomplete."""
         end = LENGTH_BYTES + int.from_bytes(self._received[:LENGTH_BYTES], "big")
         return end if len(self._received) >= end else 0
 
     def _answer(self) -> None:
-        if self._transport.is_closing():  # whoever asked is gone
+        if self._transport.is_closing():  # the client has disconnected
             return
         end = self._question_end()
         if not end:

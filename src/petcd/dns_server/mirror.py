@@ -1,9 +1,10 @@
-"""Keys that are followed, and what they stand for.
+"""Watches key prefixes and converts the changed keys to records.
 
-    cache of a prefix ──changed──> records of the keys that have changed ──> `take`
+    cache of a prefix ──changed──> records of the changed keys ──> `take`
 
-It is a thread for each prefix. While no member answers everything stays as it was, for as long as
-`Contact` says. When one answers again all keys are read anew, for it may have an older state.
+Each prefix has its own thread. During a cluster outage the last known records stay in use until
+`Contact` considers them stale. After an outage all keys are read again, because the cluster may
+have been restored to an older state.
 """
 
 from __future__ import annotations
@@ -20,21 +21,21 @@ from petcd.client.results import KeyValue
 from petcd.dns_server.records import Record
 
 CHECK_S: Final = 5.0
-"""Without a change a member is asked so often whether it is there."""
+"""How often an idle mirror checks that the cluster still responds."""
 RETRY_S: Final = 1.0
 
 Changes = Sequence[tuple[str, Sequence[Record]]]
 
 
 class Source(NamedTuple):
-    """Keys with a prefix, and how to read one. `read` raises BadRecord."""
+    """A key prefix, and the function that converts its keys to records or raises BadRecord."""
 
     prefix: str
     read: Callable[[KeyValue[Any]], list[Record]]
 
 
 class Reading:
-    """What has been read of a source. A key that cannot be read is reported once."""
+    """Tracks the keys of a source between updates. Each invalid value is reported once."""
 
     def __init__(self, source: Source, report: Callable[[str], None]) -> None:
         self._source = source
@@ -43,7 +44,7 @@ class Reading:
         self._bad: dict[str, bytes] = {}
 
     def changes(self, pairs: Iterable[KeyValue[Any]]) -> Changes:
-        """The keys that have changed since the last time, with their records."""
+        """Return the keys that differ from the previous call, each with its new records."""
         known, self._known = self._known, {pair.key: pair for pair in pairs}
         gone = [key for key in known if key not in self._known]
         for key in gone:
@@ -54,7 +55,7 @@ class Reading:
     def _read(self, pair: KeyValue[Any]) -> Sequence[Record]:
         try:
             records = self._source.read(pair)
-        except ValueError as error:  # BadRecord, and what no check has thought of
+        except ValueError as error:  # BadRecord, or invalid input that no check anticipated
             if self._bad.get(pair.key) != pair.raw_value:
                 self._report(f"{pair.key!r} is left out: {error}")
             self._bad[pair.key] = pair.raw_value
@@ -70,8 +71,7 @@ def _is_same(one: KeyValue[Any] | None, other: KeyValue[Any]) -> bool:
 
 
 class Contact:
-    """Since when the cluster has not been heard of. `stale_s` is how long answers are good without
-    it, 0 for ever."""
+    """Tracks cluster outages. Records become stale after `stale_s` seconds (0: never)."""
 
     def __init__(
         self,
@@ -85,25 +85,27 @@ class Contact:
         self._lost: dict[str, float] = {}
 
     def lost(self, prefix: str, why: str) -> None:
-        """These keys cannot be followed."""
+        """Record that the keys under `prefix` can no longer be watched."""
         if not self._lost:
             self._report(f"changes are not seen, the last known answers go on: {why}")
         self._lost.setdefault(prefix, self._clock())
 
     def found(self, prefix: str) -> None:
-        """They are followed."""
+        """Record that the keys under `prefix` are being watched."""
         if self._lost.pop(prefix, None) is not None and not self._lost:
             self._report("changes are seen again")
 
     def is_stale(self) -> bool:
-        """Whether that is so for too long."""
+        """Return whether an outage has lasted for `stale_s` seconds or longer."""
         since = min(self._lost.copy().values(), default=None)
         return bool(self._stale_s) and since is not None and self._clock() - since >= self._stale_s
 
 
 class Mirror:
-    """Follows a source from `start` to `stop`. `take` is called in a thread, with changes and the
-    revision that they lead to."""
+    """Watches one source from `start` until `stop`.
+
+    `take` is called from another thread, with the changes and the revision that they lead to.
+    """
 
     def __init__(
         self,
@@ -124,13 +126,13 @@ class Mirror:
         self._thread = Thread(target=self._follow, daemon=True)
 
     def start(self) -> None:
-        """All keys have been taken when this returns. Raises ClientError."""
+        """Pass all current keys to `take`, then start watching. Raises ClientError."""
         with self._cache:
             self._take_changes()
         self._thread.start()
 
     def stop(self) -> None:
-        """Nothing is taken afterwards. The client must have been closed."""
+        """Wait for the thread to exit. The caller must close the client first."""
         self._is_over.set()
         if self._thread.ident is not None:
             self._thread.join()
@@ -151,7 +153,8 @@ class Mirror:
                 self._is_over.wait(RETRY_S)
 
     def _follow_on(self) -> None:
-        """Until a backup has taken the place of the keys. Raises ClientError."""
+        """Apply changes. Return if the revision goes back, as after a restore. Raises ClientError.
+        """
         while True:
             changes = self._cache.changes
             self._take_changes()

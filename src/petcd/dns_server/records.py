@@ -1,12 +1,12 @@
-"""What a key stands for.
+"""Converts keys to DNS records.
 
 | key | value | name |
 | --- | --- | --- |
 | `services/web/10.0.0.7:80` | `{"Addr": "10.0.0.7:80"}` | `10-0-0-7.web.services.petcd.local` |
 | `/skydns/local/skydns/web/a` | `{"host": "10.0.0.7", "port": 80}` | `a.web.skydns.local` |
 
-A record has a `value` (an address, or text) or a `host`, which is another name. Whoever asks for
-`web.services.petcd.local` gets all that lies below it: see `directory`.
+A query for `web.services.petcd.local` returns all records under that name; `directory` does the
+lookup.
 """
 
 from __future__ import annotations
@@ -39,23 +39,27 @@ WEIGHT: Final = 100
 WEIGHT_MAX: Final = 1e9
 TTL_S: Final = 300
 TTL_WITH_LEASE_S: Final = 30
-"""The longest for keys with a lease, which may go at any time."""
+"""The maximum TTL for a key with a lease, because the lease can expire at any time."""
 LABEL_BYTES_MAX: Final = 63
 STRING_BYTES_MAX: Final = 255
-"""Longer texts are several strings."""
+"""The limit for one string of a TXT record. Longer text is split into several strings."""
 TEXT_BYTES_MAX: Final = 60_000
-"""Of all strings, so that they fit into a reply."""
+"""The limit for all strings of a TXT record together, so that they fit into a response."""
 
 CLASS_OF: Final[Callable[..., Any]] = dns.rdata.get_rdata_class
 
 
 class BadRecord(ValueError):
-    """A key that cannot be answered with; the text says why."""
+    """A key, value or name cannot be converted to a DNS record. The message gives the reason."""
 
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Record:
-    """See the module. `target` is the name that services and mail are found under."""
+    """A DNS record derived from a key.
+
+    It has either a `value` (an address or text) or a `host` (an alias for another name). `target`
+    is the host name used in SRV and MX records.
+    """
 
     key: str
     name: Name
@@ -71,12 +75,12 @@ class Record:
 
     @property
     def has_address(self) -> bool:
-        """Whether its value is one."""
+        """Whether the value is an A or AAAA record."""
         return self.value is not None and self.value.rdtype in (A, AAAA)
 
 
 def name_of(text: str) -> Name:
-    """A full name, whether or not it ends with a dot. Raises BadRecord."""
+    """Parse a fully qualified name, with or without the trailing dot. Raises BadRecord."""
     try:
         return dns.name.from_text(text)
     except (dns.exception.DNSException, ValueError) as error:
@@ -84,13 +88,13 @@ def name_of(text: str) -> Name:
 
 
 def value_of(kind: RdataType, *fields: object) -> Rdata:
-    """What a record of this kind holds."""
+    """Build the record data of type `kind` from its fields."""
     value: Rdata = CLASS_OF(IN, kind)(IN, kind, *fields)
     return value
 
 
 def address_of(text: str) -> Rdata | None:
-    """The record of an IP address; None for other texts."""
+    """Return the A or AAAA data for an IP address, or None if `text` is not an address."""
     try:
         address = ipaddress.ip_address(text)
     except ValueError:
@@ -105,7 +109,7 @@ def address_of(text: str) -> Rdata | None:
 
 
 def text_of(*strings: str) -> Rdata:
-    """The record of some texts. Raises BadRecord."""
+    """Return the TXT data for the strings. Raises BadRecord if they are too long."""
     raw = [string.encode("utf-8", "surrogatepass") for string in strings]
     if sum(len(string) + 1 for string in raw) > TEXT_BYTES_MAX:
         raise BadRecord(f"the text is longer than {TEXT_BYTES_MAX} bytes")
@@ -117,8 +121,11 @@ def text_of(*strings: str) -> Rdata:
 
 
 def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> list[Record]:
-    """The records of a registration: its address, its metadata as text if they fit, and the way
-    back from the address to the name. Raises BadRecord."""
+    """Convert a registered service to records. Raises BadRecord.
+
+    The records are its address or alias, a PTR record if it has an IP address, and a TXT record
+    with its metadata if that fits.
+    """
     found = services_of(prefix, "", [pair])
     if not found:
         raise BadRecord("not a service as `petcd register` writes it")
@@ -132,7 +139,7 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
     name = name_of(f"{path}.{domain}")
     make = partial(
         Record, key=pair.key, name=name, port=port, ttl_s=ttl_s, group=service.name
-    )  # `web` does not answer for `web/admin`
+    )  # the group keeps `web/admin` out of the answers for `web`
     weight = _weight(service.metadata)
     if address is None:
         to = name_of(host)
@@ -149,7 +156,7 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
 
 
 def _host_and_port(address: str) -> tuple[str, int]:
-    """Of `HOST:PORT`, a host or a URL; port 0 where none is said. Raises BadRecord."""
+    """Parse `HOST:PORT`, a host or a URL. The port is 0 if unknown. Raises BadRecord."""
     endpoint = parse_endpoint(address)
     if endpoint.network != "tcp" or not endpoint.address:
         raise BadRecord(f"{address!r} is not an address that names can stand for")
@@ -170,7 +177,7 @@ def _host_and_port(address: str) -> tuple[str, int]:
 
 
 def _weight(metadata: Mapping[str, Any]) -> int:
-    """As balancers take it: 1 where there is none. Parts of it count, so it is in hundredths."""
+    """Return the service's weight (default 1) in hundredths, so that fractions count."""
     weight = metadata.get("weight", 1)
     if isinstance(weight, str):  # some clients can only store strings as metadata
         with suppress(ValueError):
@@ -187,7 +194,7 @@ def _shown(value: object) -> str:
 
 
 def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
-    """The record of `PREFIX/local/skydns/web`, which is web.skydns.local. Raises BadRecord."""
+    """Convert a SkyDNS key: `PREFIX/local/skydns/web` is web.skydns.local. Raises BadRecord."""
     path = [part for part in pair.key.removeprefix(prefix).split("/") if part]
     if not path:
         raise BadRecord("no name lies behind the prefix")
@@ -231,7 +238,7 @@ def _shortened(label: str) -> str:
 
 
 def _fields(value: bytes) -> dict[str, Any]:
-    """Of a JSON object, in small letters: Go reads `Host` as it reads `host`."""
+    """Parse a JSON object and lowercase its names, which Go matches case-insensitively."""
     try:
         fields = json.loads(value)
     except (ValueError, RecursionError):
@@ -260,5 +267,5 @@ def _number(fields: dict[str, Any], name: str, most: int, least: int = 0) -> int
 
 
 def _without(name: Name, labels: int) -> Name:
-    """Without so many labels at its beginning, unless none would be left."""
+    """Strip this many leading labels (`targetstrip`), unless no label would remain."""
     return Name(name.labels[labels:]) if labels < len(name.labels) - 1 else name

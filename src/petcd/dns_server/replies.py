@@ -1,17 +1,17 @@
-"""The bytes of a question -> the bytes of the reply.
+"""Parses DNS queries, and encodes and caches the responses.
 
-| question | reply |
+| query | response |
 | --- | --- |
-| cannot be read, or is not one question | FORMERR |
-| is a reply itself, or shorter than a header | none: two servers would answer each other for ever |
-| another operation than a query | NOTIMP |
-| another class than IN, or a name outside the zones | REFUSED |
-| a newer EDNS | BADVERS |
-| keys are too old to be trusted | SERVFAIL, so that another server is asked |
+| is malformed, or does not have exactly one question | FORMERR |
+| is itself a response, or is shorter than a header | none, so that two servers cannot loop |
+| has an opcode other than QUERY | NOTIMP |
+| has a class other than IN or ANY, or a name outside the zones | REFUSED |
+| uses an EDNS version above 0 | BADVERS |
+| arrives while the records are stale | SERVFAIL, so that the client tries another server |
 
-What does not fit is cut off, and marked, so that the question comes again over TCP.
+A response that is too long is truncated and has the TC flag, so that the client retries over TCP.
 
-Replies are kept until a key changes, each in several orders, which are sent in turn.
+Responses are cached until a key changes, in several record orders that are served round-robin.
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ from petcd.dns_server.answers import Answers
 
 HEADER_BYTES: Final = 12
 UDP_BYTES: Final = 512
-"""What everybody can receive."""
+"""The UDP payload size that every client can receive."""
 UDP_BYTES_MAX: Final = 1232
-"""What passes every network in one piece."""
+"""The largest UDP payload that avoids IP fragmentation on nearly all networks."""
 TCP_BYTES_MAX: Final = 65535
 RECORD_BYTES: Final = 16
-"""Of the shortest, an address."""
+"""The size of the shortest record, an A record."""
 ORDERS: Final = 12
-"""In which two, three, four or six addresses come first equally often."""
+"""The number of cached record orders. With 2, 3, 4 or 6 addresses, each is first equally often."""
 KEPT_BYTES_MAX: Final = 8 * 2**20
-"""Of questions and replies that are kept; then all are forgotten."""
+"""The cache size limit, for queries and responses together. Exceeding it clears the cache."""
 KEPT_BYTES: Final = 500
-"""What Python needs beside them for each."""
+"""Python's estimated memory overhead for each cached response."""
 
 
 class Kept:
-    """The replies to a question, by their turn."""
+    """The cached responses to one query, by rotation."""
 
     __slots__ = ("replies", "turn")
 
@@ -57,7 +57,10 @@ class Kept:
 
 
 class Replies:
-    """`is_stale` says whether the answers are too old; `report` gets mistakes of this program."""
+    """Turns encoded queries into encoded responses.
+
+    `is_stale` returns True if the records are too old to serve. `report` receives internal errors.
+    """
 
     def __init__(
         self, answers: Answers, is_stale: Callable[[], bool], report: Callable[[str], None]
@@ -69,7 +72,7 @@ class Replies:
         self._kept_at = self._kept_bytes = 0
 
     def reply(self, question: bytes, *, is_udp: bool) -> bytes | None:
-        """None where there is nothing to say."""
+        """Return the response to a query, or None if no response should be sent."""
         if len(question) < HEADER_BYTES or question[2] & (QR >> 8):
             return None
         if self._is_stale():
@@ -89,11 +92,11 @@ class Replies:
         return question[:2] + reply[2:]
 
     def _made(self, question: bytes, turn: int, *, is_udp: bool) -> bytes:
-        if len(question) > UDP_BYTES_MAX:  # it would take long to read, and nobody asks so much
+        if len(question) > UDP_BYTES_MAX:  # slow to parse, and no real query is this long
             return _failed(question, FORMERR)
         try:
             asked = dns.message.from_wire(question)
-        except Exception:  # dnspython has more kinds than its own for what people may send
+        except Exception:  # on malformed input, dnspython also raises built-in exceptions
             return _failed(question, FORMERR)
         size = TCP_BYTES_MAX
         if is_udp:
@@ -101,7 +104,7 @@ class Replies:
         try:
             reply = self._reply(asked, turn, size // RECORD_BYTES)
             return reply.to_wire(max_size=size, prefer_truncation=True, want_shuffle=False)
-        except Exception as error:  # the next question gets an answer, whatever this one has met
+        except Exception as error:  # one failed query must not stop the server
             what = " ".join(str(each) for each in asked.question)
             self._report(f"no answer to {what!r}: {type(error).__name__}: {error}")
             return _failed(question, SERVFAIL)
@@ -133,6 +136,6 @@ class Replies:
 
 
 def _failed(question: bytes, rcode: Rcode) -> bytes:
-    """A header with the id and operation of the question, and nothing else."""
+    """Build a header-only error response with the query's ID and opcode."""
     flags = (QR >> 8 | question[2] & 0x79, rcode)
     return question[:2] + struct.pack("!BB4H", *flags, 0, 0, 0, 0)

@@ -1,4 +1,4 @@
-"""The name server of `petcd dns`: keys that are followed, and who asks for them."""
+"""Assembles the DNS server from its mirrors, record directory and listeners."""
 
 from __future__ import annotations
 
@@ -18,7 +18,11 @@ from petcd.dns_server.replies import Replies
 
 
 class NameServer:
-    """Answers for `zones` from `sources`; see `Answers` and `Contact`."""
+    """Serves `zones` from the keys of `sources`.
+
+    `Answers` describes `zones` and `domain`. After a cluster outage of `stale_s` seconds (0:
+    never), queries get SERVFAIL. `report` receives warnings.
+    """
 
     def __init__(
         self,

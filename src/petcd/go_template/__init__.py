@@ -1,14 +1,16 @@
-"""Templates in the language of Go's `text/template`, which users of confd write.
+"""An implementation of Go's `text/template` language, for confd templates.
 
 ```
 source -> lexer (tokens) -> parser (nodes) -> execution (text)
                                                  |-> operations  truth, comparison, index, len
-                                                 |-> printing    values as `%v` and printf show them
+                                                 |-> printing    `%v` and printf
 ```
 
-Values are Python's: str, bool, int, float, list, dict, None, and `values.Record` for Go's structs.
-Nothing here reads files, clocks or the network: functions that do are passed in.
+Template values are Python's str, bool, int, float, list, dict and None, plus `values.Record` for
+Go's structs and other named types. The package does no I/O: the caller passes in any function that
+reads files, the clock or the network.
 
-What it does not do: `call`, complex numbers, methods other than those that records carry.
-Source: the documentation of Go's packages text/template and fmt.
+Not supported: `call`, complex numbers, and methods other than those that a record provides.
+
+Source: the documentation of Go's text/template and fmt packages.
 """

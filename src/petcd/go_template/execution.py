@@ -1,6 +1,6 @@
-"""Runs parsed templates: `Template(source, functions).execute(data)` is the text.
+"""Executes parsed templates: `Template(source, functions).execute(data)` returns the output.
 
-Everything is computed before anything is returned, so that no half of a file is ever written.
+The output is returned only when it is complete, so a failing template never yields half a file.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from petcd.go_template.printing import shown
 from petcd.go_template.values import Fault, Function, Record, Source, TemplateError, kind_of
 
 OUTPUT_CHARS_MAX: Final = 256 << 20
-"""A template that writes more runs in a circle."""
+"""The output limit, which stops runaway loops."""
 _NOTHING: Final = object()
-"""No result of a command before this one."""
+"""Marks that no previous command in the pipeline has produced a value."""
 
 
 class _Leave(Exception):
-    """`break` or `continue`, on its way to the loop."""
+    """Unwinds from a `break` or `continue` to the enclosing `range`."""
 
     def __init__(self, kind: str) -> None:
         self.kind = kind
 
 
 class Template:
-    """A parsed file. Raises TemplateError."""
+    """A parsed template file. The constructor raises TemplateError for a syntax error."""
 
     def __init__(self, source: Source, functions: Mapping[str, Function]) -> None:
         self.source = source
@@ -36,7 +36,7 @@ class Template:
         self.templates = Parser(source, self.functions).parse()
 
     def execute(self, data: Any = None) -> str:
-        """What the template writes. Raises TemplateError."""
+        """Run the template with `data` as dot, and return its output. Raises TemplateError."""
         run = _Run(self, data)
         try:
             run.all(self.templates[self.source.name], data)
@@ -48,7 +48,7 @@ class Template:
 
 
 class _Run:
-    """One execution. `variables` are those of the template that runs, the newest last."""
+    """The state of one execution. `_variables` is the current template's scope, newest last."""
 
     def __init__(self, template: Template, data: Any) -> None:
         self._template = template
@@ -56,7 +56,7 @@ class _Run:
         self._size = 0
         self.out: list[str] = []
         self.offset = 0
-        """Where the last pipeline began."""
+        """The source offset of the most recent pipeline, for error messages."""
 
     def _fail(self, offset: int, text: str) -> NoReturn:
         raise TemplateError(self._template.source, offset, text)
@@ -64,7 +64,7 @@ class _Run:
     # -- statements --------------------------------------------------------------------------------
 
     def all(self, body: Iterable[nodes.Node], dot: Any) -> None:
-        """Nodes in order; their variables end with them."""
+        """Execute nodes in order. Variables that they declare go out of scope afterwards."""
         known = len(self._variables)
         try:
             for node in body:
@@ -151,7 +151,7 @@ class _Run:
     # -- expressions -------------------------------------------------------------------------------
 
     def _pipeline(self, pipeline: nodes.Pipeline, dot: Any) -> Any:
-        """The value, which its variables get, too."""
+        """Evaluate a pipeline, assign the result to its variables and return the result."""
         value = self._value(pipeline, dot)
         for name in pipeline.variables:
             self._set(name, value, pipeline.declares)
@@ -200,7 +200,7 @@ class _Run:
         return found if last is _NOTHING else [*found, last]
 
     def _decided(self, name: str, command: nodes.Command, dot: Any, last: Any) -> Any:
-        """`and` and `or`: what stands behind the argument that decides is not looked at."""
+        """Evaluate `and` or `or`, and stop at the first argument that decides the result."""
         value: Any = _NOTHING
         for operand in command.operands[1:]:
             value = self._operand(operand, dot)

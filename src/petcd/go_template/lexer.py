@@ -1,7 +1,7 @@
-"""Tokens of a template: text between actions, and the words inside of them.
+"""Splits a template into tokens: the text between actions, and the words inside actions.
 
-`{{- ` and ` -}}` remove the white space beside them, `{{/* */}}` leaves nothing. A token knows
-whether white space stands before it: `.a.b` is one operand, `.a .b` are two.
+`{{- ` and ` -}}` trim the adjacent whitespace, and a comment `{{/* */}}` produces no token. Each
+token records whether whitespace precedes it: `.a.b` is one operand, but `.a .b` is two.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _TOKEN = re.compile(
 
 
 class Token:
-    """A piece of the source. `spaced`: white space stands before it."""
+    """One token of the source. `spaced` is true if whitespace precedes it."""
 
     __slots__ = ("kind", "offset", "spaced", "text")
 
@@ -52,7 +52,7 @@ class Token:
 
 
 def tokens(source: Source) -> list[Token]:
-    """All tokens, the last of them `END`. Raises TemplateError."""
+    """Return all tokens, ending with an `END` token. Raises TemplateError."""
     text, found, position, trims = source.text, list[Token](), 0, False
     while True:
         start = text.find("{{", position)
@@ -79,7 +79,7 @@ def tokens(source: Source) -> list[Token]:
 
 
 def _action(source: Source, start: int, found: list[Token]) -> tuple[int, bool]:
-    """Read one action; returns the position behind it, and whether it trims what follows."""
+    """Tokenize one action. Return the position after it, and whether it ends with `-}}`."""
     text = source.text
     found.append(Token(OPEN, text="{{", offset=start))
     position = start + 2

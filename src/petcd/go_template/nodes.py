@@ -1,4 +1,4 @@
-"""What the parser makes of a template. `offset` is where errors point to."""
+"""The syntax tree of a template. `offset` is the source position for error messages."""
 
 from __future__ import annotations
 
@@ -15,26 +15,26 @@ class Literal:
 
 @dataclass(frozen=True, slots=True)
 class Dot:
-    """`.`"""
+    """The current value, `.`."""
 
 
 @dataclass(frozen=True, slots=True)
 class Variable:
-    """`$name`, with its dollar."""
+    """A variable reference. `name` includes the dollar sign."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Call:
-    """A function by its name."""
+    """A call of the function `name`."""
 
     name: str
 
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """`.Name` of what another operand gives."""
+    """The field, map key or method `.Name` of another operand."""
 
     of: Operand
     name: str
@@ -51,9 +51,9 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """Commands, each of which gets the result of the one before as its last argument.
+    """A sequence of commands. Each result becomes the last argument of the next command.
 
-    `variables` are set to the result; `declares` tells `:=` from `=`.
+    The final result is assigned to `variables`. `declares` is true for `:=` and false for `=`.
     """
 
     commands: tuple[Command, ...]
@@ -64,21 +64,21 @@ class Pipeline:
 
 @dataclass(frozen=True, slots=True)
 class Text:
-    """What stands between actions."""
+    """Literal text between actions."""
 
     text: str
 
 
 @dataclass(frozen=True, slots=True)
 class Output:
-    """`{{pipeline}}`"""
+    """An action that prints the result of its pipeline: `{{pipeline}}`."""
 
     pipeline: Pipeline
 
 
 @dataclass(frozen=True, slots=True)
 class Branch:
-    """`if`, `with` or `range`, as `kind` says."""
+    """An `if`, `with` or `range` block. `kind` is the keyword."""
 
     kind: str
     pipeline: Pipeline

@@ -1,6 +1,6 @@
-"""The functions that every template has: comparison, `index`, `len`, `slice`, printing, escaping.
+"""The built-in template functions: comparison, `index`, `len`, `slice`, printing and escaping.
 
-`and`, `or` and `not` are here by name; execution stops at the argument that decides.
+`and` and `or` are listed here, but `execution` evaluates them because they short-circuit.
 """
 
 from __future__ import annotations
@@ -12,11 +12,11 @@ from petcd.go_template import printing
 from petcd.go_template.values import ANY, Fault, Function, Record, converted, kind_of
 
 SHORT_CIRCUIT: Final = {"and": False, "or": True}
-"""The truth of an argument that decides."""
+"""The truth value at which each function stops evaluating its arguments."""
 
 
 def is_true(value: Any) -> bool:
-    """Go's rule for `if`: zero, nil and what is empty are false; a record is true."""
+    """Apply Go's rule for `if`: zero, nil and empty values are false, and a struct is true."""
     return value.number != 0 if isinstance(value, Record) else bool(value)
 
 
@@ -57,7 +57,7 @@ def _less(name: str, one: Any, other: Any) -> bool:
     return bool(one < other)
 
 
-# -- parts of values -------------------------------------------------------------------------------
+# -- indexing and slicing --------------------------------------------------------------------------
 
 
 def _length(value: Any) -> int:

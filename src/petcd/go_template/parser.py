@@ -1,4 +1,4 @@
-"""Tokens to nodes. Unknown functions and variables are found here, before anything runs."""
+"""Parses tokens into nodes, and rejects undefined functions and variables before execution."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ KEYWORDS: Final = (*BLOCKS, "else", "end", "define", "block", "template", "break
 
 
 class Parser:
-    """One template file. `templates` are those that it defines, itself under the source's name."""
+    """Parses one file. `templates` holds its definitions, and its body under the source's name."""
 
     def __init__(self, source: Source, functions: Collection[str]) -> None:
         self.source = source
@@ -29,7 +29,7 @@ class Parser:
         self._loops = 0
 
     def parse(self) -> dict[str, tuple[nodes.Node, ...]]:
-        """Read everything. Raises TemplateError."""
+        """Parse the whole file and return `templates`. Raises TemplateError."""
         try:
             body, closing = self._body()
         except RecursionError:
@@ -66,7 +66,8 @@ class Parser:
     # -- statements --------------------------------------------------------------------------------
 
     def _body(self) -> tuple[tuple[nodes.Node, ...], Token]:
-        """Nodes up to the `end` or `else` that ends them, which is returned, too."""
+        """Parse nodes up to `end`, `else` or the end of the file. Also return that closing token.
+        """
         self._depth += 1
         found: list[nodes.Node] = []
         while True:
@@ -124,7 +125,7 @@ class Parser:
         self._close("end")
 
     def _named(self, keyword: Token) -> nodes.Include | None:
-        """`template`, `define` or `block`."""
+        """Parse a `template`, `define` or `block` action."""
         name_token = self._take()
         if name_token.kind != lexer.STRING:
             self._fail(name_token, f"{keyword.text} needs a name in quotes")
@@ -168,7 +169,7 @@ class Parser:
         return nodes.Pipeline(tuple(commands), first.offset, tuple(names), declares)
 
     def _assigned(self, most: int) -> tuple[list[str], bool]:
-        """`$a, $b :=` or `$a =` in front of a pipeline."""
+        """Parse `$a, $b :=` or `$a =` before a pipeline. Return the names, and true for `:=`."""
         start, names = self._position, list[str]()
         while self._next.kind == lexer.VARIABLE:
             token = self._take()

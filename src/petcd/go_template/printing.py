@@ -1,7 +1,8 @@
-"""Values as Go prints them: `%v` for what a template writes, and `printf` with its verbs.
+"""Formats values as Go does: `%v` for template output, and `printf` with its verbs.
 
-A verb that does not fit its value is no error: the text shows it, as `%!d(string=hi)`.
-Source: the documentation of Go's package fmt.
+A verb that does not match its value is not an error. It prints as `%!d(string=hi)`.
+
+Source: the documentation of Go's fmt package.
 """
 
 from __future__ import annotations
@@ -20,14 +21,14 @@ _VERB: Final = re.compile(
     re.DOTALL,
 )
 WIDTH_MAX: Final = 1_000_000
-"""Wider fields are mistakes, in Go, too."""
+"""The largest width or precision. Go has the same limit."""
 EXPONENT_FROM: Final = 6
-"""Powers of ten from which on numbers without a precision get an exponent."""
+"""Without a precision, `%v` and `%g` use scientific notation from this power of ten."""
 
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """One `%...` of a format."""
+    """One parsed `%...` directive."""
 
     verb: str
     flags: str = ""
@@ -39,12 +40,12 @@ PLAIN: Final = Format("v")
 
 
 def shown(value: Any) -> str:
-    """A value as `%v`."""
+    """Format a value as `%v`."""
     return value if isinstance(value, str) else formatted(PLAIN, value)
 
 
 def printed(values: Sequence[Any]) -> str:
-    """`print`: a blank stands between two values of which none is a string."""
+    """Implement `print`: add a space between two values if neither is a string."""
     text = ""
     for number, value in enumerate(values):
         if number and not isinstance(value, str) and not isinstance(values[number - 1], str):
@@ -54,12 +55,12 @@ def printed(values: Sequence[Any]) -> str:
 
 
 def printed_line(values: Sequence[Any]) -> str:
-    """`println`: blanks between all values, and a new line."""
+    """Implement `println`: separate all values with spaces, and append a newline."""
     return " ".join([shown(value) for value in values]) + "\n"
 
 
 class _Arguments:
-    """The values of one `printf`, taken in order, or by number as in `%[2]d`."""
+    """The arguments of one `printf` call, consumed in order or by index as in `%[2]d`."""
 
     def __init__(self, values: Sequence[Any]) -> None:
         self.values = values
@@ -74,7 +75,7 @@ class _Arguments:
         return self.values[self.position - 1]
 
     def number(self, text: str | None) -> int | None:
-        """A width or precision: digits, or `*` for the next value."""
+        """Parse a width or precision: digits, or `*` to take the next argument."""
         if text != "*":
             return min(int(text), WIDTH_MAX) if text else None
         value = self.take() if self.has_more() else None
@@ -82,7 +83,7 @@ class _Arguments:
 
 
 def printf(text: str, *values: Any) -> str:
-    """`printf`."""
+    """Implement `printf`: format `values` according to `text`."""
     arguments = _Arguments(values)
     out, position = [], 0
     for match in _VERB.finditer(text):
@@ -121,7 +122,7 @@ def _typed(value: Any) -> str:
 
 
 def formatted(form: Format, value: Any) -> str:
-    """A value by one verb; lists, maps and records element by element."""
+    """Format one value. For lists, maps and records, the verb applies to each element."""
     if form.verb == "T":
         return _padded(form, "<nil>" if value is None else kind_of(value))
     if value is None:
@@ -234,7 +235,7 @@ def _float(form: Format, value: float) -> str | None:
 
 
 def _shortest(size: float) -> str:
-    """The fewest digits that give the number back; with an exponent from 1e+06 on."""
+    """Format with the fewest digits that round-trip, in scientific notation from 1e+06."""
     digits, _, exponent = repr(size).partition("e")
     whole, _, fraction = digits.partition(".")
     fraction = "" if fraction == "0" else fraction

@@ -1,4 +1,4 @@
-"""What templates work with besides Python's own values: records, functions, and their errors."""
+"""The types that templates use in addition to Python's: records, functions and errors."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any, Final
 
 
 class TemplateError(Exception):
-    """A template that cannot be read or executed, with the place as `FILE:LINE:COLUMN`."""
+    """A template failed to parse or execute. The message starts with `FILE:LINE:COLUMN`."""
 
     def __init__(self, source: Source, offset: int, text: str) -> None:
         self.line = source.text.count("\n", 0, offset) + 1
@@ -16,11 +16,11 @@ class TemplateError(Exception):
 
 
 class Fault(Exception):
-    """What a function or an operation complains about; execution adds the place."""
+    """An error in a template function. Execution adds the position and raises TemplateError."""
 
 
 class Source:
-    """A template's text and the name that errors give it."""
+    """A template's text, and its name for error messages."""
 
     __slots__ = ("name", "text")
 
@@ -58,9 +58,10 @@ ANY: Final = "any"
 
 
 class Function:
-    """A function for templates: its parameters' kinds, as `kind_of` names them, or `ANY`.
+    """A function that templates can call.
 
-    `optional` of the last may be left out; with `rest` there may be any number of that kind behind.
+    `kinds` lists the parameter types, separated by spaces: names from `kind_of`, or `ANY`. The last
+    `optional` parameters may be omitted. `rest` is the type of any variadic arguments.
     """
 
     __slots__ = ("call", "kinds", "optional", "rest")
@@ -95,7 +96,7 @@ def converted(value: Any, kind: str) -> Any:
 
 
 def kind_of(value: Any) -> str:
-    """What Go's users call the type."""
+    """Return the name of a value's type, in Go's terms."""
     if value is None:
         return "nil"
     if isinstance(value, Record):

@@ -1,7 +1,8 @@
-"""The text rules of Go programs, which etcd's users and their scripts know.
+"""Parses and formats text exactly as Go does, because etcd users' scripts depend on it.
 
-quoting        strings in double quotes (`%q`)
-json_strings   strings of its JSON encoder
-numbers        integers and booleans, and what is wrong with a text that is none
-units          durations and sizes
+    quoting        double-quoted strings (`%q`)
+    json_strings   strings as Go's JSON encoder writes them
+    json_syntax    Go's error messages for invalid JSON
+    numbers        integers and booleans, with Go's error messages
+    units          durations and sizes
 """

@@ -1,7 +1,7 @@
-"""Strings as Go's JSON encoder writes them, byte for byte.
+r"""Encodes strings exactly as Go's JSON encoder does.
 
-`<`, `>` and `&` are escaped, control characters other than newline, return and tab as \\u00XX, a
-byte that is not UTF-8 as \\ufffd; everything else stands as it is.
+`<`, `>` and `&` are escaped. Control characters other than newline, carriage return and tab become
+\u00XX, and each byte of invalid UTF-8 becomes \ufffd. U+2028 and U+2029 are escaped too.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final
 
-# The backslash comes first, for the others bring new ones.
+# The backslash must be replaced first, because the other replacements add backslashes.
 _USUAL: Final = (
     (b"\\", b"\\\\"),
     (b'"', b'\\"'),
@@ -28,9 +28,9 @@ _ONLY_PLAIN: Final = bytes([code if code in _PLAIN else 32 for code in range(256
 
 
 def quote_json(raw: bytes) -> bytes:
-    """A JSON string of UTF-8 bytes.
+    """Encode UTF-8 bytes as a quoted JSON string.
 
-    Documents of a megabyte come this way, so every step is one of C over all bytes.
+    Values can be a megabyte long, so each step is one C-level pass instead of a Python loop.
     """
     if raw.translate(_ONLY_PLAIN) != raw:
         odd = raw.translate(None, _PLAIN)
@@ -44,8 +44,10 @@ def quote_json(raw: bytes) -> bytes:
 
 
 def _escape_rare(text: bytes, rare: bytes) -> bytes:
-    """A text without control characters, U+2028 and U+2029 and with broken UTF-8 marked; `rare` are
-    its bytes that may need it."""
+    """Escape control characters, U+2028, U+2029 and invalid UTF-8.
+
+    `rare` holds the bytes of `text` that may need escaping.
+    """
     if len(rare.translate(None, _CONTROLS)) < len(rare):
         for code in _CONTROLS:
             text = text.replace(b"%c" % code, b"\\u%04x" % code)
@@ -60,9 +62,10 @@ def _escape_rare(text: bytes, rare: bytes) -> bytes:
 
 
 def _mark_broken(text: bytes) -> bytes:
-    """A text without control characters, with \\ufffd for each byte that is not UTF-8.
+    r"""Replace each byte of invalid UTF-8 with \ufffd. `text` must have no control characters.
 
-    Such a byte is encoded as a question mark; those that were there hide as zeros meanwhile.
+    The codec turns invalid bytes into question marks, so real question marks are temporarily
+    replaced with zero bytes.
     """
     hidden = text.replace(b"?", b"\0").decode("utf-8", "surrogateescape")
     marked = hidden.encode("utf-8", "replace").replace(b"?", b"\\ufffd")
@@ -70,12 +73,12 @@ def _mark_broken(text: bytes) -> bytes:
 
 
 def json_string(text: str) -> str:
-    """The same for text, in which a byte that was no UTF-8 has become U+FFFD already."""
+    """Encode `text` as a quoted JSON string. Surrogates become a literal U+FFFD."""
     return quote_json(replace_surrogates(text).encode()).decode()
 
 
 def replace_surrogates(text: str) -> str:
-    """Bytes that were no UTF-8 (held as lone surrogates) become U+FFFD."""
+    """Replace lone surrogates, which represent bytes of invalid UTF-8, with U+FFFD."""
     if text.isascii():
         return text
     return "".join(["\ufffd" if 0xD800 <= ord(ch) <= 0xDFFF else ch for ch in text])

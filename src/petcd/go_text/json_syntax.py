@@ -1,11 +1,11 @@
-"""Why Go does not take a text for JSON, in Go's words.
+"""Produces Go's error message for invalid JSON.
 
-For texts that another parser has refused: it is not fast, and says nothing of texts that are fine.
+Use it only on input that another parser has rejected: it is slow and does not return the value.
 
     json_fault(b'{"a":1,}')     "invalid character '}' looking for beginning of object key string"
     json_fault(b'{"a"')         "unexpected EOF"
 
-Source: the documented texts of Go's encoding/json, tried on an etcd server.
+Source: the documented messages of Go's encoding/json, checked against an etcd server.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ import re
 from petcd.go_text.quoting import quote
 
 _DIGITS = b"0123456789"
-# Runs of characters that may be megabytes long.
+# These runs can be megabytes long, so regular expressions skip them.
 _SPACE_RUN = re.compile(rb"[ \t\r\n]*")
 _DIGIT_RUN = re.compile(rb"[0-9]*")
 _ORDINARY_RUN = re.compile(rb'[^"\\\x00-\x1f]*')
 _HEX = b"0123456789abcdefABCDEF"
 _LITERALS = {b"t": b"true", b"f": b"false", b"n": b"null"}
 
-# What may come next.
+# Parser states: the token that is expected next.
 _VALUE, _FIRST_VALUE, _KEY, _FIRST_KEY, _COLON, _NEXT = range(6)
 _LOOKING = {
     _VALUE: "looking for beginning of value",
@@ -34,7 +34,7 @@ _LOOKING = {
 
 
 class _Invalid(Exception):
-    """A character that may not stand where it does."""
+    """A character is not allowed at its position."""
 
     def __init__(self, char: int, where: str) -> None:
         super().__init__(f"invalid character {_quoted(char)} {where}")
@@ -47,7 +47,7 @@ def _quoted(char: int) -> str:
 
 
 def json_fault(text: bytes) -> str:
-    """What is wrong with the first value of a text in which more may follow; "" if nothing is."""
+    """Return the error in the first JSON value, or "". Data after that value is ignored."""
     try:
         return "unexpected EOF" if _end_of_value(text, 0) is None else ""
     except _Invalid as fault:
@@ -55,8 +55,8 @@ def json_fault(text: bytes) -> str:
 
 
 def whole_json_fault(text: bytes) -> str:
-    """What is wrong with a text that has to be one value and nothing else; "" if nothing is."""
-    # Go tells the end by trying a space.
+    """Return the error in a text that must be exactly one JSON value, or ""."""
+    # Go detects the end of the input by feeding its scanner a space.
     text += b" "
     try:
         end = _end_of_value(text, 0)
@@ -75,7 +75,7 @@ def _skip_space(text: bytes, pos: int) -> int:
 
 
 def _end_of_value(text: bytes, pos: int) -> int | None:
-    """The position behind the value that begins here, None when the text ends before it does."""
+    """Return the position after the value that starts at `pos`, or None if it is truncated."""
     expected, open_brackets = _VALUE, bytearray()
     while True:
         pos = _skip_space(text, pos)
@@ -110,7 +110,7 @@ def _end_of_value(text: bytes, pos: int) -> int | None:
 
 
 def _after_value(char: int, open_brackets: bytearray) -> int:
-    """What is expected behind a comma or a closing bracket that follows a value."""
+    """Consume the comma or closing bracket after a value, and return the next state."""
     in_object = open_brackets[-1] == 0x7B
     if char == 0x2C:
         return _KEY if in_object else _VALUE

@@ -1,7 +1,7 @@
-"""Numbers and booleans as Go programs read them, and what they say of others.
+"""Parses integers and booleans as Go does, with Go's error messages.
 
-    etcdctl, etcdutl   strconv's words: strconv.ParseInt: parsing "x": invalid syntax
-    etcd, API 2 tools  those of Go's flag package: `parse error` or `value out of range`
+    etcdctl, etcdutl   strconv's messages: strconv.ParseInt: parsing "x": invalid syntax
+    etcd, v2 tools     the flag package's messages: `parse error` or `value out of range`
 
 Source: the documented behaviour of Go's strconv and flag packages.
 """
@@ -22,16 +22,16 @@ _RANGE = "value out of range"
 
 
 class NumberFault(ValueError):
-    """Text that is no number or boolean, with strconv's words."""
+    """The text is not a valid number or boolean. The message is the one strconv gives."""
 
     def __init__(self, function: str, text: str, reason: str) -> None:
         super().__init__(f"strconv.{function}: parsing {quote(text)}: {reason}")
         self.flag_reason = _RANGE if reason == _RANGE else "parse error"
-        """The same in the words of Go's flag package."""
+        """The reason as Go's flag package reports it."""
 
 
 def parse_int(text: str, base: int = 10) -> int:
-    """An integer of 64 bits.  `base` 0 takes Go's prefixes and underscores.  Raises NumberFault."""
+    """Parse an int64. With `base` 0, accept Go's prefixes and underscores. Raises NumberFault."""
     digits = text[1:] if text[:1] in ("+", "-") else text
     size = _magnitude("ParseInt", text, digits, base)
     number = -size if text[:1] == "-" else size
@@ -41,17 +41,17 @@ def parse_int(text: str, base: int = 10) -> int:
 
 
 def parse_uint(text: str, base: int = 10) -> int:
-    """An unsigned integer of 64 bits, without a sign.  Otherwise as `parse_int`."""
+    """Parse a uint64, without a sign. `base` is as in `parse_int`. Raises NumberFault."""
     return _magnitude("ParseUint", text, text, base)
 
 
 def _magnitude(function: str, text: str, digits: str, base: int) -> int:
-    """What `digits`, a part of `text`, stand for."""
+    """Return the value of `digits`, the unsigned part of `text`."""
     grouped = base == 0 and "_" in digits
     if base == 0:
         base, prefix = _base_of(digits)
         digits = digits[prefix:]
-        if grouped:  # an underscore stands between digits, or behind the prefix
+        if grouped:  # an underscore must be between digits or after the prefix
             parts = digits.split("_")
             digits = "".join(parts)
             if not all(parts[0 if prefix == 0 else 1 :]):
@@ -70,7 +70,7 @@ def _magnitude(function: str, text: str, digits: str, base: int) -> int:
 
 
 def _base_of(digits: str) -> tuple[int, int]:
-    """The base that a number's beginning names, and the length of this prefix."""
+    """Return the base that the number's prefix selects, and the length of the prefix."""
     base = _BASES.get(digits[:2].lower())
     if base is not None and len(digits) > 2:
         return base, 2
@@ -78,7 +78,7 @@ def _base_of(digits: str) -> tuple[int, int]:
 
 
 def parse_bool(text: str) -> bool:
-    """One of Go's spellings of a boolean.  Raises NumberFault."""
+    """Parse a boolean as `strconv.ParseBool` does. Raises NumberFault."""
     if text in TRUE:
         return True
     if text in FALSE:

@@ -1,7 +1,7 @@
-"""Quoted strings as Go prints (`%q`) and reads them.
+r"""Quotes (`%q`) and unquotes strings as Go does.
 
-Byte strings are shown as the text they hold; bytes that are no UTF-8 as `\\xNN`, characters that
-cannot be printed as `\\uNNNN`.  Source: the documented behaviour of Go's strconv package.
+Bytes are decoded as UTF-8. Invalid bytes are written as `\xNN`, and non-printable characters as
+`\uNNNN`. Source: the documented behaviour of Go's strconv package.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ _DIGITS = {"x": 2, "u": 4, "U": 8}
 
 
 class SyntaxFault(ValueError):
-    """Text that is no quoted string, with Go's words."""
+    """The text is not a valid string literal. The message is the one Go gives."""
 
 
 def quote(value: bytes | str) -> str:
-    """A Go string literal with double quotes."""
+    """Return `value` as a double-quoted Go string literal."""
     text = value.decode("utf-8", "surrogateescape") if isinstance(value, bytes) else value
     if text.isascii() and text.isprintable() and '"' not in text and "\\" not in text:
         return f'"{text}"'
@@ -37,7 +37,7 @@ def _shown(ch: str) -> str:
     code = ord(ch)
     if code in _NAMED:
         return _NAMED[code]
-    if 0xDC80 <= code <= 0xDCFF:  # a byte that was no UTF-8
+    if 0xDC80 <= code <= 0xDCFF:  # a byte of invalid UTF-8
         return f"\\x{code - 0xDC00:02x}"
     if ch.isprintable():
         return ch
@@ -47,7 +47,7 @@ def _shown(ch: str) -> str:
 
 
 def unquote(literal: str) -> bytes:
-    """The bytes of a Go string literal in double quotes or backquotes.  Raises SyntaxFault."""
+    """Decode a Go string literal in double quotes or backquotes. Raises SyntaxFault."""
     if len(literal) < 2 or literal[0] != literal[-1] or literal[0] not in '"`':
         raise SyntaxFault("invalid syntax")
     inside = literal[1:-1]
@@ -71,7 +71,7 @@ def unquote(literal: str) -> bytes:
 
 
 def _unescape(text: str, pos: int) -> tuple[bytes, int]:
-    """The bytes of the escape whose letter is at `pos`, and the position behind it."""
+    """Decode the escape whose letter is at `pos`. Return its bytes and the next position."""
     letter = text[pos : pos + 1]
     if letter in _UNNAMED and letter:
         return _UNNAMED[letter].encode(), pos + 1

@@ -1,7 +1,7 @@
-"""Durations and sizes as Go programs read and print them.
+"""Parses and formats durations and sizes as Go programs do.
 
-Durations are nanoseconds (int): `1h2m3.5s`, `150ms`, `1.5µs`, `0s`.  Sizes are SI: `25 kB`.
-Source: the documented behaviour of Go's time.Duration; sizes as etcdctl prints them.
+Durations are integers in nanoseconds, written as `1h2m3.5s`, `150ms`, `1.5µs` or `0s`. Sizes use SI
+units: `25 kB`. Sources: the documented behaviour of Go's time.Duration, and etcdctl's output.
 """
 
 from __future__ import annotations
@@ -24,19 +24,19 @@ _UNITS = {
     "h": 3600 * SECOND,
 }
 _DURATION_MAX = (1 << 63) - 1
-_DIGITS_MAX = 19  # more in front of the point are too much, behind it they change nothing
+_DIGITS_MAX = 19  # more integer digits overflow, and more fraction digits have no effect
 _SIZE_NAMES = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
 class DurationFault(ValueError):
-    """Text that is no duration, with the words of time.ParseDuration."""
+    """The text is not a valid duration. The message is the one time.ParseDuration gives."""
 
     flag_reason = "parse error"
-    """The same in the words of Go's flag package."""
+    """The reason as Go's flag package reports it."""
 
 
 def parse_duration(text: str) -> int:
-    """Nanoseconds of a Go duration such as `1m30s`.  Raises DurationFault."""
+    """Parse a Go duration such as `1m30s` to nanoseconds. Raises DurationFault."""
     sign = -1 if text[:1] == "-" else 1
     rest = text[1:] if text[:1] in ("+", "-") else text
     if rest == "0":
@@ -62,7 +62,7 @@ def parse_duration(text: str) -> int:
 
 
 def _split_amount(text: str) -> tuple[str, str, str]:
-    """(digits with an optional point, unit, rest)."""
+    """Split the first component off a duration. Returns (number, unit, remaining text)."""
     pos = 0
     points = 0
     while pos < len(text) and (text[pos] in "0123456789" or (text[pos] == "." and not points)):
@@ -75,7 +75,7 @@ def _split_amount(text: str) -> tuple[str, str, str]:
 
 
 def format_duration(nanoseconds: int) -> str:
-    """As Go prints a duration: the largest fitting unit, no trailing zeros."""
+    """Format a duration as Go does: with the largest unit that fits, without trailing zeros."""
     if nanoseconds == 0:
         return "0s"
     sign = "-" if nanoseconds < 0 else ""
@@ -102,7 +102,7 @@ def _decimal(amount: int, size: int) -> str:
 
 
 def format_size(size_bytes: int) -> str:
-    """SI units with two significant digits below ten: `999 B`, `1.0 kB`, `25 kB`, `2.1 MB`."""
+    """Format a size in SI units, with one decimal below ten: `999 B`, `1.0 kB`, `25 kB`."""
     if size_bytes < 10:
         return f"{size_bytes} B"
     power = 0

@@ -1,16 +1,16 @@
-"""Authorities, and the certificates that they sign.
+"""Certificate authorities (CAs), and the certificates that they issue.
 
-Each is one PEM text, so that its file is replaced in one step and always fits together:
+Each is stored in one PEM file, so that it is replaced atomically and its parts always match:
 
-    authority     its key, its certificate; while it takes over from a former one also a crossing
-                  and the former one's certificate
-    certificate   its key, the certificate; while an authority takes over also the crossing
+    CA      key and certificate; during a rotation also the cross-signed and old CA certificates
+    leaf    key and certificate; during a rotation also the cross-signed CA certificate
 
-A crossing is the new authority's certificate, signed by the former one. It is sent along, so who
-trusts only the former authority trusts what the new one signs; who got the new file trusts both.
-So members and clients may be given their new files in any order.
+The cross-signed certificate is the new CA's certificate, signed by the old CA. It is sent as an
+intermediate, so a peer that trusts only the old CA accepts certificates from the new CA. A peer
+with the new trust bundle trusts both CAs. Members and clients can therefore receive their new files
+in any order.
 
-It touches no files and has no clock: `now` is passed in.
+This module does no I/O and reads no clock: the caller passes `now`.
 """
 
 import datetime
@@ -32,7 +32,7 @@ PEER = (*SERVER, *CLIENT)
 
 AUTHORITY_LIFETIME = datetime.timedelta(days=3650)
 CLOCKS_DIFFER_BY = datetime.timedelta(hours=1)
-"""Certificates are valid from this long ago: other machines' clocks may be behind."""
+"""Certificates are backdated by this much, in case another machine's clock is slow."""
 
 _KEY = re.compile(
     rb"-----BEGIN (?:EC |RSA )?PRIVATE KEY-----.*?-----END [A-Z ]+-----\n?", re.DOTALL
@@ -40,11 +40,11 @@ _KEY = re.compile(
 
 
 class Unusable(ValueError):
-    """A text that does not hold what it should; says what is missing."""
+    """A PEM file lacks a usable key or certificate, or a CA has expired."""
 
 
 class Identity(NamedTuple):
-    """A key with its certificate, and the certificates that stand behind it."""
+    """A private key, its certificate, and any further certificates in the same PEM file."""
 
     key: ec.EllipticCurvePrivateKey
     certificate: x509.Certificate
@@ -52,7 +52,7 @@ class Identity(NamedTuple):
 
     @staticmethod
     def read(pem: bytes) -> "Identity":
-        """Raises Unusable."""
+        """Parse a PEM file. Raises Unusable."""
         found = _KEY.search(pem)
         if found is None:
             raise Unusable("there is no key in it")
@@ -68,7 +68,7 @@ class Identity(NamedTuple):
         return Identity(key, certificate, tuple(others))
 
     def pem(self) -> bytes:
-        """The text to be kept secret."""
+        """Serialize as PEM. The result contains the unencrypted private key."""
         secret = self.key.private_bytes(
             serialization.Encoding.PEM,
             serialization.PrivateFormat.PKCS8,
@@ -83,7 +83,7 @@ class Identity(NamedTuple):
 
     @property
     def hosts(self) -> list[str]:
-        """The addresses and names that it is for."""
+        """The IP addresses and DNS names in the Subject Alternative Name extension."""
         try:
             found = self.certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
         except x509.ExtensionNotFound:
@@ -92,16 +92,16 @@ class Identity(NamedTuple):
 
     @property
     def lifetime(self) -> datetime.timedelta:
-        """From its first moment to its last."""
+        """The length of the certificate's validity period."""
         return self.certificate.not_valid_after_utc - self.certificate.not_valid_before_utc
 
     def ends_soon(self, now: datetime.datetime) -> bool:
-        """Whether less than a third of its time is left."""
+        """Return whether less than a third of the validity period remains."""
         return self.certificate.not_valid_after_utc - now < self.lifetime / 3
 
 
 class Authority:
-    """Signs certificates."""
+    """A CA that issues certificates."""
 
     def __init__(self, identity: Identity) -> None:
         self.identity = identity
@@ -111,7 +111,7 @@ class Authority:
 
     @staticmethod
     def make(name: str, now: datetime.datetime) -> "Authority":
-        """A new one. Eight random digits in its name tell it from others of the same day."""
+        """Create a self-signed CA. Its name gets the date and eight random hex digits."""
         key, serial = ec.generate_private_key(ec.SECP256R1()), x509.random_serial_number()
         subject = _subject(f"{name} {now:%Y-%m-%d} {f'{serial:040x}'[:8]}")
         end = now + AUTHORITY_LIFETIME
@@ -120,7 +120,7 @@ class Authority:
         return Authority(Identity(key, builder.sign(key, hashes.SHA256())))
 
     def successor(self, name: str, now: datetime.datetime) -> "Authority":
-        """A new one that takes over from this; by itself when this one's time is over."""
+        """Create the CA that replaces this CA. It is cross-signed unless this CA has expired."""
         new, own = Authority.make(name, now), self.identity.certificate
         if own.not_valid_after_utc <= now:
             return new
@@ -133,11 +133,11 @@ class Authority:
         return Authority(Identity(key, certificate, (crossing, own)))
 
     def alone(self) -> "Authority":
-        """The same, with nothing of the former one."""
+        """Return this CA without the cross-signed and old CA certificates."""
         return Authority(self.identity._replace(others=()))
 
     def trusted(self) -> bytes:
-        """The certificates that others have to trust."""
+        """Return the trust bundle: this CA's certificate and, during a rotation, the old CA's."""
         return _pem(self.identity.certificate, *self.former)
 
     def sign(
@@ -149,7 +149,7 @@ class Authority:
         lifetime: datetime.timedelta,
         now: datetime.datetime,
     ) -> Identity:
-        """A new key with a certificate, which does not outlive the authority's own."""
+        """Issue a new key and a certificate that expires no later than the CA. Raises Unusable."""
         own = self.identity.certificate
         key = ec.generate_private_key(ec.SECP256R1())
         begin = max(now - CLOCKS_DIFFER_BY, own.not_valid_before_utc)
@@ -169,7 +169,7 @@ class Authority:
         return Identity(key, builder.sign(self.identity.key, hashes.SHA256()), self.crossings)
 
     def has_signed(self, identity: Identity) -> bool:
-        """Whether a certificate is of this authority."""
+        """Return whether this CA issued the identity's certificate."""
         try:
             identity.certificate.verify_directly_issued_by(self.identity.certificate)
         except (ValueError, TypeError, InvalidSignature):
@@ -179,13 +179,13 @@ class Authority:
     def renew(
         self, old: Identity, lifetime: datetime.timedelta, now: datetime.datetime
     ) -> Identity:
-        """A new key and certificate for the same name, hosts and uses."""
+        """Issue a new key and certificate with the name, hosts and key usages of `old`."""
         uses = old.certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
         return self.sign(old.name, hosts=old.hosts, uses=list(uses), lifetime=lifetime, now=now)
 
 
 def common_name(name: x509.Name) -> str:
-    """What a certificate calls its owner or its authority."""
+    """Return the common name (CN) of a subject or issuer."""
     return "".join(str(part.value) for part in name.get_attributes_for_oid(NameOID.COMMON_NAME))
 
 

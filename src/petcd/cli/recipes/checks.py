@@ -1,7 +1,7 @@
-"""Whether a service is well: a page, a port or a command says so.
+"""HTTP, TCP and command health checks for `petcd register`.
 
-Each check has `TIMEOUT_S` in all, and fails when that is over. Redirects are not followed and
-proxies not used: the service itself is asked.
+A check fails if it takes longer than `TIMEOUT_S` in total. Checks contact the service directly:
+they follow no redirects and use no proxies.
 """
 
 from __future__ import annotations
@@ -24,8 +24,11 @@ Check = Callable[[], bool]
 
 
 def in_time(check: Check) -> Check:
-    """The same with a limit for all of it: each step of a connection has one of its own, and a page
-    may come byte by byte. One that hangs is not asked again before it has ended."""
+    """Wrap a check with an overall timeout.
+
+    Socket timeouts apply to each operation, so a response that arrives byte by byte could take any
+    time. A check that hangs is not started again until it has finished.
+    """
     last: Future[bool] | None = None
 
     def limited() -> bool:
@@ -45,12 +48,12 @@ def in_time(check: Check) -> Check:
 def _answer(check: Check, answer: Future[bool]) -> None:
     try:
         answer.set_result(check())
-    except Exception as error:  # whoever asked hears of it
+    except Exception as error:  # re-raised in the thread that waits for the result
         answer.set_exception(error)
 
 
 def http_check(url: str) -> Check:
-    """A page that answers with a code from 200 to 399. Raises ValueError for no such URL."""
+    """Return a check that passes on HTTP status 200 to 399. Raises ValueError for a bad URL."""
     parts = urlsplit(url)
     host, port = parts.hostname, parts.port
     if parts.scheme not in ("http", "https") or not host:
@@ -71,7 +74,7 @@ def http_check(url: str) -> Check:
 
 
 def tcp_check(address: str) -> Check:
-    """A port that takes connections. Raises ValueError unless it is HOST:PORT."""
+    """Return a check that passes if HOST:PORT accepts a connection. Raises ValueError."""
     try:
         host, port = split_host_port(address)
     except AddressError as error:
@@ -87,7 +90,10 @@ def tcp_check(address: str) -> Check:
 
 
 def command_check(text: str) -> Check:
-    """A command that ends with 0; no shell reads it. Raises ValueError for an open quote."""
+    """Return a check that passes on exit code 0. The command runs without a shell.
+
+    Raises ValueError if the command is empty or has an unclosed quote.
+    """
     words = shlex.split(to_os(text))
     if not words:
         raise ValueError("the command is empty")

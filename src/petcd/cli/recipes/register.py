@@ -1,4 +1,4 @@
-"""`petcd register`: services that cannot register themselves, found while they are well."""
+"""`petcd register`: registers services on their behalf while their health checks pass."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Wanted(NamedTuple):
 
 
 def wanted(fields: object) -> Wanted:
-    """A service from its fields, of flags or a file. Raises ValueError."""
+    """Validate the fields of one service, from flags or from a file. Raises ValueError."""
     if not isinstance(fields, Mapping):
         raise ValueError("a service has a name and an address")
     for field in fields:
@@ -80,7 +80,7 @@ def weight_problem(metadata: Mapping[str, Any]) -> str:
 
 
 def services_of(session: Session) -> list[Wanted]:
-    """What the command line asks for. Raises CommandError."""
+    """Return the services that the command line or `--file` describes. Raises CommandError."""
     flags, args = session.flags, [from_os(arg) for arg in session.args]
     path = flags.string("file")
     if path and (args or {"metadata", *CHECKS} & flags.given):
@@ -109,7 +109,7 @@ def services_of(session: Session) -> list[Wanted]:
 
 
 def reporting(service: Wanted, tell: Callable[[str], None]) -> Check | None:
-    """The service's check, which tells when its answer changes."""
+    """Wrap the service's health check so that each change of its result is reported."""
     check, last = service.check, [True]
     if check is None:
         return None
@@ -118,7 +118,7 @@ def reporting(service: Wanted, tell: Callable[[str], None]) -> Check | None:
         reason = "its check fails"
         try:
             is_well = check()
-        except Exception as error:  # whatever it is, the service is not well
+        except Exception as error:  # any failure means that the service is unhealthy
             is_well, reason = False, str(error) or type(error).__name__
         if is_well != last[0]:
             state = "is well again" if is_well else f"is taken out: {reason}"
@@ -138,7 +138,7 @@ def run(session: Session) -> None:
     # Probe only this service's keys: the user may have no permission for the other services.
     with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
-        bell = Bell()  # no signal cuts a registration in two: what is registered is taken out
+        bell = Bell()  # defers signals, so that every registered service is also deregistered
         for one in services:
             if bell.is_interrupted:
                 break
