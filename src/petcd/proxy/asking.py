@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from petcd.client.aio.connection import Connection
+from petcd.proxy.deadlines import client_status, member_timeout_s
 from petcd.proxy.grpc_forwarding import GrpcForwarding, metadata_of, plain_fields
 from petcd.proxy.route import Route
 from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
@@ -64,8 +65,8 @@ class Asking:
     def _put(self, connection: Connection) -> None:
         if self._is_over:
             return
-        call, deadline = self._call, self._call.deadline
-        left_s = None if deadline is None else max(deadline - self._forwarding.time(), 0.0)
+        call = self._call
+        left_s = member_timeout_s(call.deadline, self._forwarding.time())
         metadata = metadata_of(call.head.fields)
         upstream = connection.engine.unary(self._path, self._request, metadata, left_s)
         self._upstream = upstream
@@ -89,7 +90,8 @@ class Asking:
             return
         self._call.trailers = plain_fields(upstream.trailers)
         code = upstream.status or INTERNAL
-        self._call.fail(code, upstream.details or "the member has sent no answer")
+        details = upstream.details or "the member sent no response"
+        self._call.fail(*client_status(code, details, self._call.deadline, self._forwarding.time()))
 
     def _none_left(self, reason: str) -> None:
         if not self._is_over:

@@ -23,6 +23,7 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 
 from petcd.client.aio.connection import Connection
+from petcd.proxy.deadlines import client_status, member_timeout_s
 from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.rewriting import Rewriting
 from petcd.proxy.route import Route
@@ -150,8 +151,8 @@ class _Passage:
     def _open(self, connection: Connection) -> None:
         if self._over:
             return
-        call, deadline = self._call, self._call.deadline
-        left_s = None if deadline is None else max(deadline - self._forwarding.time(), 0.0)
+        call = self._call
+        left_s = member_timeout_s(call.deadline, self._forwarding.time())
         upstream = connection.engine.open(self._path, metadata_of(call.head.fields), left_s)
         self._connection = connection
         self._upstream = upstream
@@ -235,8 +236,9 @@ class _Passage:
             self.start()
             return
         self._over = True
-        self._call.trailers = plain_fields(upstream.trailers)
-        self._call.finish(upstream.status, upstream.details)
+        call, now = self._call, self._forwarding.time()
+        call.trailers = plain_fields(upstream.trailers)
+        call.finish(*client_status(upstream.status, upstream.details, call.deadline, now))
 
 
 def plain_fields(fields: Iterable[Field]) -> list[Field]:

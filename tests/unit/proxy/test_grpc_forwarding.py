@@ -6,7 +6,6 @@ import pytest
 
 from petcd.proxy.rewriting import Rewriting
 from petcd.transport.grpc_status import (
-    CANCELLED,
     DEADLINE_EXCEEDED,
     INTERNAL,
     RESOURCE_EXHAUSTED,
@@ -199,7 +198,7 @@ def test_a_member_that_resets_a_stream_ends_it_for_the_client(world, tmp_path):
                 world.grpc_client(proxy) as engine,
             ):
                 call = engine.open(STREAM_PATH)
-                assert (await ended(call))[0] == CANCELLED
+                assert (await ended(call))[0] == UNAVAILABLE
 
     world.run(main())
 
