@@ -55,6 +55,9 @@ from petcd.wire.kv import (
 REVOKE = b"REVOKE"
 TTL_S = 60
 """As etcd's. Writers wait so long for a proxy that has died."""
+LEASE_MARGIN_S = 1.0
+"""The proxy stops serving owned keys this long before its lease can expire, because the leader's
+clock may run faster than the proxy's."""
 RETRY_S = 1.0
 REVOKED_S = 2.0
 """A key that somebody wanted to write is not taken again for so long, nor one that could not be
@@ -225,7 +228,7 @@ class Leasing:
         if request != plain or not request.key or request.key.startswith(self.prefix):
             return False
         lease, owned = self._lease, self.owned.get(request.key)
-        if lease is None or lease.remaining() <= 0:
+        if lease is None or lease.remaining() <= LEASE_MARGIN_S:
             return False
         if owned is None:
             return self._acquire(call, request, lease)

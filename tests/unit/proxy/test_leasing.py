@@ -326,3 +326,16 @@ def test_keys_that_could_not_be_owned_are_forgotten_once_they_may_be_tried_again
         assert list(members.leasing._refused) == [b"k2"]
 
     world.run(main())
+
+
+def test_an_owned_key_is_not_served_when_the_lease_is_about_to_expire(world):
+    async def main():
+        members = Asked()
+        members.own(b"k")
+        members.leasing.owned[b"k"].answer = [KeyValue(key=b"k", value=b"1")]
+        members.read(b"k")
+        assert len(members.replies) == 1
+        members.remaining = lambda: 0.001
+        assert not members.leasing.read(members, RangeRequest(key=b"k"))
+
+    world.run(main())
