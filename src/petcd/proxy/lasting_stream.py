@@ -25,6 +25,7 @@ from petcd.transport.hpack import Field
 from petcd.transport.http2.client_call import ClientCall
 from petcd.wire.codec import DecodeError
 
+NO_LEADER = "etcdserver: no leader"
 RETRIED = frozenset((CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN))
 """What a member that stops, or has no leader, ends streams with."""
 WAIT_S_MIN, WAIT_S_MAX = 0.05, 1.0
@@ -47,7 +48,10 @@ class StreamOwner(Protocol):
         ...
 
     def unserved(self, reason: str) -> None:
-        """No member serves it now; they are asked again and again."""
+        """Every member was tried without success; the stream keeps retrying.
+
+        `reason` is `NO_LEADER` if any member reported that, and otherwise the last error.
+        """
         ...
 
     def failed(self, code: int, details: str) -> None:
@@ -94,7 +98,7 @@ class LastingStream:
     async def _run(self) -> None:
         wait_s = WAIT_S_MIN
         while True:
-            self._has_served = False
+            self._has_served = is_leaderless = False
             for url in self._order():
                 connection = await self._connection(url)
                 if connection is None:
@@ -104,12 +108,13 @@ class LastingStream:
                     self._owner.failed(call.status or UNKNOWN, call.details)
                     return
                 self._reason = call.details
+                is_leaderless = is_leaderless or call.details == NO_LEADER
                 if self._has_served:
                     break
             if self._has_served:
                 wait_s = WAIT_S_MIN
             else:
-                self._owner.unserved(self._reason)
+                self._owner.unserved(NO_LEADER if is_leaderless else self._reason)
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, WAIT_S_MAX)
 

@@ -6,11 +6,13 @@ by it who may see what.
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
+from math import inf
 from typing import NamedTuple
 
 from petcd.proxy.grpc_forwarding import PROXIED
-from petcd.proxy.lasting_stream import LastingStream
+from petcd.proxy.lasting_stream import NO_LEADER, LastingStream
 from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.rewriting import Rewriting
 from petcd.proxy.shared_watches import SharedWatches
@@ -22,7 +24,9 @@ from petcd.transport.http2.call import Call
 
 WATCH = b"/etcdserverpb.Watch/Watch"
 NEEDS_LEADER = (b"hasleader", b"true")
-NO_LEADER = "etcdserver: no leader"
+NO_LEADER_GRACE_S = 5.0
+"""How long members must report "no leader" before clients that require a leader get that error.
+The error ends a Go client's watch permanently, so an election or a shutdown must not cause it."""
 _CREDENTIALS = (b"token", b"authorization")
 
 
@@ -92,6 +96,9 @@ class _SharedStream:
         self.watches = SharedWatches(self._send, calls.rewriting)
         self._clients: dict[Call, WatchClient] = {}
         self._on_end = on_end
+        self._time = asyncio.get_running_loop().time
+        self._report_no_leader_at: float | None = None
+        """None while a member serves the stream; infinite once the whole cluster was down."""
         self._stream: LastingStream = LastingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,
@@ -101,11 +108,15 @@ class _SharedStream:
             owner=self,
         )
         self.opened = self.watches.opened
-        self.received = self.watches.received
         self.lost = self.watches.lost
 
     def _send(self, message: bytes) -> None:
         self._stream.send(message)
+
+    def received(self, message: bytes) -> None:
+        """Handle a watch response, which also ends any outage."""
+        self._report_no_leader_at = None
+        self.watches.received(message)
 
     def add(self, client: WatchClient) -> None:
         """A client has begun to watch."""
@@ -126,7 +137,17 @@ class _SharedStream:
         self._on_end()
 
     def unserved(self, reason: str) -> None:
-        """Clients that want to know it are told; the others wait."""
+        """Fail the clients that require a leader if the running cluster has lost its quorum.
+
+        All clients wait while no member is reachable. They also wait while the cluster starts up
+        afterwards, because the first member to start has no leader until the others follow.
+        """
+        if reason != NO_LEADER:
+            self._report_no_leader_at = inf
+        elif self._report_no_leader_at is None:
+            self._report_no_leader_at = self._time() + NO_LEADER_GRACE_S
+        if self._time() < self._report_no_leader_at:
+            return
         for call in list(self._clients):
             if call.metadata().get(NEEDS_LEADER[0]) == NEEDS_LEADER[1]:
                 call.end(UNAVAILABLE, NO_LEADER)

@@ -7,6 +7,7 @@ taken what waits; then its watches go on where they were.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 
 from petcd.proxy.shared_watches import (
@@ -17,7 +18,7 @@ from petcd.proxy.shared_watches import (
     Wanted,
     revision_of,
 )
-from petcd.transport.grpc_status import INTERNAL
+from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
 from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
@@ -26,6 +27,18 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 UNTAKEN_BYTES_MAX = 1 << 20
 """Of one stream, as at a member."""
 REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
+_STATUS_PREFIX = re.compile(r"\Arpc error: code = \w+ desc = ")
+_STALE_CREDENTIALS = (
+    "etcdserver: invalid auth token",
+    "etcdserver: revision of auth store is old",
+    "etcdserver: user name is empty",
+)
+"""Reasons for rejecting a watch that the client can fix by authenticating again."""
+
+
+def plain_reason(cancel_reason: str) -> str:
+    """Remove the `rpc error: code = ... desc = ` prefix from a member's `cancel_reason`, if any."""
+    return _STATUS_PREFIX.sub("", cancel_reason)
 
 
 class ClientWatch:
@@ -65,7 +78,9 @@ class ClientWatch:
         return self.stream.created(self, answer)
 
     def refused(self, answer: WatchResponse) -> None:
-        self.stream.refused(self, answer.header, answer.cancel_reason, answer.compact_revision)
+        # etcd's members add the status prefix to the reason, but etcd's proxy does not.
+        reason = plain_reason(answer.cancel_reason)
+        self.stream.refused(self, answer.header, reason, answer.compact_revision)
 
     def take(self, answer: SharedAnswer) -> None:
         pieces = [answer]
@@ -80,6 +95,12 @@ class ClientWatch:
         return source is not None and source.is_created and self.position <= revision + 1
 
     def ended(self, answer: WatchResponse) -> None:
+        reason = plain_reason(answer.cancel_reason)
+        if reason in _STALE_CREDENTIALS:
+            # The token expired, or a restart invalidated it, before the proxy recreated the watch.
+            # UNAVAILABLE makes the client reconnect, authenticate and resume from its revision.
+            self.stream.call.end(UNAVAILABLE, f"httpproxy: cannot resume the watch: {reason}")
+            return
         self.is_over = True  # but its id is taken until the client cancels it, too
         answer.created, answer.watch_id = False, self.watch_id
         self.stream.send(answer.encode())

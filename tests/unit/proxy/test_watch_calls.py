@@ -5,10 +5,12 @@ import pytest
 from petcd.api.v3.watch import CallSink
 from petcd.mvcc.store import Store
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.proxy.watch_calls import NEEDS_LEADER, NO_LEADER, WATCH
+from petcd.proxy import watch_calls
+from petcd.proxy.lasting_stream import NO_LEADER
+from petcd.proxy.watch_calls import NEEDS_LEADER, WATCH
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.grpc_status import UNAVAILABLE, UNIMPLEMENTED
-from petcd.transport.router import BIDI, Method
+from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
@@ -116,20 +118,119 @@ def test_a_namespace_holds_for_watches(world, data):
     world.run(main())
 
 
-def test_without_a_member_only_clients_that_want_to_know_are_told(world, data):
+class Leaderless:
+    """A member that fails every watch stream with "no leader" until `has_leader` is set."""
+
+    def __init__(self, member, data):
+        self.data = data
+        self.has_leader = False
+        self.rejected = 0
+        member.router.add(Method(WATCH, BIDI, self.watch))
+
+    def watch(self, call):
+        if self.has_leader:
+            self.data.watch(call)
+        else:
+            self.rejected += 1
+            call.fail(UNAVAILABLE, NO_LEADER)
+
+
+def test_quorum_loss_fails_only_the_clients_that_require_a_leader(world, data, monkeypatch):
+    monkeypatch.setattr(watch_calls, "NO_LEADER_GRACE_S", 0.1)
+
     async def main():
         async with world.serving("a") as members:
-            await members[0].stop()
+            member = Leaderless(members[0], data)
             async with (
                 world.grpc_proxying(members) as proxy,
                 world.grpc_client(proxy) as engine,
             ):
-                patient, other = Watching(engine), Watching(engine, NEEDS_LEADER)
-                await world.until(lambda: other.call.status is not None)
-                assert (other.call.status, other.call.details) == (UNAVAILABLE, NO_LEADER)
-                data.serve(members[0])
+                waiting, strict = Watching(engine), Watching(engine, NEEDS_LEADER)
+                await world.until(lambda: strict.call.status is not None)
+                assert (strict.call.status, strict.call.details) == (UNAVAILABLE, NO_LEADER)
+                assert member.rejected > 1
+                member.has_leader = True
+                await world.until(lambda: waiting.answers)
+
+    world.run(main())
+
+
+def test_a_watch_that_requires_a_leader_resumes_after_a_cluster_restart(world, data, monkeypatch):
+    monkeypatch.setattr(watch_calls, "NO_LEADER_GRACE_S", 0.0)
+
+    async def main():
+        async with world.serving("a") as members:
+            member = Leaderless(members[0], data)
+            member.has_leader = True
+            async with (
+                world.grpc_proxying(members) as proxy,
+                world.grpc_client(proxy) as engine,
+            ):
+                client = Watching(engine, NEEDS_LEADER)
+                await world.until(lambda: client.answers)
+                await members[0].stop()
+                await world.until(lambda: not proxy._services.upstreams.available())
+                missed = data.put(b"k")
+                member.has_leader = False
                 await members[0].start()
-                await world.until(lambda: patient.answers)
+                await world.until(lambda: member.rejected > 1 or client.call.status is not None)
+                assert client.call.status is None
+                member.has_leader = True
+                await world.until(lambda: client.revisions == [missed])
+
+    world.run(main())
+
+
+def reject_watches(member, reason):
+    rejection = WatchResponse(watch_id=-1, created=True, canceled=True, cancel_reason=reason)
+
+    def watch(call):
+        call.on_message = lambda _: call.send(rejection.encode())
+
+    member.router.add(Method(WATCH, BIDI, watch))
+
+
+@pytest.mark.parametrize("prefix", ["", "rpc error: code = PermissionDenied desc = "])
+def test_a_rejected_watch_has_the_reason_without_a_prefix_as_in_etcds_proxy(world, prefix):
+    async def main():
+        async with world.serving("a") as members:
+            reject_watches(members[0], prefix + "etcdserver: permission denied")
+            async with (
+                world.grpc_proxying(members) as proxy,
+                world.grpc_client(proxy) as engine,
+            ):
+                client = Watching(engine)
+                await world.until(lambda: client.answers)
+                (response,) = client.answers
+                assert response.created and response.canceled
+                assert response.cancel_reason == "etcdserver: permission denied"
+
+    world.run(main())
+
+
+@pytest.mark.parametrize("prefix", ["", "rpc error: code = Unauthenticated desc = "])
+def test_clients_reconnect_if_their_token_did_not_survive_a_restart(world, data, prefix):
+    async def main():
+        async with world.serving("a") as members:
+            data.serve(members[0])
+            async with (
+                world.grpc_proxying(members) as proxy,
+                world.grpc_client(proxy) as engine,
+            ):
+                clients = [Watching(engine, (b"token", b"t")) for _ in range(2)]
+                for key in (b"k", b"other"):
+                    create = WatchCreateRequest(key=key)
+                    clients[0].call.send(WatchRequest(create_request=create).encode())
+                await world.until(lambda: [len(one.answers) for one in clients] == [3, 1])
+                await members[0].stop()
+                members[0].router = Router()
+                reject_watches(members[0], prefix + "etcdserver: invalid auth token")
+                await members[0].start()
+                await world.until(lambda: all(one.call.status is not None for one in clients))
+                for client in clients:
+                    assert client.call.status == UNAVAILABLE
+                    assert not any(response.canceled for response in client.answers)
+                assert not proxy._services._watches._streams
 
     world.run(main())
 
