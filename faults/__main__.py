@@ -7,6 +7,8 @@ import uvloop
 
 from bench.servers import ServerFailed
 from faults.cycles import Outcome, drawn, harmed
+from faults.duplicates import AT_MOST_ONCE
+from faults.go_client import GoClient, GoUnavailable, build, counts
 from faults.kinds import BY_NAME, FAULTS
 from faults.soak import soak
 from faults.verdict import kept
@@ -25,6 +27,13 @@ def options(arguments: list[str]) -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=2379, help="which faults, and when")
     parser.add_argument("--members", default="petcd,petcd,petcd", help="`petcd` or `etcd` each")
     parser.add_argument("--only", action="append", metavar="FAULT", help="only these faults")
+    parser.add_argument(
+        "--go-client",
+        choices=("auto", "direct", "proxy", "off"),
+        default="auto",
+        help="also write through etcd's Go client, connected directly to the members or through "
+        "petcd's gRPC proxy (default: auto, which is direct if the client can be built)",
+    )
     chosen = parser.parse_args(arguments)
     unknown = set(chosen.only or ()) - set(BY_NAME)
     if unknown:
@@ -35,19 +44,39 @@ def options(arguments: list[str]) -> argparse.Namespace:
 def report(outcome: Outcome) -> list[str]:
     verdict = outcome.verdict
     slowest = max((cycle.recovery_s for cycle in outcome.cycles), default=0.0)
+    sent, acknowledged = counts(outcome.history)
+    duplicates = sum(violation.law == AT_MOST_ONCE for violation in verdict.violations)
+    go = (
+        f"Go client: {sent} writes, {acknowledged} acknowledged; "
+        f"{duplicates} values were written more than once"
+    )
     return [
         f"{len(outcome.cycles)} faults, {verdict.operations} operations "
         f"({verdict.unknown} of unknown outcome), {verdict.events} watch events, "
         f"slowest recovery {slowest:.1f} s",
+        *([go] if sent else []),
         *(f"VOID: {reason}" for reason in outcome.void),
         *(f"VIOLATION: {violation}" for violation in verdict.violations[:20]),
     ]
 
 
-async def campaign(chosen: argparse.Namespace) -> int:
+def go_client(mode: str) -> GoClient | None:
+    """Build the Go client for a `--go-client` mode. Raises GoUnavailable unless it is optional."""
+    if mode == "off":
+        return None
+    try:
+        return GoClient(build(), through_proxy=mode == "proxy")
+    except GoUnavailable as error:
+        if mode != "auto":
+            raise
+        say(f"running without etcd's Go client: {error}")
+        return None
+
+
+async def campaign(chosen: argparse.Namespace, go: GoClient | None) -> int:
     kinds = chosen.members.split(",")
     if chosen.minutes:
-        soaked = await soak(kinds, chosen.minutes, chosen.seed, say)
+        soaked = await soak(kinds, chosen.minutes, chosen.seed, say, go)
         for line in (*report(soaked.outcome), *soaked.lines()):
             say(line)
         if soaked.outcome.is_bad:
@@ -58,7 +87,7 @@ async def campaign(chosen: argparse.Namespace) -> int:
     bad = 0
     for first in range(0, len(faults), CYCLES_PER_CLUSTER):
         some, seed = faults[first : first + CYCLES_PER_CLUSTER], chosen.seed + first
-        outcome = await harmed(kinds, some, seed, say)
+        outcome = await harmed(kinds, some, seed, say, go)
         for line in report(outcome):
             say(line)
         if outcome.is_bad:
@@ -74,8 +103,8 @@ def say(line: str) -> None:
 def main(arguments: list[str]) -> int:
     chosen = options(arguments)
     try:
-        return uvloop.run(campaign(chosen))
-    except ServerFailed as error:
+        return uvloop.run(campaign(chosen, go_client(chosen.go_client)))
+    except (GoUnavailable, ServerFailed) as error:
         print(f"faults: {error}", file=sys.stderr)
         return 1
 

@@ -16,6 +16,7 @@ from typing import NamedTuple
 from bench.clusters import UNREACHABLE
 from bench.ports import free_ports
 from bench.servers import Server, ServerFailed
+from faults.go_client import GoClient, counts, go_workload
 from faults.kinds import FAULTS, Fault
 from faults.member import Member
 from faults.recording import Recorder
@@ -144,13 +145,16 @@ class Run:
         alive = [watcher.before for watcher in self.load.watchers]
         await self.load.end()
         await self.same_hashes()
+        sent, acknowledged = counts(self.recorder.history)
+        if sent and not acknowledged:
+            self.void.append(f"none of the Go client's {sent} writes was acknowledged")
         verdict = judge(self.recorder.history, alive, revision)
         return Outcome(self.cycles, verdict, self.void, self.recorder.history)
 
 
 @contextlib.asynccontextmanager
 async def loaded(
-    members: list[Server], seed: int, per_second: int = PER_SECOND
+    members: list[Server], seed: int, per_second: int = PER_SECOND, go: GoClient | None = None
 ) -> AsyncIterator[Run]:
     """A run on a cluster of these members, which begins here, with its load on."""
     stand = Stand(members, free_ports(len(members)), seed)
@@ -158,8 +162,9 @@ async def loaded(
     try:
         await stand.start()
         run.load.begin()
-        await run.traffic(ALONE_S)
-        yield run
+        async with go_workload(go, run.load) if go else contextlib.nullcontext():
+            await run.traffic(ALONE_S)
+            yield run
     finally:
         await asyncio.gather(*run.load.stopped(), return_exceptions=True)
         await stand.close()
@@ -173,9 +178,11 @@ def short_memories(kinds: Sequence[str]) -> list[Server]:
     ]
 
 
-async def harmed(kinds: Sequence[str], faults: Sequence[Fault], seed: int, say: Say) -> Outcome:
+async def harmed(
+    kinds: Sequence[str], faults: Sequence[Fault], seed: int, say: Say, go: GoClient | None = None
+) -> Outcome:
     """All the faults on one cluster, and the verdict."""
-    async with loaded(short_memories(kinds), seed) as run:
+    async with loaded(short_memories(kinds), seed, go=go) as run:
         for number, fault in enumerate(faults, 1):
             say(f"{number}/{len(faults)} {await run.cycle(fault)}")
         return await run.finish()

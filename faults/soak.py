@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from bench.servers import ROOT
 from faults.cycles import Outcome, Run, drawn, loaded, short_memories
+from faults.go_client import GoClient
 from faults.kinds import Fault
 
 PERIOD_S = 20.0
@@ -87,8 +88,10 @@ class Watch:
         return sorted(found, key=lambda one: -one[2])
 
 
-async def soak(kinds: Sequence[str], minutes: float, seed: int, say: Say) -> Report:
-    async with loaded(short_memories(kinds), seed, PER_SECOND) as run:
+async def soak(
+    kinds: Sequence[str], minutes: float, seed: int, say: Say, go: GoClient | None = None
+) -> Report:
+    async with loaded(short_memories(kinds), seed, PER_SECOND, go) as run:
         watch = Watch(run)
         probe = await asyncio.create_subprocess_exec(
             *(sys.executable, "-m", "faults.stalls"),

@@ -5,6 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from bench.servers import ROOT
+from faults.duplicates import duplicate_writes
 from sim.check.history import History, Violation
 from sim.check.judge import judge as judged
 
@@ -23,6 +24,9 @@ def judge(history: History, alive: Collection[int] = (), final_revision: int = 0
     """`alive`: the watchers that must have been told of everything up to `final_revision`."""
     events = sum(len(m.events) for watcher in history.watchers for m in watcher.messages)
     unknown = sum(operation.response is None for operation in history.operations)
+    if duplicates := duplicate_writes(history):
+        # The run has failed already, and searching for a linearization would take minutes.
+        return Verdict(len(history.operations), unknown, events, duplicates)
     found = judged(
         history, CLOCK_DRIFT, alive=alive, final_revision=final_revision, patience=PATIENCE
     )

@@ -1,0 +1,35 @@
+"""etcd's Go client, with its own retries and short deadlines, never has a write applied twice."""
+
+import asyncio
+from pathlib import Path
+
+import pytest
+from external_tools import missing_tool
+
+from faults.cycles import harmed
+from faults.go_client import GoClient, GoUnavailable, build, counts
+from faults.kinds import BY_NAME
+
+pytestmark = pytest.mark.timeout(600)  # The first build of the Go client takes minutes.
+TIMEOUTS_MIN = 50
+"""A server that ends calls early duplicates about one in ten of the writes that time out."""
+
+
+@pytest.fixture(scope="module")
+def binary() -> Path:
+    try:
+        return build()
+    except GoUnavailable as error:
+        missing_tool(str(error))
+
+
+@pytest.mark.parametrize("through_proxy", [False, True], ids=["direct", "through grpc-proxy"])
+def test_no_write_is_applied_twice_when_commits_outlast_the_deadline(binary, through_proxy) -> None:
+    slow_network = BY_NAME["slow"]._replace(seconds=(4.0, 4.0))
+    go = GoClient(binary, through_proxy)
+    outcome = asyncio.run(harmed(["petcd"] * 3, [slow_network], 2379, print, go))
+    assert not outcome.verdict.violations, outcome.verdict.violations[:5]
+    assert not outcome.void
+    sent, acknowledged = counts(outcome.history)
+    assert acknowledged > 0
+    assert sent - acknowledged >= TIMEOUTS_MIN
