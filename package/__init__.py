@@ -1,4 +1,4 @@
-"""Packages for Debian's and Red Hat's families: `./dev package`, docs/packages.md.
+"""Debian and RPM packages (`./dev package`); see docs/getting-started/installation.md.
 
     tree.py         what both packages install, in a folder as in /
     environment.py  the part below /usr/lib/petcd: petcd, what it needs, its commands

@@ -4,7 +4,7 @@ A node is a pair. Its created index is the revision of the last `set` or `create
 `compareAndSwap` keep it, and API 3 knows of none, so its writes begin anew. A time to live is a
 lease of the node's own, whose id is told by the revision: who writes the node again, with either
 API, takes it off that lease.
-Source: docs/v2.md, and etcd's v2 store.
+Source: docs/reference/v2.md, and etcd's v2 store.
 """
 
 from __future__ import annotations

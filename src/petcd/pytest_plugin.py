@@ -1,4 +1,4 @@
-"""Fixtures for tests of programs that use etcd; see docs/testing.md.
+"""Fixtures for tests of programs that use etcd; see docs/python/testing.md.
 
     petcd_server     a server as good as new, for any client
     petcd_cluster    the same with three members

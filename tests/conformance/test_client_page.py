@@ -11,7 +11,7 @@ from peers import start
 
 import petcd
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
+DOCS = Path(__file__).resolve().parents[2] / "docs" / "python"
 PAGES = "".join((DOCS / name).read_text() for name in ("client.md", "recipes.md"))
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGES, re.MULTILINE | re.DOTALL)
 PRINTED = re.compile(r"print\(.*\)  # (.*)$", re.MULTILINE)

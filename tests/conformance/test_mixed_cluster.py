@@ -1,7 +1,8 @@
 """Members of petcd and of the real etcd in one cluster, under a load whose history is checked.
 
 Whatever the mixture: writes are replicated both ways, each kind leads, each kind is killed, and at
-every common revision all members have the same HashKV. `docs/migration.md` describes the way from
+every common revision all members have the same HashKV. `docs/operating/migration.md`
+describes the way from
 one kind to the other that is gone here.
 """
 

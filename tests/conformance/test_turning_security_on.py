@@ -1,5 +1,7 @@
-"""The steps of `docs/security.md` that turn on TLS and users in a running cluster, and back: in
-their order, while clients put without a pause. No call of theirs may fail."""
+"""Enable and disable TLS and authentication in a running cluster, as docs/operating/ describes.
+
+Clients write throughout, and none of their requests may fail.
+"""
 
 import contextlib
 import functools

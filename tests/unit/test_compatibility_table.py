@@ -1,4 +1,4 @@
-"""docs/compatibility.md is true: its rows and the code know of each other.
+"""docs/reference/compatibility.md is true: its rows and the code know of each other.
 
 The tables of flags and commands are made from their declarations; after a change there,
 
@@ -26,7 +26,7 @@ from petcd.server.config.flag import Flag, Support
 from petcd.server.config.flag_table import SECTIONS
 from petcd.transport.router import Router
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "compatibility.md"
+PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference/compatibility.md"
 STATUSES = ("done", "partial", "refused")
 RPCS_OF_ETCD = 49  # in its eight services, as of 3.7
 ROW = re.compile(r"^\| `(/[\w.]+/\w+)` \| (\w+) \|", re.MULTILINE)

@@ -4,7 +4,7 @@ import re
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [*ROOT.glob("*.md"), *(ROOT / "docs").glob("*.md")]
+PAGES = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
 
 
 def broken_links(page: Path) -> list[str]:
@@ -25,5 +25,6 @@ def test_a_broken_link_is_caught(tmp_path: Path) -> None:
 
 def test_the_list_of_pages_has_each_of_them() -> None:
     listed = (ROOT / "docs" / "README.md").read_text()
-    pages = {page.name for page in (ROOT / "docs").glob("*.md")} - {"README.md"}
+    docs = ROOT / "docs"
+    pages = {str(page.relative_to(docs)) for page in docs.glob("*/*.md")}
     assert not {name for name in pages if f"]({name})" not in listed}

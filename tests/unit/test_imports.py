@@ -152,7 +152,7 @@ OUTSIDE_OF_SERVERS = {
 }
 NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "tools", "conftest"}
 
-ARCHITECTURE = ROOT / "docs" / "architecture.md"
+ARCHITECTURE = ROOT / "docs" / "reference/architecture.md"
 
 
 def module_name(path: Path) -> str:
@@ -252,7 +252,7 @@ def test_the_architecture_page_has_every_room() -> None:
         for path in (SRC / "petcd").iterdir()
         if path.is_dir() and any(path.glob("*.py")) and f"\n| `{path.name}` |" not in page
     }
-    assert not missing, f"docs/architecture.md has no row for {sorted(missing)}"
+    assert not missing, f"docs/reference/architecture.md has no row for {sorted(missing)}"
 
 
 def test_rooms_that_the_architecture_page_names_have_a_row_there() -> None:
@@ -262,7 +262,7 @@ def test_rooms_that_the_architecture_page_names_have_a_row_there() -> None:
         for column in zip(*rows, strict=True)
     )
     missing = (named & LAYERS.keys()) - rooms
-    assert not missing, f"docs/architecture.md has no row for {sorted(missing)}"
+    assert not missing, f"docs/reference/architecture.md has no row for {sorted(missing)}"
 
 
 def walked_functions(page: str) -> list[tuple[str, str]]:
@@ -289,7 +289,7 @@ def test_the_architecture_page_walks_through_functions_that_exist() -> None:
     gone = [
         f"{file}: {name}" for file, name in steps if name not in defined_names(SRC / "petcd" / file)
     ]
-    assert not gone, "docs/architecture.md names what has moved: " + ", ".join(gone)
+    assert not gone, "docs/reference/architecture.md names what has moved: " + ", ".join(gone)
 
 
 def test_the_bench_and_the_faults_do_not_look_into_the_server() -> None:

@@ -11,7 +11,7 @@ when an older program would misread the data, not when something is added that i
 Programs that read no number, and the real etcd, look for the directory ``member``.  So a format
 behind the first one keeps its data under another name (``member-2``), and puts a file in the place
 of ``member``, in which a sentence for people follows the line: all of them stop there and change
-nothing.  `docs/data-directory.md` tells what else a new format needs.
+nothing.  `docs/reference/data-directory.md` tells what else a new format needs.
 """
 
 from __future__ import annotations

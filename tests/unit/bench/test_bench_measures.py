@@ -91,7 +91,10 @@ def test_a_row_shows_the_median_and_the_ratio() -> None:
 def test_the_table_names_the_etcd_that_was_compared(pages: Path) -> None:
     assert "etcd 3.7.4  " in text(REPORT).splitlines()[0]
     write_pages(pages, REPORT)
-    assert "| petcd | etcd 3.7.4 | ratio |" in (pages / "docs" / "performance.md").read_text()
+    assert (
+        "| petcd | etcd 3.7.4 | ratio |"
+        in (pages / "docs" / "reference/performance.md").read_text()
+    )
 
 
 def fake_etcd(folder: Path, version: str) -> None:
@@ -135,8 +138,8 @@ def test_durations_are_shown_in_a_unit_that_suits_them() -> None:
 
 @pytest.fixture
 def pages(tmp_path: Path) -> Path:
-    (tmp_path / "docs").mkdir()
-    for name in ("README.md", "docs/performance.md"):
+    (tmp_path / "docs" / "reference").mkdir(parents=True)
+    for name in ("README.md", "docs/reference/performance.md"):
         text = "above\n<!-- bench:begin -->\nold\n<!-- bench:end -->\nbelow\n"
         (tmp_path / name).write_text(text)
     return tmp_path
@@ -145,7 +148,7 @@ def pages(tmp_path: Path) -> Path:
 def test_a_page_keeps_what_stands_around_the_table(pages: Path) -> None:
     write_pages(pages, REPORT)
     write_pages(pages, REPORT)
-    content = (pages / "docs" / "performance.md").read_text()
+    content = (pages / "docs" / "reference/performance.md").read_text()
     assert content.startswith("above\n") and content.endswith("below\n")
     assert "old" not in content and content.count("| put, 10 x 20 |") == 1
 

@@ -17,8 +17,8 @@ from petcd.client.blocking import administration
 from petcd.client.blocking.client import Client
 
 ROOT = Path(__file__).resolve().parents[3]
-PAGE = (ROOT / "docs" / "client.md").read_text()
-PAGES = "\n".join(path.read_text() for path in (ROOT / "docs").glob("*.md"))
+PAGE = (ROOT / "docs" / "python/client.md").read_text()
+PAGES = "\n".join(path.read_text() for path in (ROOT / "docs").rglob("*.md"))
 SCRIPTS = [ROOT / "tests" / "support" / f"{name}_script.py" for name in ("client", "recipes")]
 SCRIPT = "\n".join(path.read_text() for path in SCRIPTS)
 

@@ -1,4 +1,4 @@
-"""The fixtures of petcd, and the programs of docs/testing.md, in runs of pytest of their own."""
+"""Run the pytest fixtures and the examples of docs/python/testing.md in separate pytest runs."""
 
 import os
 import re
@@ -10,7 +10,9 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
 PROGRAMS = re.findall(
-    r"^```python\n(.*?)^```$", (ROOT / "docs" / "testing.md").read_text(), re.DOTALL | re.MULTILINE
+    r"^```python\n(.*?)^```$",
+    (ROOT / "docs" / "python/testing.md").read_text(),
+    re.DOTALL | re.MULTILINE,
 )
 
 LIGHT = """

@@ -1,4 +1,4 @@
-"""The commands of docs/curl.md, typed one after the other, answer what the page says."""
+"""The commands of docs/getting-started/curl.md, run in order, print the documented output."""
 
 import re
 import shutil
@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "curl.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "getting-started/curl.md"
 BLOCKS = re.findall(r"^```console\n(.*?)^```$", PAGE.read_text(), re.MULTILINE | re.DOTALL)
 # What a member chooses.
 IDS = re.compile(r'"(cluster_id|member_id|raft_term)":"\d+"')

@@ -1,4 +1,4 @@
-"""Markers of API 2's directories are not for readers of API 3; see docs/v2.md."""
+"""Markers of API 2's directories are not for readers of API 3; see docs/reference/v2.md."""
 
 import json
 import tarfile

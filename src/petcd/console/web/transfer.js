@@ -1,4 +1,4 @@
-// Keys into a file and back, in the format of `petcd dump` and `petcd load`: see docs/keys.md.
+// Keys into a file and back, in the format of `petcd dump` and `petcd load`: see docs/getting-started/keys.md.
 //
 // Lines of keys alone, also with `key_base64` and `value_base64`, and an object such as {"a": "1"} can
 // be read, too.

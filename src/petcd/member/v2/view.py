@@ -8,7 +8,8 @@
                                   last write; of a directory both: where its marker was created
     X-Etcd-Index                  the store's revision
 
-Rules, where two APIs meet (docs/v2.md): a pair that v3 wrote is read as if `set` wrote it. A key
+Rules, where two APIs meet (docs/reference/v2.md):
+a pair that v3 wrote is read as if `set` wrote it. A key
 that is also a prefix is a file; what lies below it can be read by its own path, is not listed, and
 v2 writes nothing there. A directory that v2 made, also on the way to a file, has a marker and so
 outlives its children; others end with their last key.

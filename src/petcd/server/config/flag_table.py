@@ -333,7 +333,7 @@ MONITORING = (
         T,
         "",
         "File, or 'stdout', for a line of JSON for each call: who, which keys, outcome.",
-        note="petcd's own; see security.md",
+        note="petcd's own; see authentication.md",
     ),
     Flag("enable-log-rotation", B, "false", "Begin a new log file when one is full."),
     Flag(
