@@ -158,7 +158,7 @@ def headlines(report: Report) -> str:
 
 
 def write_pages(root: Path, report: Report) -> None:
-    """The whole table goes to docs/reference/performance.md; README gets its rows when all were measured."""
+    """Write the full table to performance.md, and the README rows if all were measured."""
     write_between_marks(root / "docs" / "reference/performance.md", markdown(report))
     if all(name in report.runs for name in HEADLINES):
         write_between_marks(root / "README.md", headlines(report))
