@@ -84,7 +84,7 @@ def test_names_follow_the_keys_and_outlive_the_cluster(
             _, err = process.communicate(timeout=30)
             client.close()  # nobody is there to end the registration
     first, *others = err.splitlines()
-    assert first == "'/skydns/local/cluster/svc/db/b' is left out: host is not text"
+    assert first == "skipping '/skydns/local/cluster/svc/db/b': host is not a string"
     assert (process.returncode, len(others) <= 1) == (0, True), err
 
 

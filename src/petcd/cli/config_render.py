@@ -38,9 +38,9 @@ CONFIG_FILE = "confd.toml"
 def run(session: Session) -> None:
     flags, report = session.flags, session.console.error_line
     if session.args:
-        raise CommandError(BAD_ARGUMENTS, "render takes no arguments; --confdir names the folder")
+        raise CommandError(BAD_ARGUMENTS, "render takes no arguments; use --confdir DIR")
     if flags.integer("api") not in (2, 3):
-        raise CommandError(BAD_ARGUMENTS, f"--api {flags.integer('api')}: there are 2 and 3")
+        raise CommandError(BAD_ARGUMENTS, f"--api must be 2 or 3, not {flags.integer('api')}")
     try:
         wanted = _load(session)
     except BadResource as error:
@@ -51,7 +51,7 @@ def run(session: Session) -> None:
     with _exit_codes(), _open_reader(session, keys, outage) as reader:
         if flags.boolean("onetime") or flags.boolean("noop"):
             if failed := renderer.update(reader.read()):
-                raise CommandError(ERROR, f"{failed} of the files could not be brought up to date")
+                raise CommandError(ERROR, f"{failed} of the files could not be updated")
             return
         interval_s, debounce_s = flags.seconds("interval"), flags.seconds("debounce")
         with suppress(KeyboardInterrupt):  # Ctrl-C or SIGTERM is the normal way to stop
@@ -106,7 +106,7 @@ def _exit_codes() -> Iterator[None]:
     except ReadFailed as error:
         raise CommandError(ERROR, str(error)) from None
     except WatchCanceled as error:
-        raise CommandError(INTERRUPTED, f"the server ended the watch: {error}") from None
+        raise CommandError(INTERRUPTED, f"the server canceled the watch: {error}") from None
 
 
 @contextmanager
@@ -133,23 +133,24 @@ RENDER = Command(
     "render [options]",
     run,
     """
-Writes configuration files of other programs from keys, again with every change, and has the
-programs reload them.  Reads what confd reads: conf.d/*.toml and templates/ below --confdir.""",
+Generates configuration files from keys and templates, and reloads the applications that use them
+whenever the keys change.  Reads the same files as confd: confd.toml, conf.d/*.toml and templates/
+in --confdir.  Flags and ETCDCTL_* variables override confd.toml.""",
     (
-        ("% config render --noop", "what would change, as diff shows it"),
-        ("% config render --onetime", "write the files once; exit code 1 if one fails"),
-        ("% config render", "write them with every change, until it is ended"),
+        ("% config render --noop", "print a diff of the pending changes"),
+        ("% config render --onetime", "write the files once; exit with 1 on failure"),
+        ("% config render", "keep the files up to date until interrupted"),
     ),
     (
-        Flag("api", UINT, 3, "3, or 2 for the nodes of API 2"),
-        Flag("confdir", STRING, CONFDIR, "the folder with conf.d and templates"),
+        Flag("api", UINT, 3, "etcd API version to read keys from: 2 or 3"),
+        Flag("confdir", STRING, CONFDIR, "directory that contains conf.d and templates"),
         Flag("config-file", STRING, "", "confd.toml to read (default: in --confdir); '' for none"),
-        Flag("debounce", DURATION, SECOND // 5, "wait so long for more changes after one"),
-        Flag("interval", DURATION, 0, "look at the keys so often, in place of watching them"),
-        Flag("lost-after", DURATION, 0, "end when no member has answered for so long; 0: never"),
-        Flag("noop", BOOL, False, "only show what would change"),
-        Flag("onetime", BOOL, False, "write the files once and end"),
-        Flag("prefix", STRING, "", "in front of all keys, in place of the resources' prefix"),
+        Flag("debounce", DURATION, SECOND // 5, "time to wait for more changes before rendering"),
+        Flag("interval", DURATION, 0, "poll the keys at this interval instead of watching them"),
+        Flag("lost-after", DURATION, 0, "exit if no member responds for this long; 0 for never"),
+        Flag("noop", BOOL, False, "print a diff of the pending changes and write nothing"),
+        Flag("onetime", BOOL, False, "write the files once and exit"),
+        Flag("prefix", STRING, "", "prefix for all keys; overrides the prefix of each resource"),
         Flag("sync-only", BOOL, False, "write the files without running check_cmd or reload_cmd"),
     ),
 )

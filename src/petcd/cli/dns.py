@@ -56,7 +56,7 @@ def run(session: Session) -> None:
     except BadRecord as error:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
     if not sources:
-        raise CommandError(BAD_ARGUMENTS, "give a --domain, or --skydns-zones")
+        raise CommandError(BAD_ARGUMENTS, "no zones to serve; set --domain or --skydns-zones")
     with open_client(session, sources[0].prefix) as client:
         server = NameServer(
             client,
@@ -95,7 +95,9 @@ def _serve(server: NameServer, zones: str, console: Console) -> None:
     try:
         serve(server, _Warnings(console), announce)
     except PermissionDenied as error:
-        raise CommandError(ERROR, f"{error}; --skydns-zones '' leaves these out") from None
+        raise CommandError(
+            ERROR, f"{error}; use --skydns-zones '' to skip the SkyDNS keys"
+        ) from None
     except OSError as error:
         hint = ""
         if isinstance(error, PermissionError):
@@ -121,43 +123,47 @@ DNS = Command(
     "dns [options]",
     run,
     """
-Answers questions for names from keys, until Ctrl-C or SIGTERM: A, AAAA, SRV, TXT and others.
+Runs a DNS server that serves A, AAAA, SRV, TXT and other records from keys, until Ctrl-C or
+SIGTERM.
 
-What `petcd register web 10.0.0.7:80` has registered is found as
+After `petcd register web 10.0.0.7:80`, these names resolve:
 
-    web.services.petcd.local              the addresses, or with SRV also the ports
-    _web._tcp.services.petcd.local        the same, as RFC 2782 names services
-    10-0-0-7.web.services.petcd.local     this one alone
-    7.0.0.10.in-addr.arpa                 the way back, from an address to its name
+    web.services.petcd.local              all addresses; SRV records include the ports
+    _web._tcp.services.petcd.local        the same records, under the RFC 2782 name
+    10-0-0-7.web.services.petcd.local     only this instance
+    7.0.0.10.in-addr.arpa                 the reverse (PTR) record
 
-A service called prod/web is web.prod.services.petcd.local.  Metadata are in TXT.
+The service prod/web is web.prod.services.petcd.local.  Metadata is served as TXT records.
 
-Keys in the layout of SkyDNS are answered as CoreDNS does: /skydns/local/skydns/web/a with the value
-{"host": "10.0.0.7", "port": 80} is web.skydns.local.
+Keys in the SkyDNS layout are served as CoreDNS serves them: /skydns/local/skydns/web/a with the
+value {"host": "10.0.0.7", "port": 80} is web.skydns.local.
 
-An answer costs no request to the cluster.  While no member answers, the last known answers go on
-for --stale; then SERVFAIL sends those who ask to their next server.  Names in other zones are
-refused: let the machine's resolver send only these zones here.""",
+Queries are answered from memory.  During a cluster outage, the last known records are served for
+--stale; after that, queries get SERVFAIL.  Queries for other zones are refused, so configure the
+system resolver to forward only these zones to this server.""",
     (
-        ("% dns", "answer at 127.0.0.1:1053"),
-        ("dig @127.0.0.1 -p 1053 web.services.petcd.local", "ask it"),
-        ("% dns --listen-addr 10.0.0.2:53", "for a network; such ports need root"),
-        ("% dns --domain '' --skydns-zones example.org", "only keys below /skydns/org/example"),
+        ("% dns", "serve on 127.0.0.1:1053"),
+        ("dig @127.0.0.1 -p 1053 web.services.petcd.local", "query the server"),
+        ("% dns --listen-addr 10.0.0.2:53", "serve a network; port 53 requires root"),
+        ("% dns --domain '' --skydns-zones example.org", "serve only /skydns/org/example"),
     ),
     (
-        Flag("listen-addr", STRING, "127.0.0.1:1053", "where to answer, over UDP and TCP"),
-        Flag("domain", STRING, "services.petcd.local", "services are names in it; '' for none"),
-        Flag("prefix", STRING, "services/", "where services are registered"),
-        Flag("ttl", DURATION, 5 * SECOND, "answers about services may be kept so long"),
+        Flag("listen-addr", STRING, "127.0.0.1:1053", "address to listen on, for UDP and TCP"),
+        Flag("domain", STRING, "services.petcd.local", "zone for registered services; '' for none"),
+        Flag("prefix", STRING, "services/", "key prefix of registered services"),
+        Flag("ttl", DURATION, 5 * SECOND, "DNS TTL of the records of registered services"),
         Flag(
             "skydns-zones",
             STRINGS,
             ["skydns.local", "cluster.local"],
-            "zones to answer for from SkyDNS' keys; '' for none",
+            "zones to serve from SkyDNS keys: domains or networks (10.0.0.0/24); '' for none",
         ),
-        Flag("skydns-path", STRING, "/skydns", "where SkyDNS' keys are"),
+        Flag("skydns-path", STRING, "/skydns", "key prefix of SkyDNS records"),
         Flag(
-            "stale", DURATION, 24 * 3600 * SECOND, "how long to answer without a cluster; 0: always"
+            "stale",
+            DURATION,
+            24 * 3600 * SECOND,
+            "how long to serve the last known records during a cluster outage; 0 for no limit",
         ),
     ),
 )

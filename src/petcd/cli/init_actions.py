@@ -30,7 +30,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
     if not action and not folder.exists:
         return _create(folder, flags)
     if not folder.exists:
-        raise FolderError(f"{path} was not made by petcd init; without --{action} it would be")
+        raise FolderError(f"{path} is not a petcd init directory; omit --{action} to create it")
     if action == "list":
         return table(folder.entries(), folder)
     with folder.locked():
@@ -40,7 +40,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
             return _change_authorities(folder)
         if action == "end-old-ca":
             folder.end_former_authorities()
-            return "the former authorities are in no file any more\n" + _news(folder)
+            return "removed the old CAs from all files\n" + _news(folder)
         return _add(folder, flags)
 
 
@@ -49,7 +49,7 @@ def _create(folder: Folder, flags: FlagSet) -> str:
     clients = [checked_name(name) for name in flags.strings("client") or [CLIENT]]
     folder.create(members, clients, _hosts(flags))
     return (
-        f"made {folder.path}\n{start_lines(folder, [member.name for member in members])}\n"
+        f"created {folder.path}\n{start_lines(folder, [member.name for member in members])}\n"
         f"then, as client {clients[0]}:\n{etcdctl_line(folder, clients[0], 'endpoint health')}"
     )
 
@@ -60,15 +60,15 @@ def _add(folder: Folder, flags: FlagSet) -> str:
     clients = [checked_name(name) for name in flags.strings("client")]
     if not members and not clients:
         raise FolderError(
-            f"{folder.path} is there already: --list shows what is in it, --client and --member "
-            "add to it, --renew renews it"
+            f"{folder.path} already exists: use --list to show its certificates, --client or "
+            "--member to add to it, or --renew to renew certificates"
         )
     folder.add(members, clients, _hosts(flags))
-    text = "".join(f"made {folder.path}/{name}\n" for name in folder.written)
+    text = "".join(f"created {folder.path}/{name}\n" for name in folder.written)
     for member in members:
         words = f"member add {member.name} --peer-urls {member.place.peer_url}"
         line = etcdctl_line(folder, folder.a_client(), words, without=member.name)
-        text += f"\ntell the cluster of {member.name}:\n{line}{start_lines(folder, [member.name])}"
+        text += f"\nadd {member.name} to the cluster:\n{line}{start_lines(folder, [member.name])}"
     for name in clients:
         text += f"\nas client {name}:\n{etcdctl_line(folder, name, 'endpoint health')}"
     return text
@@ -76,10 +76,10 @@ def _add(folder: Folder, flags: FlagSet) -> str:
 
 def _renew(folder: Folder, *, everything: bool) -> str:
     folder.renew(everything=everything)
-    text = _news(folder) or "no certificate ends soon; --all renews them all the same\n"
+    text = _news(folder) or "no certificate expires soon; add --all to renew them anyway\n"
     ends = min(entry.ends for entry in folder.entries() if entry.is_authority)
     if ends < folder.now + folder.lifetime:
-        text += f"an authority ends on {ends:%Y-%m-%d}: change it before with --new-ca\n"
+        text += f"a CA expires on {ends:%Y-%m-%d}: rotate it before then with --new-ca\n"
     return text
 
 
@@ -87,9 +87,9 @@ def _change_authorities(folder: Folder) -> str:
     folder.change_authorities()
     return (
         f"{_news(folder)}\n"
-        "The new authorities sign now, and the former ones are trusted beside them. Give clients\n"
-        "their new file and ca.pem, and restart those that do not read them again. When all\n"
-        "members and clients have theirs, the second step is:\n"
+        "The new CAs have issued all certificates, and the old CAs are still trusted. Give each\n"
+        "client its new certificate and ca.pem, and restart clients that do not reload them.\n"
+        "When all members and clients have their new files, finish the rotation with:\n"
         f"  {program_called('petcd')} init {shlex.quote(folder.path)} --end-old-ca\n"
     )
 
@@ -99,9 +99,9 @@ def _news(folder: Folder) -> str:
     if not folder.written:
         return ""
     copying = copy_lines(folder)
-    advice = f"bring them to the members, which then read them without a restart:\n{copying}"
+    advice = f"copy the files to the members, which reload them without a restart:\n{copying}"
     names = "".join(f"renewed {name}\n" for name in folder.written)
-    return names + (advice if copying else "running members read them without a restart\n")
+    return names + (advice if copying else "running members reload the files without a restart\n")
 
 
 def _hosts(flags: FlagSet) -> Hosts:

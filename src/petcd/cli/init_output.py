@@ -52,7 +52,9 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
     rows = [("FILE", "FOR", "SIGNED BY", "UNTIL", "")]
     for entry in entries:
         left = (entry.ends - folder.now).days
-        state = "ended" if entry.ends <= folder.now else f"{left} days{', soon' * entry.ends_soon}"
+        state = (
+            "expired" if entry.ends <= folder.now else f"{left} days{', soon' * entry.ends_soon}"
+        )
         whom = f"{entry.name} ({', '.join(entry.hosts)})" if entry.hosts else entry.name
         issuer = "itself" if entry.is_authority else entry.authority
         rows.append((entry.path, whom, issuer, f"{entry.ends:%Y-%m-%d}", state))

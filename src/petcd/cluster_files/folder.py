@@ -119,7 +119,7 @@ class Folder:
         with self.locked():
             names = set(os.listdir(self.path)) - {"lost+found"}
             if names and UNFINISHED not in names:
-                raise FolderError(f"{self.path} is in use for something else: give another folder")
+                raise FolderError(f"{self.path} is not empty: choose another directory")
             self._clear()
             part = Folder(self._at(UNFINISHED), self.now, self.lifetime)
             make_directory(part.path)
@@ -156,11 +156,13 @@ class Folder:
     def add(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
         """Add clients, and at most one member that will join the running cluster."""
         if len(members) > 1:
-            raise FolderError("members join a running cluster one by one: give one --member")
+            raise FolderError(
+                "members must join a running cluster one at a time: pass one --member"
+            )
         names = [f"clients/{name}.pem" for name in clients]
         for name in [*names, *(f"members/{member.name}" for member in members)]:
             if os.path.lexists(self._at(name)):
-                raise FolderError(f"{self._at(name)} is there already: --renew makes it anew")
+                raise FolderError(f"{self._at(name)} already exists: use --renew to reissue it")
         known = self.configurations()
         for member in members:
             cluster = [*(member_of(values) for values in known.values()), member]
@@ -223,17 +225,17 @@ class Folder:
                 self._write(role.key, authority.identity.pem())
             self._settle(role, authority)
         if in_change and not self.written:
-            raise FolderError("the authorities are being changed already: --end-old-ca is next")
+            raise FolderError("a CA rotation is already in progress: finish it with --end-old-ca")
 
     def end_former_authorities(self) -> None:
         """Finish a CA rotation: remove the old CAs from all files."""
         found = {role: self._authority(role) for role in ROLES}
         if not any(authority.former for authority in found.values()):
-            raise FolderError("there is no former authority: --new-ca makes new ones first")
+            raise FolderError("no CA rotation is in progress: start one with --new-ca")
         for role, authority in found.items():
             for path in self._files(role.identities):
                 if not authority.has_signed(self._identity(path)):
-                    raise FolderError(f"{self._at(path)} is of a former authority: repeat --new-ca")
+                    raise FolderError(f"{self._at(path)} was issued by the old CA: repeat --new-ca")
         for role, authority in found.items():
             self._settle(role, authority.alone())
             self._write(role.key, authority.alone().identity.pem())  # last, as it marks completion
@@ -280,7 +282,9 @@ class Folder:
                 member_of(values)
             except (yaml.YAMLError, KeyError, TypeError, ValueError) as error:
                 reason = " ".join(str(error).split())
-                raise FolderError(f"{self._at(path)} is not as it was made: {reason}") from None
+                raise FolderError(
+                    f"{self._at(path)} is not a valid member configuration: {reason}"
+                ) from None
             found[str(values["name"])] = values
         return found
 
@@ -316,7 +320,7 @@ class Folder:
             fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
             yield
         except BlockingIOError:
-            raise FolderError(f"another petcd init works on {self.path}: try again soon") from None
+            raise FolderError(f"{self.path} is locked by another petcd init: retry later") from None
         finally:
             os.close(fd)
 

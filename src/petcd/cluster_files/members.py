@@ -62,7 +62,7 @@ def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Mem
     found = list(taken)
     for name, hosts in groups:
         if any(member.name == name for member in found):
-            raise ValueError(f"there are two members {name}; each needs a name of its own")
+            raise ValueError(f"duplicate member name {name}; each member needs a unique name")
         found.append(_member(name, hosts, found))
     return found[len(taken) :]
 
@@ -70,7 +70,7 @@ def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Mem
 def checked_name(name: str) -> str:
     """Validate a member or client name, which is also used as a file name. Raises ValueError."""
     if not _NAME.fullmatch(name):
-        raise ValueError(f"a name has 1 to 64 letters, digits and any of _ . @ -, not {name!r}")
+        raise ValueError(f"a name must be 1 to 64 letters, digits or any of _ . @ -, not {name!r}")
     return name
 
 
@@ -79,7 +79,9 @@ def _member(name: str, hosts: Sequence[str], others: Sequence[Member]) -> Member
     for host in (first, *hosts[1:]):
         _check_host(host)
     if first.startswith("*"):
-        raise ValueError(f"{name}: the first host is where it is reached, which {first} cannot be")
+        raise ValueError(
+            f"{name}: the first host is advertised, so it cannot be the wildcard {first}"
+        )
     used = [each.place.client_port for each in others if each.place.host == first]
     if port == 0:
         port = max(used) + 2 if used else CLIENT_PORT
@@ -112,7 +114,7 @@ def _is_address(host: str) -> bool:
 def _check_host(host: str) -> None:
     if _is_address(host) and "%" not in host:
         if ipaddress.ip_address(host).is_unspecified:
-            raise ValueError(f"nobody can reach {host}; give the member's own address")
+            raise ValueError(f"{host} cannot be advertised; use the member's own address")
     elif not _HOST_NAME.fullmatch(host) or host.rpartition(".")[2].isdecimal():
         raise ValueError(f"neither an address nor a host name: {host!r}")
 
@@ -154,7 +156,7 @@ def _security(folder: str, identity: str, authority: str) -> dict[str, Any]:
 
 def configuration(values: Mapping[str, Any]) -> bytes:
     """Serialize settings as a YAML configuration file."""
-    title = "# Start with: etcd --config-file FILE. Every flag of etcd may stand here.\n"
+    title = "# Start with: etcd --config-file FILE. Any etcd flag can be set here.\n"
     text: str = yaml.safe_dump(dict(values), sort_keys=False, allow_unicode=True, width=1000)
     return (title + text).encode()
 

@@ -36,10 +36,10 @@ StateDirectory=etcd
 WorkingDirectory={STATE_DIR}
 EnvironmentFile=-{CONFIG_FILE}
 ExecStart={program}
-# Not `always`: who was removed from its cluster ends with 0, and must not come back by itself.
+# Not `always`: a member that was removed from its cluster exits with 0 and must not restart.
 Restart=on-failure
 RestartSec=10s
-# The first members of a new cluster are ready when most of them have started, however long that is.
+# A new cluster is ready only when a majority of its members have started, which can take any time.
 TimeoutStartSec=infinity
 LimitNOFILE=65536
 
@@ -68,7 +68,7 @@ def environment_file(place: Place, members: Sequence[Place], data_dir: str, toke
     }
     parts = [
         '# Settings of an etcd member, read by systemd: VARIABLE="value".\n'
-        "# Every flag of etcd has its variable; what is a comment here has its default.\n"
+        "# Every etcd flag has a variable. Commented lines show the default values.\n"
     ]
     for title, flags in SECTIONS:
         lines = [_line(flag, values) for flag in flags if flag.support is Support.USED]

@@ -38,7 +38,7 @@ def matcher(pattern: str) -> Callable[[str], bool]:
     while position < len(pattern):
         match = _PATTERN.match(pattern, position)
         if match is None:
-            raise Fault(f"the pattern {pattern!r} has a bracket or backslash without its end")
+            raise Fault(f"the pattern {pattern!r} has an unclosed bracket or a trailing backslash")
         position = match.end()
         if match[0] in "*?":
             expression += "[^/]" + match[0].replace("?", "")
@@ -50,7 +50,7 @@ def matcher(pattern: str) -> Callable[[str], bool]:
     try:
         return re.compile(expression, re.DOTALL).fullmatch  # type: ignore[return-value]
     except re.error:
-        raise Fault(f"the pattern {pattern!r} has a range that goes backwards") from None
+        raise Fault(f"the pattern {pattern!r} has a reversed character range") from None
 
 
 class Keys:
@@ -77,15 +77,15 @@ class Keys:
     def get(self, key: str) -> Record:
         """Implement `get`: return a key and its value. Raises Fault if the key is missing."""
         if key not in self._values:
-            raise Fault(f"there is no key {key}{self._hint(key)}")
+            raise Fault(f"key {key} does not exist{self._hint(key)}")
         return pair(key, self._values[key])
 
     def _hint(self, key: str) -> str:
         if not self._values:
-            return ": nothing was found below the resource's keys"
+            return ": no keys match the resource's `keys`"
         if any(each.startswith(key.rstrip("/") + "/") for each in self._values):
-            return f'; there are keys below it: gets "{key.rstrip("/")}/*" has them'
-        return f'; getv "{key}" "..." has a default, and {{{{if exists "{key}"}}}} asks first'
+            return f'; to read the keys under it, use gets "{key.rstrip("/")}/*"'
+        return f'; use getv "{key}" "DEFAULT", or check first with {{{{if exists "{key}"}}}}'
 
     def value(self, key: str, *default: str) -> str:
         """Implement `getv`. Raises Fault if the key is missing and there is no default."""
@@ -122,14 +122,15 @@ def _json(kind: type, text: str) -> Any:
     try:
         found = _whole(json.loads(text, parse_int=float, parse_constant=_reject_constant))
     except (ValueError, RecursionError) as error:
-        raise Fault(f"this value is not JSON: {error}") from None
+        raise Fault(f"the value is not valid JSON: {error}") from None
     if found is None:
         return kind()
     if not isinstance(found, kind):
-        name = (
-            "json needs an object, jsonArray" if kind is list else "jsonArray needs an array, json"
+        name, wanted = ("jsonArray", "an array") if kind is list else ("json", "an object")
+        raise Fault(
+            f"{name} requires {wanted}, not {kind_of(found)}; "
+            "use json for objects and jsonArray for arrays"
         )
-        raise Fault(f"{name} is for what this is: {kind_of(found)}")
     return found
 
 
@@ -150,7 +151,7 @@ def _whole(value: Any) -> Any:
 
 def _map(*values: Any) -> dict[str, Any]:
     if len(values) % 2 or not all(isinstance(name, str) for name in values[::2]):
-        raise Fault('map takes names and values in turn: map "host" $host "port" 80')
+        raise Fault('map takes alternating keys and values: map "host" $host "port" 80')
     return dict(zip(values[::2], values[1::2], strict=True))
 
 
@@ -180,7 +181,7 @@ def _int64(number: int) -> int:
 
 def _join(parts: list[Any], separator: str) -> str:
     if not all(isinstance(part, str) for part in parts):
-        raise Fault("join is for lists of strings")
+        raise Fault("join requires a list of strings")
     return separator.join(parts)
 
 
@@ -216,7 +217,7 @@ def _divided(one: int, other: int) -> int:
 
 def _sequence(first: int, last: int) -> list[int]:
     if last - first >= SEQUENCE_MAX:
-        raise Fault(f"seq gives at most {SEQUENCE_MAX} numbers")
+        raise Fault(f"seq returns at most {SEQUENCE_MAX} numbers")
     return list(range(first, last + 1))
 
 

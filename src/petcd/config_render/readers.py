@@ -92,14 +92,14 @@ class Outage:
         now = time.monotonic()
         if self._since is None:
             self._since = now
-            self._report("no member answers, so changes are not seen" + (why and f": {why}"))
+            self._report("no member responds; the files may become outdated" + (why and f": {why}"))
         if self._limit_s and now - self._since >= self._limit_s:
-            raise OutageTooLong(f"no member has answered for {self._limit_s:g} s")
+            raise OutageTooLong(f"no member has responded for {self._limit_s:g} s")
 
     def end(self) -> None:
         """Record that a member responds."""
         if self._since is not None:
-            self._report("a member answers again")
+            self._report("the cluster is reachable again")
         self._since = None
 
 

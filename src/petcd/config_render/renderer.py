@@ -57,7 +57,7 @@ def _jinja(source: Source, functions: Mapping[str, Function]) -> str:
         from petcd.config_render import jinja
     except ImportError:
         how = f"pip --python {sys.executable} install Jinja2"
-        raise BadResource(f"{source.name} needs the package Jinja2: {how}") from None
+        raise BadResource(f"{source.name} requires Jinja2; install it with: {how}") from None
     try:
         return jinja.execute(source, functions)
     except jinja.JinjaError as error:
@@ -112,7 +112,7 @@ class Renderer:
             return
         if resource.reload_cmd:
             self._unloaded.add(resource.dest)
-            run(resource.reload_cmd, f"{resource.dest} is written, but the reload failed")
+            run(resource.reload_cmd, f"{resource.dest} was written, but reload_cmd failed")
             self._unloaded.discard(resource.dest)
 
 

@@ -48,10 +48,10 @@ class Staged:
         try:
             self._new = text.encode("utf-8", "surrogateescape")
         except UnicodeEncodeError:
-            raise BadResource(f"{resource.template} writes half a surrogate pair") from None
+            raise BadResource(f"{resource.template} outputs an unpaired surrogate") from None
         try:
             if not stat.S_ISREG(os.stat(self._path).st_mode):  # such as /dev/null or a pipe
-                raise BadResource(f"{resource.dest} stays as it is: it is not a regular file")
+                raise BadResource(f"{resource.dest} was not replaced: it is not a regular file")
             with open(self._path, "rb") as file:
                 self._old, self._status = file.read(), os.fstat(file.fileno())
         except FileNotFoundError:
@@ -160,7 +160,7 @@ class Staged:
                 command = Template(source, {}).execute({"src": path})
             except TemplateError as error:
                 raise BadResource(str(error)) from None
-            run(command, f"{self._resource.dest} stays as it is: the check failed")
+            run(command, f"{self._resource.dest} was not replaced: check_cmd failed")
 
     def _replace(self, path: str, warn: Callable[[str], None]) -> bool:
         """Move the staged file into place. Returns whether the destination changed."""

@@ -57,7 +57,7 @@ class Reading:
             records = self._source.read(pair)
         except ValueError as error:  # BadRecord, or invalid input that no check anticipated
             if self._bad.get(pair.key) != pair.raw_value:
-                self._report(f"{pair.key!r} is left out: {error}")
+                self._report(f"skipping {pair.key!r}: {error}")
             self._bad[pair.key] = pair.raw_value
             return ()
         self._bad.pop(pair.key, None)
@@ -87,13 +87,13 @@ class Contact:
     def lost(self, prefix: str, why: str) -> None:
         """Record that the keys under `prefix` can no longer be watched."""
         if not self._lost:
-            self._report(f"changes are not seen, the last known answers go on: {why}")
+            self._report(f"cannot watch the keys, serving the last known records: {why}")
         self._lost.setdefault(prefix, self._clock())
 
     def found(self, prefix: str) -> None:
         """Record that the keys under `prefix` are being watched."""
         if self._lost.pop(prefix, None) is not None and not self._lost:
-            self._report("changes are seen again")
+            self._report("watching the keys again")
 
     def is_stale(self) -> bool:
         """Return whether an outage has lasted for `stale_s` seconds or longer."""
@@ -153,8 +153,7 @@ class Mirror:
                 self._is_over.wait(RETRY_S)
 
     def _follow_on(self) -> None:
-        """Apply changes. Return if the revision goes back, as after a restore. Raises ClientError.
-        """
+        """Apply changes until the revision goes back, as after a restore. Raises ClientError."""
         while True:
             changes = self._cache.changes
             self._take_changes()

@@ -84,7 +84,9 @@ def name_of(text: str) -> Name:
     try:
         return dns.name.from_text(text)
     except (dns.exception.DNSException, ValueError) as error:
-        raise BadRecord(f"{text!r} is not a name: {' '.join(str(error).split())}") from None
+        raise BadRecord(
+            f"{text!r} is not a valid DNS name: {' '.join(str(error).split())}"
+        ) from None
 
 
 def value_of(kind: RdataType, *fields: object) -> Rdata:
@@ -128,13 +130,15 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
     """
     found = services_of(prefix, "", [pair])
     if not found:
-        raise BadRecord("not a service as `petcd register` writes it")
+        raise BadRecord("the key or value is not in the format that `petcd register` writes")
     service = found[0]
     host, port = _host_and_port(service.address)
     address = address_of(host)
     place = host.replace(":", "-").replace(".", "-").strip("-")[:LABEL_BYTES_MAX] or "0"
     if "." in service.name:
-        raise BadRecord(f"{service.name!r} has a dot, so it would lie below another service")
+        raise BadRecord(
+            f"{service.name!r} contains a dot, so it would be a subdomain of another service"
+        )
     path = ".".join([place, *reversed(service.name.split("/"))])
     name = name_of(f"{path}.{domain}")
     make = partial(
@@ -159,7 +163,7 @@ def _host_and_port(address: str) -> tuple[str, int]:
     """Parse `HOST:PORT`, a host or a URL. The port is 0 if unknown. Raises BadRecord."""
     endpoint = parse_endpoint(address)
     if endpoint.network != "tcp" or not endpoint.address:
-        raise BadRecord(f"{address!r} is not an address that names can stand for")
+        raise BadRecord(f"{address!r} is not a TCP address")
     if address_of(endpoint.address.strip("[]")):
         host, port = endpoint.address.strip("[]"), ""
     else:
@@ -197,7 +201,7 @@ def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
     """Convert a SkyDNS key: `PREFIX/local/skydns/web` is web.skydns.local. Raises BadRecord."""
     path = [part for part in pair.key.removeprefix(prefix).split("/") if part]
     if not path:
-        raise BadRecord("no name lies behind the prefix")
+        raise BadRecord("the key has no name after the prefix")
     labels = ".".join(reversed(path)).split(".")
     name = name_of(".".join([_shortened(label) for label in labels]))
     fields = _fields(pair.raw_value)
@@ -244,7 +248,7 @@ def _fields(value: bytes) -> dict[str, Any]:
     except (ValueError, RecursionError):
         fields = None
     if not isinstance(fields, dict):
-        raise BadRecord('the value is not a JSON object, as {"host": "10.0.0.7", "port": 80}')
+        raise BadRecord('the value is not a JSON object such as {"host": "10.0.0.7", "port": 80}')
     return {name.lower(): field for name, field in fields.items()}
 
 
@@ -253,7 +257,7 @@ def _string(fields: dict[str, Any], name: str) -> str:
     if value is None:
         return ""
     if not isinstance(value, str):
-        raise BadRecord(f"{name} is not text")
+        raise BadRecord(f"{name} is not a string")
     return value
 
 

@@ -106,7 +106,7 @@ class Replies:
             return reply.to_wire(max_size=size, prefer_truncation=True, want_shuffle=False)
         except Exception as error:  # one failed query must not stop the server
             what = " ".join(str(each) for each in asked.question)
-            self._report(f"no answer to {what!r}: {type(error).__name__}: {error}")
+            self._report(f"failed to answer {what!r}: {type(error).__name__}: {error}")
             return _failed(question, SERVFAIL)
 
     def _reply(self, asked: Message, turn: int, records_max: int) -> Message:

@@ -42,7 +42,7 @@ class Template:
             run.all(self.templates[self.source.name], data)
         except RecursionError:
             raise TemplateError(
-                self.source, run.offset, "too deep: does a template include itself without end?"
+                self.source, run.offset, "nesting is too deep; check for a recursive template"
             ) from None
         return "".join(run.out)
 
@@ -110,7 +110,7 @@ class _Run:
         names, declares = node.pipeline.variables, node.pipeline.declares
         value = self._value(node.pipeline, dot)
         if type(value) is int and len(names) > 1:
-            self._fail(node.pipeline.offset, "a range over a number has one variable")
+            self._fail(node.pipeline.offset, "range over an integer allows only one variable")
         items = self._items(value, node.pipeline.offset)
         known, is_empty = len(self._variables), True
         for key, item in items:
@@ -136,13 +136,13 @@ class _Run:
         if type(value) is int:
             return ((number, number) for number in range(value))
         if value is not None:
-            self._fail(offset, f"range is for lists, maps and numbers, not for {kind_of(value)}")
+            self._fail(offset, f"range requires a list, map or integer, not {kind_of(value)}")
         return ()
 
     def _include(self, node: nodes.Include, dot: Any) -> None:
         body = self._template.templates.get(node.name)
         if body is None:
-            self._fail(node.offset, f"there is no template {node.name!r}; define makes one")
+            self._fail(node.offset, f"template {node.name!r} is not defined")
         data = None if node.pipeline is None else self._pipeline(node.pipeline, dot)
         outer, self._variables = self._variables, [("$", data)]
         self.all(body, data)
@@ -192,7 +192,7 @@ class _Run:
         else:
             value = self._operand(head, dot)
         if rest or last is not _NOTHING:
-            self._fail(command.offset, f"this {kind_of(value)} is no function: it takes no value")
+            self._fail(command.offset, f"cannot pass arguments to a {kind_of(value)} value")
         return value
 
     def _arguments(self, operands: Iterable[nodes.Operand], dot: Any, last: Any) -> list[Any]:

@@ -110,7 +110,7 @@ def _action(source: Source, start: int, found: list[Token]) -> tuple[int, bool]:
 
 def _complaint(text: str, position: int) -> str:
     if text[position] in "\"'`":
-        return f"text that begins with {text[position]} does not end on this line"
+        return f"unterminated string: the closing {text[position]} is missing"
     if text.startswith("/*", position):
-        return "a comment stands alone in its action: {{/* ... */}}"
+        return "a comment must be the whole action: {{/* ... */}}"
     return f"unexpected {text[position]!r} in an action"

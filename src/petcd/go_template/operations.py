@@ -32,7 +32,7 @@ def _comparable(name: str, one: Any, other: Any) -> tuple[Any, Any]:
             raise Fault(f"{name} cannot compare a {kind_of(value)}")
     kinds = kind_of(one), kind_of(other)
     if kinds[0] != kinds[1] and "nil" not in kinds:
-        raise Fault(f"{name} compares {kinds[0]} with {kinds[1]}; printf or atoi makes them alike")
+        raise Fault(f"{name} cannot compare {kinds[0]} with {kinds[1]}; use printf or atoi")
     return one, other
 
 
@@ -51,7 +51,7 @@ def _equal(first: Any, second: Any, *others: Any) -> bool:
 def _less(name: str, one: Any, other: Any) -> bool:
     one, other = _comparable(name, one, other)
     if not isinstance(one, str | int | float) or isinstance(one, bool) or other is None:
-        raise Fault(f"{name} is for numbers and strings, not for {kind_of(one)}")
+        raise Fault(f"{name} requires numbers or strings, not {kind_of(one)}")
     if isinstance(one, str):
         one, other = (each.encode("utf-8", "surrogateescape") for each in (one, other))
     return bool(one < other)
@@ -65,36 +65,36 @@ def _length(value: Any) -> int:
         return len(value.encode("utf-8", "surrogateescape"))
     if isinstance(value, list | dict):
         return len(value)
-    raise Fault(f"len of {kind_of(value)}")
+    raise Fault(f"cannot take len of {kind_of(value)}")
 
 
 def _index(value: Any, *places: Any) -> Any:
     for place in places:
         if isinstance(value, dict):
             if not isinstance(place, str):
-                raise Fault(f"index: a map has strings as keys, not {kind_of(place)}")
+                raise Fault(f"index: a map key must be a string, not {kind_of(place)}")
             value = value.get(place)
         elif isinstance(value, list | str):
             content = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
             value = content[_position("index", place, len(content) - 1)]
         else:
-            raise Fault(f"index of {kind_of(value)}")
+            raise Fault(f"cannot index {kind_of(value)}")
     return value
 
 
 def _position(name: str, place: Any, most: int) -> int:
     if type(place) is not int:
-        raise Fault(f"{name}: a position is an int, not {kind_of(place)}")
+        raise Fault(f"{name}: an index must be an int, not {kind_of(place)}")
     if not 0 <= place <= most:
-        raise Fault(f"{name}: there is no position {place}; the last is {most}")
+        raise Fault(f"{name}: index {place} is out of range; the maximum is {most}")
     return place
 
 
 def _slice(value: Any, *places: Any) -> Any:
     if not isinstance(value, list | str):
-        raise Fault(f"slice of {kind_of(value)}")
+        raise Fault(f"cannot slice {kind_of(value)}")
     if len(places) > 2:
-        raise Fault("slice takes a value and at most two positions")
+        raise Fault("slice takes a value and at most two indexes")
     content = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
     first, last = 0, len(content)
     if len(places) == 2:

@@ -33,9 +33,9 @@ class Parser:
         try:
             body, closing = self._body()
         except RecursionError:
-            self._fail(self._next, "too many actions or parentheses inside each other")
+            self._fail(self._next, "actions or parentheses are nested too deeply")
         if closing.kind != lexer.END:
-            self._fail(closing, f"unexpected {{{{{closing.text}}}}}: there is nothing to end here")
+            self._fail(closing, f"unexpected {{{{{closing.text}}}}}: no block is open")
         self.templates[self.source.name] = body
         return self.templates
 
@@ -66,8 +66,7 @@ class Parser:
     # -- statements --------------------------------------------------------------------------------
 
     def _body(self) -> tuple[tuple[nodes.Node, ...], Token]:
-        """Parse nodes up to `end`, `else` or the end of the file. Also return that closing token.
-        """
+        """Parse nodes up to `end`, `else` or the end of the file. Also return that token."""
         self._depth += 1
         found: list[nodes.Node] = []
         while True:
@@ -119,9 +118,9 @@ class Parser:
 
     def _ended(self, keyword: Token, closing: Token) -> None:
         if closing.kind == lexer.END:
-            self._fail(keyword, f"this {keyword.text} is not ended: {{{{end}}}} is missing")
+            self._fail(keyword, f"unclosed {keyword.text}: {{{{end}}}} is missing")
         if closing.text != "end":
-            self._fail(closing, f"a second else for one {keyword.text}")
+            self._fail(closing, f"this {keyword.text} already has an else")
         self._close("end")
 
     def _named(self, keyword: Token) -> nodes.Include | None:
@@ -144,7 +143,7 @@ class Parser:
 
     def _define(self, keyword: Token, name: str) -> None:
         if keyword.text == "define" and self._depth > 1:
-            self._fail(keyword, "define stands inside of another action; move it out")
+            self._fail(keyword, "define must be at the top level, outside other actions")
         outer, loops = self._variables, self._loops
         self._variables, self._loops = ["$"], 0
         body, closing = self._body()
@@ -163,7 +162,7 @@ class Parser:
         for command in commands[1:]:
             head = command.operands[0]
             if isinstance(head, nodes.Literal | nodes.Dot):
-                self._fail(first, "behind `|` there must be a function")
+                self._fail(first, "`|` must be followed by a function")
         if declares:
             self._variables += names
         return nodes.Pipeline(tuple(commands), first.offset, tuple(names), declares)
@@ -189,7 +188,8 @@ class Parser:
     def _known(self, token: Token) -> None:
         if token.text not in self._variables:
             self._fail(
-                token, f"undefined variable {token.text}; {{{{{token.text} := ...}}}} sets it"
+                token,
+                f"undefined variable {token.text}; declare it with {{{{{token.text} := ...}}}}",
             )
 
     def _command(self, where: str) -> nodes.Command:
@@ -199,14 +199,14 @@ class Parser:
             or (self._next.kind == lexer.SIGN and self._next.text in "|)")
         ):
             if operands and not self._next.spaced:
-                self._fail(self._next, f"unexpected {self._next.text!r}: a blank is missing")
+                self._fail(self._next, f"unexpected {self._next.text!r}: a space is missing")
             operands.append(self._operand())
         if not operands:
             self._fail(start, f"{where} needs a value")
         if len(operands) > 1 and isinstance(operands[0], nodes.Literal | nodes.Dot):
-            self._fail(start, f"{start.text} is no function and takes no arguments")
+            self._fail(start, f"{start.text} is not a function and takes no arguments")
         if operands[0] == nodes.Literal(None):
-            self._fail(start, "nil is no command")
+            self._fail(start, "nil is not a command")
         return nodes.Command(tuple(operands), start.offset)
 
     def _operand(self) -> nodes.Operand:
@@ -245,7 +245,7 @@ class Parser:
         if token.text in CONSTANTS:
             return nodes.Literal(CONSTANTS[token.text])
         if token.text not in self._functions:
-            self._fail(token, f"there is no function {token.text}")
+            self._fail(token, f"function {token.text} is not defined")
         return nodes.Call(token.text)
 
     def _constant(self, token: Token) -> Any:
@@ -255,7 +255,7 @@ class Parser:
             text = token.text[1:-1].replace("\\'", "'").replace('"', '\\"')
             character = self._unquoted(f'"{text}"', token)
             if len(character) != 1:
-                self._fail(token, "single quotes are for one character; text has double quotes")
+                self._fail(token, "single quotes hold one character; use double quotes for strings")
             return ord(character)
         digits = token.text
         try:
@@ -276,4 +276,4 @@ class Parser:
         try:
             return unquote(text).decode("utf-8", "surrogateescape")
         except SyntaxFault:
-            self._fail(token, f"{token.text} has a backslash that means nothing; write \\\\")
+            self._fail(token, f"{token.text} has an invalid escape; write \\\\ for a backslash")

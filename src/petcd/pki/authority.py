@@ -55,16 +55,16 @@ class Identity(NamedTuple):
         """Parse a PEM file. Raises Unusable."""
         found = _KEY.search(pem)
         if found is None:
-            raise Unusable("there is no key in it")
+            raise Unusable("it contains no private key")
         try:
             key = serialization.load_pem_private_key(found.group(), None)
             certificate, *others = x509.load_pem_x509_certificates(pem)
         except (ValueError, TypeError) as error:
-            raise Unusable(f"no key and certificate in it: {error}") from None
+            raise Unusable(f"cannot parse its key and certificate: {error}") from None
         if not isinstance(key, ec.EllipticCurvePrivateKey):
-            raise Unusable("its key is not one of petcd init's")
+            raise Unusable("its key is not an ECDSA key, so petcd init did not create it")
         if key.public_key() != certificate.public_key():
-            raise Unusable("its key is not that of its certificate")
+            raise Unusable("its key does not match its certificate")
         return Identity(key, certificate, tuple(others))
 
     def pem(self) -> bytes:
@@ -156,7 +156,7 @@ class Authority:
         end = min(begin + lifetime, own.not_valid_after_utc)
         if end <= now:
             name = common_name(own.subject)
-            raise Unusable(f"the authority {name} ended on {end:%Y-%m-%d}: --new-ca makes another")
+            raise Unusable(f"the CA {name} expired on {end:%Y-%m-%d}: replace it with --new-ca")
         builder = _builder(_subject(name), key.public_key(), begin, end)
         builder = builder.serial_number(x509.random_serial_number()).issuer_name(own.subject)
         no_authority = x509.BasicConstraints(ca=False, path_length=None)

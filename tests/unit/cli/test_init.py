@@ -168,7 +168,7 @@ def test_a_folder_of_something_else_is_left_alone(
     (tmp_path / "mine").write_text("")
     for words in [[], ["--renew"], ["--list"]]:
         assert run([str(tmp_path), *words]) == 1
-    assert "give another folder" in capsys.readouterr().err
+    assert "choose another directory" in capsys.readouterr().err
     assert os.listdir(tmp_path) == ["mine"]
 
 
@@ -275,19 +275,19 @@ def test_the_list_says_for_whom_and_until_when(
     [
         (["--member=10.0.0.1"], "expected --member NAME=HOST, not '10.0.0.1'"),
         (["--member=m1="], "neither an address nor a host name: ''"),
-        (["--member=m1=0.0.0.0"], "nobody can reach 0.0.0.0"),
+        (["--member=m1=0.0.0.0"], "0.0.0.0 cannot be advertised"),
         (["--member=m1=1.2.3"], "neither an address nor a host name: '1.2.3'"),
         (["--member=m1=fe80::1%eth0"], "neither an address nor a host name: 'fe80::1%eth0'"),
         (["--member=m1=a:0"], "a port from 1 to 65534, not 'a:0'"),
-        (["--member=../m=a"], "a name has 1 to 64 letters"),
-        (["--member=m=a,m=b"], "there are two members m"),
+        (["--member=../m=a"], "a name must be 1 to 64 letters"),
+        (["--member=m=a,m=b"], "duplicate member name m"),
         (["--member=m=a:5,n=a:6"], "another member uses a:6, or the port next to it"),
-        (["--client=a/b"], "a name has 1 to 64 letters"),
+        (["--client=a/b"], "a name must be 1 to 64 letters"),
         (["--days=0"], "--days must be from 1 to 3650"),
         (["--renew", "--new-ca"], "--renew cannot be combined with --new-ca"),
         (["--renew", "--client=a"], "--client cannot be combined with --renew"),
         (["--all"], "--all requires --renew"),
-        (["--renew"], "without --renew it would be"),
+        (["--renew"], "omit --renew to create it"),
         (["a", "b"], "expected one directory, got a b"),
         (["--bits=1"], "unknown flag: --bits"),
     ],
@@ -313,9 +313,9 @@ def test_an_authority_that_ends_soon_is_reported_and_an_ended_one_replaced(
     years = datetime.timedelta(days=3400), datetime.timedelta(days=3700)
     now = datetime.datetime.now(datetime.UTC)
     assert run([str(made), "--renew"], now + years[0]) == 0
-    assert "change it before with --new-ca" in capsys.readouterr().out
+    assert "rotate it before then with --new-ca" in capsys.readouterr().out
     assert run([str(made), "--renew"], now + years[1]) == 1
-    assert ": --new-ca makes another" in capsys.readouterr().err
+    assert ": replace it with --new-ca" in capsys.readouterr().err
     assert run([str(made), "--new-ca"], now + years[1]) == 0
     assert run([str(made), "--renew"], now + years[1]) == 0
 
@@ -323,7 +323,7 @@ def test_an_authority_that_ends_soon_is_reported_and_an_ended_one_replaced(
 def test_a_damaged_file_is_named(made: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (made / "ca.key").write_bytes((made / "ca.key").read_bytes()[:100])
     assert run([str(made), "--client=bob"]) == 1
-    assert f"{made}/ca.key cannot be used: there is no key in it" in capsys.readouterr().err
+    assert f"{made}/ca.key cannot be used: it contains no private key" in capsys.readouterr().err
 
 
 def test_hosts_are_read_with_and_without_ports() -> None:

@@ -46,7 +46,10 @@ def test_services_are_found_until_the_program_is_ended(
             _, err = process.communicate(timeout=30)
         finally:
             process.kill()
-        assert (process.returncode, err) == (0, b"ill at a:81 is taken out: its check fails\n")
+        assert (process.returncode, err) == (
+            0,
+            b"ill at a:81 is deregistered: its health check failed\n",
+        )
         assert client.registry().discover() == []
 
 
@@ -85,7 +88,10 @@ def test_changes_are_told_once() -> None:
     check = reporting(service._replace(check=lambda: next(answers)), told.append)
     assert check is not None
     assert [check() for _ in range(4)] == [True, False, False, True]
-    assert told == ["web at a:80 is taken out: its check fails", "web at a:80 is well again"]
+    assert told == [
+        "web at a:80 is deregistered: its health check failed",
+        "web at a:80 is healthy again",
+    ]
     assert command_check("sh -c 'exit 0'")()
 
 
@@ -95,8 +101,8 @@ def test_changes_are_told_once() -> None:
         (["web"], "register takes a name and an address, or --file"),
         (["web", "a:80", "--tcp=a"], "'a'"),
         (["web", "a:80", "--http=ftp://a"], "'ftp://a' is not a URL with http:// or https://"),
-        (["web", "a:80", "--tcp=a:1", "--command=b"], "a service has one check"),
-        (["web", "a:80", "--metadata=[1]"], "metadata is not an object"),
+        (["web", "a:80", "--tcp=a:1", "--command=b"], "a service can have only one check"),
+        (["web", "a:80", "--metadata=[1]"], "metadata must be an object"),
         (["web", "a:80", "--metadata=" + "[" * 100_000], "maximum recursion depth exceeded"),
         (["web", "a:80", '--metadata={"weight": NaN}'], "metadata cannot be stored as JSON"),
         (["--file=/no/such/file"], "/no/such/file: No such file or directory"),
@@ -113,7 +119,7 @@ def test_a_service_stands_in_a_file_once(tmp_path: Path) -> None:
     err, file = io.BytesIO(), tmp_path / "services.yaml"
     file.write_text("- {name: web, address: 'a:80'}\n" * 2, encoding="utf-16")  # as PowerShell does
     assert run(["register", f"--file={file}"], {}, Console(io.BytesIO(), io.BytesIO(), err)) == 128
-    complaint = "service 2: this name and address are in the list already"
+    complaint = "service 2: an earlier service has the same name and address"
     assert err.getvalue().decode() == f"Error: {file}: {complaint}\n"
 
 

@@ -69,16 +69,19 @@ def test_functions_do_what_confd_documents(text: str, wanted: str) -> None:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ('{{getv "/app/none"}}', 'there is no key /app/none; getv "/app/none" "..." has a default'),
-        ('{{getv "/app"}}', 'there is no key /app; there are keys below it: gets "/app/*" has'),
-        ('{{json "x"}}', "this value is not JSON"),
+        ('{{getv "/app/none"}}', 'key /app/none does not exist; use getv "/app/none" "DEFAULT"'),
+        (
+            '{{getv "/app"}}',
+            'key /app does not exist; to read the keys under it, use gets "/app/*"',
+        ),
+        ('{{json "x"}}', "the value is not valid JSON"),
         ('{{jsonArray "[NaN]"}}', "NaN is not a JSON number"),
         ("{{mul 1.5 2}}", "argument 1 must be int, not float64"),
         ('{{json "[]"}}', "jsonArray"),
         ('{{atoi "x"}}', "atoi: 'x' is not a number"),
         ("{{div 1 0}}", "division by zero"),
-        ('{{gets "/[a"}}', "has a bracket or backslash without its end"),
-        ('{{map "a"}}', "map takes names and values in turn"),
+        ('{{gets "/[a"}}', "has an unclosed bracket"),
+        ('{{map "a"}}', "map takes alternating keys and values"),
     ],
 )
 def test_a_function_says_what_is_wrong_with_its_arguments(text: str, complaint: str) -> None:

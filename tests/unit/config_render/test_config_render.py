@@ -85,7 +85,7 @@ def test_only_regular_files_are_replaced(site: Site) -> None:
     with socket.socket(socket.AF_UNIX) as other:
         other.bind(str(site.dest))
         code, _, err = site.render("--onetime")
-        assert code == 1 and f"{site.dest} stays as it is: it is not a regular file" in err
+        assert code == 1 and f"{site.dest} was not replaced: it is not a regular file" in err
         assert site.dest.is_socket()
 
 
@@ -98,7 +98,7 @@ def test_a_reload_that_cannot_start_is_reported(
     site.resource(reload_cmd='"true"')
     monkeypatch.setattr(tempfile, "TemporaryFile", full)
     code, _, err = site.render("--onetime")
-    assert code == 1 and "the reload failed: true: no space left on device" in err
+    assert code == 1 and "reload_cmd failed: true: no space left on device" in err
 
 
 def test_a_failed_check_keeps_the_old_file_and_shows_what_it_said(site: Site) -> None:
@@ -106,7 +106,7 @@ def test_a_failed_check_keeps_the_old_file_and_shows_what_it_said(site: Site) ->
     site.resource(check_cmd='"cat {{.src}}; exit 3"')
     code, _, err = site.render("--onetime")
     assert code == 1
-    assert f"{site.dest} stays as it is: the check failed" in err and WANTED.strip() in err
+    assert f"{site.dest} was not replaced: check_cmd failed" in err and WANTED.strip() in err
     assert site.dest.read_text() == "old"
     assert sorted(os.listdir(site.folder)) == ["conf.d", "nginx.conf", "templates"]
     site.resource(check_cmd='"grep -q worker {{.src}}"')
@@ -121,8 +121,8 @@ def test_one_bad_template_does_not_hinder_the_others(site: Site) -> None:
     (site.folder / "templates" / "bad.tmpl").write_text('\n{{getv "/none"}}')
     code, out, err = site.render("--onetime")
     assert (code, out) == (1, f"{site.dest}: written\n")
-    assert f"{site.folder}/templates/bad.tmpl:2:3: there is no key /none" in err
-    assert err.endswith("Error: 1 of the files could not be brought up to date\n")
+    assert f"{site.folder}/templates/bad.tmpl:2:3: key /none does not exist" in err
+    assert err.endswith("Error: 1 of the files could not be updated\n")
 
 
 @pytest.mark.parametrize(
@@ -170,8 +170,8 @@ def test_jinja_has_the_same_functions(site: Site) -> None:
     [
         ("\n{% if %}", "nginx.j2:2: Expected an expression, got 'end of statement block'"),
         ("\n\n{{ nosuch }}", "nginx.j2:3: 'nosuch' is undefined"),
-        ('\n{{ getv("/none") }}', "nginx.j2:2: there is no key /none"),
-        (r'{{ "\ud800" }}', "nginx.j2 writes half a surrogate pair"),
+        ('\n{{ getv("/none") }}', "nginx.j2:2: key /none does not exist"),
+        (r'{{ "\ud800" }}', "nginx.j2 outputs an unpaired surrogate"),
         ("{{ getv.__globals__ }}", "nginx.j2:1: access to attribute '__globals__'"),
     ],
 )
@@ -188,7 +188,7 @@ def test_jinja_templates_name_the_package_that_is_missing(
     monkeypatch.delitem(sys.modules, "petcd.config_render.jinja", raising=False)
     monkeypatch.delattr(config_render, "jinja", raising=False)
     _, _, err = jinja(site, JINJA)
-    assert "nginx.j2 needs the package Jinja2: pip --python" in err
+    assert "nginx.j2 requires Jinja2; install it with: pip --python" in err
 
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-32"])
@@ -282,7 +282,7 @@ def test_it_ends_when_no_member_has_answered_for_too_long(
         words = (f"--api={api}", "--command-timeout=100ms", "--dial-timeout=100ms")
         code, _, err = site.render(*words, "--lost-after=1ns")
         assert code == 2, err
-        assert "no member answers, so changes are not seen: " in err
+        assert "no member responds; the files may become outdated: " in err
         assert site.render(*words, "--onetime")[0] == 2
     assert not site.dest.exists()
 

@@ -250,7 +250,7 @@ def test_what_cannot_be_read_is_left_out_and_reported_once() -> None:
     keys.append(registered("b", "a:" + "9" * 5000))  # more digits than Python reads
     keys[:0] = [registered("x.web", "10.0.0.6:80"), registered("a", ":80")]
     assert [records for _, records in services.changes(keys)] == [()] * 6
-    assert told[-2] == "'services/a/a:b' is left out: 'b' in 'a:b' is not a port"
+    assert told[-2] == "skipping 'services/a/a:b': 'b' in 'a:b' is not a port"
 
 
 def test_answers_follow_the_keys() -> None:

@@ -121,8 +121,8 @@ def test_without_a_cluster_the_last_answers_are_good_for_some_time() -> None:
         codes.append(dns.rcode.to_text(asked(replies, query).rcode()))
     assert codes == ["NOERROR"] * 4 + ["SERVFAIL", "NOERROR"]
     assert told == [
-        "changes are not seen, the last known answers go on: nobody is there",
-        "changes are seen again",
+        "cannot watch the keys, serving the last known records: nobody is there",
+        "watching the keys again",
     ]
 
 
@@ -190,7 +190,7 @@ def test_a_port_that_is_taken_over_udp_alone_is_reported_as_such() -> None:
     [
         ("--listen-addr=1053", "--listen-addr: address 1053: missing port in address"),
         ("--listen-addr=127.0.0.1:dns", "--listen-addr: 'dns' is not a port"),
-        ("--domain=a..b", "'a..b' is not a name: A DNS label is empty."),
+        ("--domain=a..b", "'a..b' is not a valid DNS name: A DNS label is empty."),
         ("--stale=-1s", "--stale must not be negative"),
         ("web", "dns takes no arguments, only flags"),
     ],

@@ -81,17 +81,17 @@ def test_templates_do_what_go_makes_of_them() -> None:
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("a\n  {{if .x}}b", "t:2:5: this if is not ended: {{end}} is missing"),
-        ("{{end}}", "t:1:3: unexpected {{end}}: there is nothing to end here"),
-        ("{{nosuch 1}}", "t:1:3: there is no function nosuch"),
-        ("\n{{ $x }}", "t:2:4: undefined variable $x; {{$x := ...}} sets it"),
+        ("a\n  {{if .x}}b", "t:2:5: unclosed if: {{end}} is missing"),
+        ("{{end}}", "t:1:3: unexpected {{end}}: no block is open"),
+        ("{{nosuch 1}}", "t:1:3: function nosuch is not defined"),
+        ("\n{{ $x }}", "t:2:4: undefined variable $x; declare it with {{$x := ...}}"),
         ("{{add 1}}", "t:1:3: add takes 2 arguments, not 1"),
         ('{{add 1 "a"}}', "t:1:3: add: argument 2 must be int, not string"),
         ('{{(pair "a" "b").Port}}', "t:1:17: pair has no .Port; it has .Key, .Value"),
         ("{{.x", "t:1:1: this action is not closed: `}}` is missing"),
         (
             '{{define "a"}}{{template "a"}}{{end}}{{template "a"}}',
-            "t:1:1: too deep: does a template include itself without end?",
+            "t:1:1: nesting is too deep; check for a recursive template",
         ),
     ],
 )

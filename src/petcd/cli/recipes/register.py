@@ -36,17 +36,17 @@ class Wanted(NamedTuple):
 def wanted(fields: object) -> Wanted:
     """Validate the fields of one service, from flags or from a file. Raises ValueError."""
     if not isinstance(fields, Mapping):
-        raise ValueError("a service has a name and an address")
+        raise ValueError("a service must be a mapping with a name and an address")
     for field in fields:
         if field not in FIELDS:
-            raise ValueError(f"unknown field {field!r}; there are {', '.join(sorted(FIELDS))}")
+            raise ValueError(f"unknown field {field!r}; the fields are {', '.join(sorted(FIELDS))}")
     for field in ("name", "address", *CHECKS):
         text = fields.get(field, "" if field in CHECKS else None)
         if not isinstance(text, str) or (not text and field not in CHECKS):
-            raise ValueError(f"{field} is missing or no text")
+            raise ValueError(f"{field} is missing, empty or not a string; put numbers in quotes")
     metadata = fields.get("metadata") or {}
     if not isinstance(metadata, dict):
-        raise ValueError('metadata is not an object, such as {"weight": 3}')
+        raise ValueError('metadata must be an object such as {"weight": 3}')
     if isinstance(metadata.get("weight"), str):
         metadata = {**metadata, "weight": _number(metadata["weight"])}
     try:
@@ -55,7 +55,7 @@ def wanted(fields: object) -> Wanted:
         raise ValueError(f"metadata cannot be stored as JSON: {error}") from None
     checks = [make(fields[kind]) for kind, make in CHECKS.items() if fields.get(kind)]
     if len(checks) > 1:
-        raise ValueError("a service has one check: http, tcp or command")
+        raise ValueError("a service can have only one check: http, tcp or command")
     return Wanted(fields["name"], fields["address"], metadata, checks[0] if checks else None)
 
 
@@ -84,7 +84,9 @@ def services_of(session: Session) -> list[Wanted]:
     flags, args = session.flags, [from_os(arg) for arg in session.args]
     path = flags.string("file")
     if path and (args or {"metadata", *CHECKS} & flags.given):
-        raise CommandError(BAD_ARGUMENTS, "--file has all of its services' settings")
+        raise CommandError(
+            BAD_ARGUMENTS, "--file cannot be combined with arguments, --metadata or checks"
+        )
     if not path and len(args) != 2:
         raise CommandError(BAD_ARGUMENTS, "register takes a name and an address, or --file")
     where = ""
@@ -99,7 +101,7 @@ def services_of(session: Session) -> list[Wanted]:
             where = f"{path}: service {number}: "
             found.append(wanted(fields))
             if found[-1][:2] in [one[:2] for one in found[:-1]]:
-                raise ValueError("this name and address are in the list already")
+                raise ValueError("an earlier service has the same name and address")
         return found
     except OSError as error:
         raise CommandError(BAD_ARGUMENTS, f"{path}: {error.strerror}") from None
@@ -115,13 +117,13 @@ def reporting(service: Wanted, tell: Callable[[str], None]) -> Check | None:
         return None
 
     def asked() -> bool:
-        reason = "its check fails"
+        reason = "its health check failed"
         try:
             is_well = check()
         except Exception as error:  # any failure means that the service is unhealthy
             is_well, reason = False, str(error) or type(error).__name__
         if is_well != last[0]:
-            state = "is well again" if is_well else f"is taken out: {reason}"
+            state = "is healthy again" if is_well else f"is deregistered: {reason}"
             tell(f"{service.name} at {service.address} {state}")
         last[0] = is_well
         return is_well
@@ -158,29 +160,29 @@ REGISTER = Command(
     "register [options] <name> <address> | --file <services.yaml>",
     run,
     """
-Registers services until Ctrl-C or SIGTERM, and takes them out then.  Programs find them with the
-client's registry, and gRPC clients in Go under the target services/<name>.
+Registers services until Ctrl-C or SIGTERM, then deregisters them.  Applications discover them
+through the Python client's registry, and Go gRPC clients through the target services/<name>.
 
-With a check a service is registered only while it is well: a page answers (--http), a port takes
-connections (--tcp), or a command ends with 0 (--command); each has 3 seconds.  When this program
-dies its services are gone after --ttl.
+With a health check (--http, --tcp or --command), a service is registered only while the check
+passes.  A check times out after 3 seconds.  If this process is killed, its services expire after
+--ttl.
 
-A file has a list of services, with the fields name, address, metadata, http, tcp and command:
+--file takes a list of services with the fields name, address, metadata, http, tcp and command:
 
     - {name: web, address: "10.0.0.7:80", http: "http://10.0.0.7/health", metadata: {weight: 3}}
     - {name: db, address: "10.0.0.7:5432", tcp: "10.0.0.7:5432"}""",
     (
-        ("% register web 10.0.0.7:80 --http http://10.0.0.7/health", "while its page answers"),
-        ("% register --file services.yaml", "all services of this machine"),
+        ("% register web 10.0.0.7:80 --http http://10.0.0.7/health", "with an HTTP health check"),
+        ("% register --file services.yaml", "register all services in a file"),
     ),
     (
-        Flag("http", STRING, "", "URL that answers while the service is well"),
-        Flag("tcp", STRING, "", "HOST:PORT that takes connections while it is well"),
-        Flag("command", STRING, "", "command that ends with 0 while it is well, without a shell"),
-        Flag("every", DURATION, 5 * SECOND, "time between two checks"),
-        Flag("ttl", DURATION, 10 * SECOND, "services are gone so long after this program died"),
-        Flag("metadata", STRING, "", 'JSON for whoever finds the service, as {"weight": 3}'),
-        Flag("file", STRING, "", "YAML file with services, in place of name and address"),
-        Flag("prefix", STRING, "services/", "where services are registered"),
+        Flag("http", STRING, "", "health check: URL that must return a status from 200 to 399"),
+        Flag("tcp", STRING, "", "health check: HOST:PORT that must accept connections"),
+        Flag("command", STRING, "", "health check: command that must exit with 0 (no shell)"),
+        Flag("every", DURATION, 5 * SECOND, "interval between health checks"),
+        Flag("ttl", DURATION, 10 * SECOND, "lease TTL: services expire this long after a crash"),
+        Flag("metadata", STRING, "", 'JSON metadata of the service, such as {"weight": 3}'),
+        Flag("file", STRING, "", "YAML file that lists services, instead of the arguments"),
+        Flag("prefix", STRING, "services/", "key prefix to register services under"),
     ),
 )
