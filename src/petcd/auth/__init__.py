@@ -1,15 +1,18 @@
-"""Users, roles, and what they may read and write: a replicated state machine.
+"""Role-based access control (RBAC): users, roles and permissions as a replicated state machine.
 
-    access        what a request needs of them
-    errors        why a change or an access is refused
-    identity      the name that a request comes with
-    key_ranges    sets of keys as ranges, and whether they cover a range
-    store         users and roles in etcd's buckets, changed by entries of the log
-    rights        what one user may do, out of all its roles
-    simple_tokens what stands for users that have logged in
+    access           the permissions that each kind of request requires
+    errors           the reasons for rejecting a request
+    identity         the authenticated user of a request
+    inverted_ranges  etcd's decision for a range whose end is not above its start
+    key_ranges       sets of key ranges, and whether a set covers a range
+    password_hashes  the format of stored password hashes
+    rights           the combined permissions of one user's roles
+    simple_tokens    the tokens of logged-in users
+    store            users and roles in etcd's buckets, changed by Raft entries
 
-It knows no passwords in clear, no signed tokens and no clock: whoever takes a request finds out who
-asks, and the log carries the name and the revision of users and roles at which it was found out.
+This package does not verify passwords or JWTs, and reads no clock. The member that receives a
+request authenticates the client, and puts the user name and the current auth revision into the Raft
+entry.
 """
 
 from petcd.auth.access import AccessRules as AccessRules

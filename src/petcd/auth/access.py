@@ -1,18 +1,19 @@
-"""What a request needs of the rights of the user that sends it.
+"""The permissions that each kind of request requires.
 
-    range, compare          all keys of the range may be read
-    put                     the key may be written; with `prev_kv` read, too
-      with a lease          and all keys that hang on it already, which go when it ends
-    delete                  all keys of the range may be written; with `prev_kv` read, too
-    transaction             all this for both branches and whatever is nested in them
-    end of a lease          all its keys may be written
-    users, roles, members   the user has the role root
+    range, compare          read permission on the whole range
+    put                     write permission on the key; with `prev_kv`, read permission too
+      with a lease          also write permission on every key already attached to the lease,
+                            because those keys are deleted when the lease ends
+    delete                  write permission on the whole range; with `prev_kv`, read too
+    transaction             all of the above for both branches, including nested transactions
+    lease revoke            write permission on every key attached to the lease
+    users, roles, members   the root role
 
-Members ask this when they apply an entry of the log, and must all decide alike, whatever they run:
-what is refused here is refused by etcd from 3.5.30, 3.6.11 and 3.4.44 on, and nothing else is. So a
-request without keys needs no rights here; whoever takes it from a client may ask for more.
+Every member runs these checks when it applies a Raft entry, so petcd and etcd members must reach
+the same decision. This module rejects exactly what etcd 3.4.44, 3.5.30, 3.6.11 and later reject. A
+request without keys therefore needs no permission here, although the API layer may require more.
 
-Source: the behaviour of etcd 3.5.33 when it applies entries.
+Source: the behavior of etcd 3.5.33 when it applies entries.
 """
 
 from collections.abc import Callable, Iterable
@@ -25,10 +26,10 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 
 
 class AccessRules:
-    """Each check returns when the request is allowed, and raises an AuthRefused when it is not.
+    """Permission checks. Each returns if the request is allowed, and raises AuthRefused if not.
 
-    Only to be asked while authentication is on. `keys_of_lease` gives the keys that hang on a
-    lease, none for one that does not exist.
+    Use them only while authentication is enabled. `keys_of_lease` returns the keys attached to a
+    lease, and no keys for an unknown lease.
     """
 
     __slots__ = ("_keys_of_lease", "_users")
@@ -38,12 +39,12 @@ class AccessRules:
         self._keys_of_lease = keys_of_lease
 
     def check_range(self, who: Identity, key: bytes, end: bytes = b"") -> None:
-        """Read a range, `end` as in a request."""
+        """Check a read of a range. `end` has the meaning of a request's `range_end`."""
         if not self._users.rights(*who).may_read(key, end):
             raise PermissionDenied
 
     def check_put(self, who: Identity, key: bytes, lease_id: int, prev_kv: bool) -> None:
-        """Write one key."""
+        """Check a write of one key."""
         rights = self._users.rights(*who)
         if not rights.may_write(key):
             raise PermissionDenied
@@ -53,13 +54,13 @@ class AccessRules:
             raise PermissionDenied
 
     def check_delete(self, who: Identity, request: DeleteRangeRequest) -> None:
-        """Delete a range."""
+        """Check the deletion of a range."""
         rights, key, end = self._users.rights(*who), request.key, request.range_end
         if not rights.may_write(key, end) or (request.prev_kv and not rights.may_read(key, end)):
             raise PermissionDenied
 
     def check_txn(self, who: Identity, request: TxnRequest) -> None:
-        """Compare, and do either branch: which one is known only later."""
+        """Check the comparisons and both branches, because the branch to run is not known yet."""
         for compare in request.compare:
             self.check_range(who, compare.key, compare.range_end)
         for operation in request.success:
@@ -68,7 +69,7 @@ class AccessRules:
             self._check_operation(who, operation)
 
     def check_puts(self, who: Identity, puts: Puts) -> None:
-        """The same for a transaction of nothing but these."""
+        """Check a transaction that consists only of puts."""
         for key, _, lease_id in puts:
             self.check_put(who, key, lease_id, False)
 
@@ -84,8 +85,11 @@ class AccessRules:
             self.check_txn(who, operation.request_txn)
 
     def check_lease(self, who: Identity, lease_id: int) -> None:
-        """End a lease or hang a key on it. Users with the role root may, however old what they
-        were identified by: etcd does not look at the revision here."""
+        """Check revoking a lease or attaching a key to the lease.
+
+        A user with the root role passes even with an outdated auth revision, because etcd does not
+        check the revision here.
+        """
         if self._users.is_root(who.user):
             return
         for key in self._keys_of_lease(lease_id):
@@ -93,5 +97,5 @@ class AccessRules:
                 raise PermissionDenied
 
     def check_root(self, who: Identity) -> None:
-        """Manage users, roles and members; at any revision, as above."""
+        """Check managing users, roles or members. As in etcd, the auth revision is not checked."""
         self._users.check_root(who.user)

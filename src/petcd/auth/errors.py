@@ -1,79 +1,79 @@
-"""Why a change of users and roles, or an access, is refused.
+"""The reasons for rejecting a request or a change to users and roles.
 
-Texts for clients live in `api.errors`.
+`api.errors` maps these exceptions to gRPC codes and messages.
 """
 
 
 class AuthRefused(Exception):
-    """The request changes nothing."""
+    """Base class of authentication and authorization errors. The request has changed nothing."""
 
 
 class UserNameEmpty(AuthRefused):
-    """A user without a name, or a request of nobody while authentication is on."""
+    """The user name is empty, or the request has no credentials while authentication is enabled."""
 
 
 class UserExists(AuthRefused):
-    """The name is taken."""
+    """A user with this name already exists."""
 
 
 class UserNotFound(AuthRefused):
-    """No such user."""
+    """The user does not exist."""
 
 
 class RoleNameEmpty(AuthRefused):
-    """A role without a name."""
+    """The role name is empty."""
 
 
 class RoleExists(AuthRefused):
-    """The name is taken."""
+    """A role with this name already exists."""
 
 
 class RoleNotFound(AuthRefused):
-    """No such role."""
+    """The role does not exist."""
 
 
 class RoleNotGranted(AuthRefused):
-    """The user does not have the role that is to be taken away."""
+    """The user does not have the role being revoked."""
 
 
 class PermissionNotGiven(AuthRefused):
-    """A grant without a permission."""
+    """The grant request contains no permission."""
 
 
 class PermissionNotGranted(AuthRefused):
-    """The role does not have the permission that is to be taken away."""
+    """The role does not have the permission being revoked."""
 
 
 class InvalidManagement(AuthRefused):
-    """A range that holds nothing, or a change that would leave nobody to manage users."""
+    """The change is invalid, such as granting an empty key range or removing root's access."""
 
 
 class RootUserMissing(AuthRefused):
-    """Authentication cannot be turned on without the user root."""
+    """Authentication cannot be enabled because the root user does not exist."""
 
 
 class RootRoleMissing(AuthRefused):
-    """Authentication cannot be turned on while the user root does not have the role root."""
+    """Authentication cannot be enabled because the root user does not have the root role."""
 
 
 class PermissionDenied(AuthRefused):
-    """The user may not do this."""
+    """The user lacks the required permission."""
 
 
 class OldRevision(AuthRefused):
-    """Users or roles have changed since the request was checked; it is to be sent again."""
+    """Users or roles changed after the request was authenticated. The client should retry."""
 
 
 class NotEnabled(AuthRefused):
-    """There is nothing to log in to."""
+    """A client tried to log in while authentication is disabled."""
 
 
 class LoginFailed(AuthRefused):
-    """The name or the password is wrong, or the user has no password; nobody is told which."""
+    """The name or password is wrong, or the user has no password. The client is not told which."""
 
 
 class InvalidToken(AuthRefused):
-    """The token is unknown, has expired, or was signed by somebody else."""
+    """The token is unknown, has expired, or was signed with a different key."""
 
 
 class PasswordTooLong(AuthRefused):

@@ -1,13 +1,13 @@
-"""Who sends a request, while authentication is on."""
+"""The authenticated user of a request."""
 
 from typing import NamedTuple
 
 
 class Identity(NamedTuple):
-    """`revision`: that of users and roles at which the name was found out.
+    """A user name, and the auth revision at which the user was authenticated.
 
-    For a simple token or a certificate it is the present one, for a JWT the one it was signed for.
-    Rights are given only while it is not older than the store's.
+    For a simple token or a client certificate, `revision` is the current auth revision. For a JWT
+    it is the revision at signing. Permission checks fail if `revision` is older than the store's.
     """
 
     user: str
@@ -15,4 +15,4 @@ class Identity(NamedTuple):
 
 
 NOBODY = Identity("", 0)
-"""Who sends a request without any sign of a user; and everybody while authentication is off."""
+"""The identity of a request without credentials, and of all requests if authentication is off."""

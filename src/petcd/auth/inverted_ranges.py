@@ -1,15 +1,16 @@
-"""Whether etcd allows a range whose end is not above its key.
+"""etcd's permission decision for an inverted range, whose end is not above its start key.
 
-Such a range holds nothing, so nothing is read or deleted by it. But a transaction that has one is
-done or refused as a whole, and members of etcd decide by the shape of the tree in which they keep
-the permissions; whoever shares a log with them must decide likewise:
+An inverted range is empty, so it reads and deletes nothing. But a transaction that contains one is
+allowed or denied as a whole, and etcd's decision depends on the shape of its interval tree of
+permissions. A petcd member in a cluster with etcd members must decide the same way, so this module
+builds the same tree.
 
-    a search for [key, end) goes through a red-black tree of the granted ranges, sorted by where
-    they begin, and finds those that hold `key`; below a range that lies between `end` and `key`
-    it does not look
+The tree is a red-black tree of the granted ranges, ordered by start key. A search for [key, end)
+succeeds if it reaches a range that contains `key`. The search does not descend below a range that
+lies between `end` and `key`.
 
-Source: the textbook's insertion (Cormen et al., Introduction to Algorithms, 13.3), and the search
-of etcd 3.5's interval tree as it behaves.
+Source: red-black insertion (Cormen et al., Introduction to Algorithms, 13.3), and the observed
+search behavior of etcd 3.5's interval tree.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ LEFT, RIGHT = 0, 1
 
 
 class _Node:
-    """One granted range. `below` are the roots of its two subtrees."""
+    """One granted range. `above` is the parent, and `below` holds the left and right children."""
 
     __slots__ = ("above", "below", "end", "is_red", "start")
 
@@ -35,13 +36,13 @@ class _Node:
 
     @property
     def side(self) -> int:
-        """On which side of the node above it hangs."""
+        """Whether this node is its parent's LEFT or RIGHT child."""
         assert self.above is not None
         return RIGHT if self.above.below[RIGHT] is self else LEFT
 
 
 class GrantedTree:
-    """The ranges of one user in the order in which its roles hold them."""
+    """The tree of one user's ranges, inserted in the order in which the user's roles list them."""
 
     __slots__ = ("_root",)
 
@@ -51,7 +52,7 @@ class GrantedTree:
             self._insert(start, end)
 
     def allows(self, key: bytes, end: bytes) -> bool:
-        """Whether the search for [key, end) finds a range; `end` <= `key`."""
+        """Whether etcd's search for [key, end) finds a granted range. Requires `end` <= `key`."""
         waiting = [self._root]
         while waiting:
             node = waiting.pop()
@@ -78,7 +79,7 @@ class GrantedTree:
         self._balance(new)
 
     def _balance(self, node: _Node) -> None:
-        """No red node may hang on a red one."""
+        """Restore the invariant that no red node has a red parent, after inserting `node`."""
         while (parent := node.above) is not None and parent.is_red:
             grandparent = parent.above
             assert grandparent is not None, "the root is black"
@@ -98,7 +99,7 @@ class GrantedTree:
         self._root.is_red = False
 
     def _lift(self, node: _Node) -> None:
-        """Rotate a node into the place of the one above it."""
+        """Rotate a node into its parent's position."""
         parent = node.above
         assert parent is not None
         side, above = node.side, parent.above

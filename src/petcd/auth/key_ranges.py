@@ -1,10 +1,11 @@
-"""Sets of keys made of ranges, and whether such a set covers a range.
+r"""Sets of key ranges, and whether a set covers a given range.
 
-A range is [key, end). In requests and permissions `end` is empty for the key alone, and `\\0` for
-all keys from `key` on. Inside, a single key is [key, key + `\\0`) and an open end is None.
+A range is [key, end). In requests and permissions, an empty `end` means the single key, and `\0`
+means all keys from `key` on. Internally, a single key is [key, key + `\0`) and an open end is
+None.
 
-Invariant: the ranges of a set are sorted and neither overlap nor touch, so that a covered range
-lies within one of them.
+Invariant: the ranges of a set are sorted and neither overlap nor touch, so a covered range lies
+within a single range of the set.
 """
 
 from bisect import bisect_right
@@ -15,14 +16,14 @@ Range = tuple[bytes, bytes | None]
 
 
 def range_of(key: bytes, end: bytes) -> Range:
-    """The range of a request or permission, `end` as the client wrote it."""
+    """Convert the `key` and `range_end` of a request or permission to the internal form."""
     if not end:
         return key, key + b"\0"
     return key, None if end == OPEN_END else end
 
 
 class KeyRanges:
-    """A set of keys."""
+    """A set of keys, stored as merged ranges."""
 
     __slots__ = ("_ends", "_starts")
 

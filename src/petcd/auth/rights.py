@@ -1,4 +1,4 @@
-"""What one user may do: the union of the permissions of all its roles."""
+"""A user's effective permissions: the union of the permissions of all the user's roles."""
 
 from collections.abc import Iterable
 
@@ -8,7 +8,7 @@ from petcd.wire.auth import Permission, PermissionType
 
 
 class Rights:
-    """`is_root`: everything, changes of users and roles included."""
+    """A user's permissions. `is_root` allows everything, including changes to users and roles."""
 
     __slots__ = ("_read", "_write", "is_root")
 
@@ -19,26 +19,26 @@ class Rights:
         self.is_root = is_root
 
     def may_read(self, key: bytes, end: bytes = b"") -> bool:
-        """Whether all keys of the range, which is as in a request, may be read."""
+        """Whether the user may read the whole range. `end` is a request's `range_end`."""
         return self.is_root or self._read.covers(key, end)
 
     def may_write(self, key: bytes, end: bytes = b"") -> bool:
-        """The same for writing."""
+        """Whether the user may write the whole range. `end` is a request's `range_end`."""
         return self.is_root or self._write.covers(key, end)
 
 
 class Granted:
-    """The ranges on which a user has one kind of permission."""
+    """The ranges on which a user has one type of permission, read or write."""
 
     __slots__ = ("_keys", "_ranges", "_tree")
 
     def __init__(self, ranges: list[Range]) -> None:
         self._keys = KeyRanges(ranges)
         self._ranges = ranges
-        self._tree: GrantedTree | None = None  # made when it is first needed, which is rare
+        self._tree: GrantedTree | None = None  # built lazily, because inverted ranges are rare
 
     def covers(self, key: bytes, end: bytes) -> bool:
-        """Whether they hold the whole range; of one that holds nothing, whether etcd allows it."""
+        """Whether the granted ranges cover the range. An inverted range is decided as in etcd."""
         if end and end <= key and end != OPEN_END:
             if self._tree is None:
                 self._tree = GrantedTree(self._ranges)

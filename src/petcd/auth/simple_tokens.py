@@ -1,39 +1,46 @@
-"""Simple tokens: random letters that stand for a user who has logged in.
+"""Simple tokens: random strings that identify a logged-in user.
 
-    letters . index        index: that of the log's entry that made it
+    <random letters>.<Raft index of the login entry>
 
-Every member makes the same token from the same entry, so that it opens all of them. They are kept
-in memory only: after a restart, or where a snapshot stood in for the entry, clients log in again.
+Every member derives the same token from the login entry, so a token is valid on all members. Tokens
+are kept only in memory. Clients must log in again after a member restarts, or if the member
+received a snapshot instead of the entry.
 
-Laws: a token ends `ttl_s` after its last use; all tokens of a user end when the password changes or
-the user is deleted, and everybody's when authentication is turned off.
-Source: the behaviour of etcd 3.5.
+A token expires `ttl_s` after its last use. Changing a password or deleting a user invalidates that
+user's tokens. Disabling authentication invalidates all tokens.
+
+Source: the behavior of etcd 3.5.
 """
 
 from collections import OrderedDict
 
-# Some 250 bytes each; the oldest goes for a new one. etcd has no bound.
+# A token takes about 250 bytes. At this limit, a new token evicts the least recently used token.
+# etcd has no limit.
 TOKENS_MAX = 1_000_000
 
 
 class SimpleTokens:
-    """The tokens of one member. `ttl_s`: --auth-token-ttl."""
+    """The simple tokens of one member. `ttl_s` is the value of --auth-token-ttl."""
 
     def __init__(self, ttl_s: float = 300.0) -> None:
         self.ttl_s = ttl_s
-        # All tokens of a user end together: those that were made for another number than this one.
+        # Each user's generation number. A token from another generation is invalid, so removing the
+        # number invalidates all of a user's tokens in one step.
         self._numbers: dict[str, int] = {}
         self._last_number = 0
-        # By token, the least recently used first: (user, number, when it ends). Tuples of such
-        # things cost the garbage collector nothing.
+        # token -> (user, generation, expiry time), least recently used first. The garbage collector
+        # does not track tuples of strings and numbers.
         self._tokens: OrderedDict[str, tuple[str, int, float]] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._tokens)
 
     def assign(self, user: str, letters: str, index: int, now_s: float) -> str:
-        """The token that an entry makes; empty when it has no letters, since members that sign
-        their tokens put none into the log, and an index alone could be guessed."""
+        """Create and return the token for a login entry.
+
+        Returns an empty string if `letters` is empty. Members that use JWTs propose no letters, and
+        a token that consisted of the index alone could be guessed.
+        """
         if not letters:
             return ""
         self._drop_old(now_s)
@@ -45,7 +52,8 @@ class SimpleTokens:
         return token
 
     def user_of(self, token: str, now_s: float) -> str | None:
-        """Whose token this is, None when it is nobody's; its time begins anew."""
+        """Return the token's user and restart the token's TTL. Returns None for an invalid token.
+        """
         found = self._tokens.get(token)
         if found is None:
             return None
@@ -57,16 +65,16 @@ class SimpleTokens:
         return user
 
     def skip(self, span_s: float) -> None:
-        """All tokens have got so much older at once."""
+        """Age all tokens by `span_s` seconds, as if that time had passed."""
         for token, (user, number, until_s) in self._tokens.items():
             self._tokens[token] = user, number, until_s - span_s
 
     def drop_user(self, user: str) -> None:
-        """End all tokens of a user."""
+        """Invalidate all tokens of a user."""
         self._numbers.pop(user, None)
 
     def clear(self) -> None:
-        """End all tokens."""
+        """Invalidate all tokens."""
         self._numbers.clear()
         self._tokens.clear()
 

@@ -1,14 +1,17 @@
-"""Users and roles as every member keeps them, in etcd's buckets and with its rules.
+"""The auth store: users and roles, kept on every member in etcd's buckets and by etcd's rules.
 
     auth        authEnabled: 1 or 0; authRevision: 8 bytes, big-endian
-    authUsers   name -> authpb.User, the password as a bcrypt hash
-    authRoles   name -> authpb.Role, its permissions sorted by key
+    authUsers   name -> authpb.User, with the password as a bcrypt hash
+    authRoles   name -> authpb.Role, with the permissions sorted by key
 
-Laws: the revision grows with every change, so a request that was checked at an older one is
-refused instead of carried out with rights that may be gone; while authentication is on, the user
-root exists and has the role root. The role root needs no record: its name gives all rights.
+Invariants:
 
-Source: the behaviour of etcd's auth store as of 3.5.
+* Every change to a user or role increments the auth revision. A request that was authenticated at
+  an older revision is rejected, because its permissions may have been revoked.
+* While authentication is enabled, the root user exists and has the root role. The root role needs
+  no record: the name alone grants all permissions.
+
+Source: the behavior of etcd's auth store as of 3.5.
 """
 
 import base64
@@ -37,31 +40,31 @@ from petcd.wire.walking import bytes_text, text_bytes
 
 AUTH, USERS, ROLES = b"auth", b"authUsers", b"authRoles"
 ENABLED, REVISION = b"authEnabled", b"authRevision"
-# The longest key that etcd's database takes, and names are keys there. Members of etcd take longer
-# names from clients, too, and all of them end when they apply that.
+# Names are database keys, and this is the maximum key length of etcd's database. An etcd member
+# accepts a longer name from a client, and every etcd member then crashes when it applies the entry.
 NAME_BYTES_MAX = 32_768
-# etcd goes through names up to here. Those behind are in no list, keep a role that is deleted, and
-# may read and write no key unless they have the role root.
+# etcd iterates only over names that sort before this key. A user with a later name is not listed,
+# keeps a role after the role is deleted, and can access no key without the root role.
 NAMES_END = b"\xff"
 ROOT = "root"
-# The role of those who send requests without credentials, which only API 2 takes.
+# The role for requests without credentials. Only the v2 API accepts such requests.
 GUEST = "guest"
 
 Hasher = Callable[[str], bytes]
 
 
 class Login(NamedTuple):
-    """A user has logged in: the simple token, if there is one, and the revision of users and roles
-    at that moment."""
+    """The result of a login: the simple token (empty with JWTs) and the auth revision."""
 
     token: str
     revision: int
 
 
 class AuthStore:
-    """`changed()` is called after each change, so that others can drop what they remember.
+    """The users and roles of one member, and the state of authentication.
 
-    `hash_password` serves entries of members of etcd up to 3.4, which hold passwords in clear.
+    The store calls `changed()` after each change, so that callers can invalidate their caches.
+    `hash_password` hashes the plaintext passwords in entries from etcd 3.4 and older.
     """
 
     def __init__(self, backend: Buckets, hash_password: Hasher) -> None:
@@ -77,19 +80,22 @@ class AuthStore:
         self.load()
 
     def load(self) -> None:
-        """Read from the backend, also after a snapshot was installed."""
+        """Reload the state from the backend, at startup and after a snapshot is installed."""
         self._rights.clear()
         self._guest = None
         self._hashes.clear()
-        self.tokens.clear()  # a password may have changed in the entries that were skipped
+        self.tokens.clear()  # the snapshot may include a password change
         self.enabled = self._backend.get(AUTH, ENABLED) == b"\1"
         self.revision = int.from_bytes(self._backend.get(AUTH, REVISION) or b"", "big") or 1
 
-    # -- who may what -------------------------------------------------------------------------
+    # -- permissions -------------------------------------------------------------------------------
 
     def rights(self, user: str, revision: int) -> Rights:
-        """What this user may do, found out when the store stood at `revision`; only to be asked
-        while authentication is on. Raises UserNameEmpty, OldRevision, PermissionDenied."""
+        """Return the permissions of a user who was authenticated at auth revision `revision`.
+
+        Call this only while authentication is enabled. Raises UserNameEmpty, OldRevision,
+        PermissionDenied.
+        """
         if not user or not revision:
             raise e.UserNameEmpty
         if revision < self.revision:
@@ -100,8 +106,10 @@ class AuthStore:
         return found
 
     def guest_rights(self, revision: int) -> Rights:
-        """What the role guest may do, as of `revision`; nothing without that role. Raises
-        OldRevision."""
+        """Return the permissions of the guest role, which are empty if the role does not exist.
+
+        Raises OldRevision if `revision` is older than the current auth revision.
+        """
         if revision < self.revision:
             raise e.OldRevision
         if self._guest is None:
@@ -110,16 +118,16 @@ class AuthStore:
         return self._guest
 
     def has_user(self, name: str) -> bool:
-        """Whether there is a user of this name."""
+        """Whether a user with this name exists."""
         return bool(name) and self._known_rights(name) is not None
 
     def is_root(self, user: str) -> bool:
-        """Whether this user has the role root now."""
+        """Whether the user currently has the root role."""
         found = self._known_rights(user)
         return found is not None and found.is_root
 
     def check_root(self, user: str) -> None:
-        """Raises UserNameEmpty, UserNotFound, PermissionDenied unless this user has that role."""
+        """Require the root role. Raises UserNameEmpty, UserNotFound, PermissionDenied."""
         if not user:
             raise e.UserNameEmpty
         if self._known_rights(user) is None:
@@ -128,11 +136,14 @@ class AuthStore:
             raise e.PermissionDenied
 
     def as_root(self) -> Identity:
-        """Who the log names for what a member proposes on its own."""
+        """Return the identity for entries that the member proposes on its own behalf."""
         return Identity(ROOT, self.revision) if self.enabled else NOBODY
 
     def _known_rights(self, name: str) -> Rights | None:
-        """None for unknown users, who are not remembered: there may be any number of them."""
+        """Return a user's cached permissions, or None for an unknown user.
+
+        Unknown names are not cached, because clients can send any number of them.
+        """
         found = self._rights.get(name)
         if found is None:
             found = self._rights_of(name)
@@ -151,7 +162,7 @@ class AuthStore:
     # -- reading ------------------------------------------------------------------------------
 
     def user(self, name: str) -> User | None:
-        """The record of a user."""
+        """Return the user's record, or None if the user does not exist."""
         found = self._backend.get(USERS, text_bytes(name)) if name else None
         return None if found is None else User.decode(found)
 
@@ -161,8 +172,10 @@ class AuthStore:
         return None if row is None else User.decode(row[1])
 
     def password_hash(self, name: str) -> bytes | None:
-        """What the user's password is compared with; None for unknown users, who are not
-        remembered, and those that show a certificate."""
+        """Return the user's stored hash, or None for an unknown user or a no-password user.
+
+        Only hashes are cached, so unknown names use no memory.
+        """
         known = self._hashes.get(name)
         if known is None:
             user = self.user(name)
@@ -171,24 +184,24 @@ class AuthStore:
         return known
 
     def role(self, name: str) -> Role | None:
-        """The record of a role."""
+        """Return the role's record, or None if the role does not exist."""
         found = self._backend.get(ROLES, text_bytes(name)) if name else None
         return None if found is None else Role.decode(found)
 
     def user_roles(self, name: str) -> list[str]:
-        """Raises UserNotFound."""
+        """Return the names of the user's roles. Raises UserNotFound."""
         return list(self._user(name).roles)
 
     def role_permissions(self, name: str) -> list[Permission]:
-        """Raises RoleNotFound."""
+        """Return the role's permissions. Raises RoleNotFound."""
         return list(self._role(name).keyPermission)
 
     def user_names(self) -> list[str]:
-        """All, sorted, but for those from NAMES_END on."""
+        """Return the sorted user names, excluding names at or after NAMES_END."""
         return [bytes_text(name) for name, _ in self._backend.scan(USERS, b"", NAMES_END)]
 
     def role_names(self) -> list[str]:
-        """Likewise."""
+        """Return the sorted role names, excluding names at or after NAMES_END."""
         return [bytes_text(name) for name, _ in self._backend.scan(ROLES, b"", NAMES_END)]
 
     def _user(self, name: str) -> User:
@@ -203,10 +216,10 @@ class AuthStore:
             raise e.RoleNotFound
         return role
 
-    # -- on and off ---------------------------------------------------------------------------
+    # -- enabling, disabling and logging in --------------------------------------------------------
 
     def enable(self) -> None:
-        """Turn authentication on. Raises RootUserMissing, RootRoleMissing."""
+        """Enable authentication. Raises RootUserMissing, RootRoleMissing."""
         if self.enabled:
             return
         root = self.user(ROOT)
@@ -219,7 +232,7 @@ class AuthStore:
         self.changed()
 
     def disable(self) -> None:
-        """Turn it off."""
+        """Disable authentication and invalidate all simple tokens."""
         if self.enabled:
             self._backend.put(AUTH, ENABLED, b"\0")
             self.enabled = False
@@ -227,9 +240,10 @@ class AuthStore:
             self._commit()
 
     def log_in(self, name: str, letters: str, index: int, now_s: float) -> Login:
-        """The entry at `index` gives a user a token of these random letters.
+        """Apply the login entry at Raft index `index`, creating a token from the random `letters`.
 
-        The member that took the request has checked the password. Raises NotEnabled, LoginFailed.
+        The member that proposed the entry has verified the password. Raises NotEnabled,
+        LoginFailed.
         """
         if not self.enabled:
             raise e.NotEnabled
@@ -240,7 +254,7 @@ class AuthStore:
     # -- users --------------------------------------------------------------------------------
 
     def add_user(self, request: AuthUserAddRequest) -> None:
-        """Raises UserNameEmpty, UserExists."""
+        """Add a user. Raises UserNameEmpty, UserExists, InvalidManagement."""
         if not request.name:
             raise e.UserNameEmpty
         if self.user(request.name) is not None:
@@ -252,7 +266,7 @@ class AuthStore:
         self._put_users([user])
 
     def delete_user(self, name: str) -> None:
-        """Raises InvalidManagement, UserNotFound."""
+        """Delete a user and the user's simple tokens. Raises InvalidManagement, UserNotFound."""
         if self.enabled and name == ROOT:
             raise e.InvalidManagement
         self._user(name)
@@ -261,7 +275,10 @@ class AuthStore:
         self._commit()
 
     def change_password(self, request: AuthUserChangePasswordRequest) -> None:
-        """Raises UserNotFound."""
+        """Set a user's password and invalidate the user's simple tokens.
+
+        A no-password user gets no password. Raises UserNotFound, InvalidManagement.
+        """
         user = self._user(request.name)
         if has_password(user):
             user.password = self._hashed(request.password, request.hashedPassword)
@@ -269,7 +286,7 @@ class AuthStore:
         self._put_users([user])
 
     def grant_role(self, user_name: str, role_name: str) -> None:
-        """Give a user a role; nothing changes when it has it. Raises UserNotFound, RoleNotFound."""
+        """Grant a role, unless the user already has the role. Raises UserNotFound, RoleNotFound."""
         user = self._user(user_name)
         if role_name != ROOT:
             self._role(role_name)
@@ -278,7 +295,7 @@ class AuthStore:
             self._put_users([user])
 
     def revoke_role(self, user_name: str, role_name: str) -> None:
-        """Raises InvalidManagement, UserNotFound, RoleNotGranted."""
+        """Revoke a role from a user. Raises InvalidManagement, UserNotFound, RoleNotGranted."""
         if self.enabled and user_name == role_name == ROOT:
             raise e.InvalidManagement
         user = self._user(user_name)
@@ -305,7 +322,7 @@ class AuthStore:
     # -- roles --------------------------------------------------------------------------------
 
     def add_role(self, name: str) -> None:
-        """Raises RoleNameEmpty, RoleExists."""
+        """Add a role without permissions. Raises RoleNameEmpty, RoleExists."""
         if not name:
             raise e.RoleNameEmpty
         if self.role(name) is not None:
@@ -313,7 +330,7 @@ class AuthStore:
         self._put_role(Role(name=text_bytes(name)))
 
     def delete_role(self, name: str) -> None:
-        """Delete a role, and take it from all users. Raises InvalidManagement, RoleNotFound."""
+        """Delete a role and revoke it from all users. Raises InvalidManagement, RoleNotFound."""
         if self.enabled and name == ROOT:
             raise e.InvalidManagement
         self._role(name)
@@ -324,11 +341,12 @@ class AuthStore:
         self._put_users(holders)
 
     def grant_permission(self, request: AuthRoleGrantPermissionRequest) -> None:
-        """Give a role a permission, or change the kind of one that it has on this range.
+        """Grant a permission to a role, or change the type of its permission on the same range.
 
-        Only the first permission that begins with the key is compared, as in etcd: where roles
-        reach it by the same log, they must stay equal. Raises PermissionNotGiven,
-        InvalidManagement, RoleNotFound."""
+        As in etcd, only the first permission that starts at the same key is considered for
+        replacement, so that petcd and etcd members store identical roles. Raises
+        PermissionNotGiven, InvalidManagement, RoleNotFound.
+        """
         given = request.perm
         if given is None:
             raise e.PermissionNotGiven
@@ -344,7 +362,7 @@ class AuthStore:
         self._put_role(role)
 
     def revoke_permission(self, request: AuthRoleRevokePermissionRequest) -> None:
-        """Raises RoleNotFound, PermissionNotGranted."""
+        """Revoke a role's permissions on a range. Raises RoleNotFound, PermissionNotGranted."""
         role = self._role(request.role)
         revoked = Permission(key=request.key, range_end=request.range_end)
         left = [one for one in role.keyPermission if not _is_same(one, revoked)]
@@ -367,7 +385,7 @@ class AuthStore:
 
 
 def has_password(user: User) -> bool:
-    """Whether the user can log in; others show a certificate."""
+    """Whether the user may have a password. A no-password user needs a client certificate."""
     return user.options is None or not user.options.no_password
 
 

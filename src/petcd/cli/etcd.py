@@ -1,7 +1,7 @@
-"""The `etcd` command: starts a member with an embedded store.
+"""The `etcd` command, which runs a member or a proxy.
 
-Exit codes: 0 after a clean stop or for --help and --version, 1 when the member cannot start or go
-on, 2 for a mistake on the command line.
+The exit code is 0 after a clean shutdown and for --help and --version, 1 if the member cannot start
+or continue, and 2 for a command-line usage error.
 """
 
 import asyncio
@@ -31,19 +31,19 @@ from petcd.storage.errors import BackendDamaged, StorageError, WalDamaged, WalNo
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
 
-# The progress of loading is shown once a start takes longer than this many rows.
+# Startup shows its loading progress after reading this many rows.
 PROGRESS_ROWS = 100_000
 DAMAGE_ADVICE = (
     "if most members run, replace this one: etcdctl member replace; otherwise restore a snapshot: "
     "etcdctl snapshot restore"
 )
 UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
-# etcd's second.
+# How long a removed member keeps running. etcd also waits one second.
 REMOVAL_GRACE_S = 1.0
 
 
 def version_text() -> str:
-    """What --version prints. Tools read the first line; the others tell what this really is."""
+    """Return the --version output. Tools parse the first line, and the rest describes petcd."""
     machine = platform.machine().replace("x86_64", "amd64").replace("aarch64", "arm64")
     return (
         f"etcd Version: {ETCD_VERSION}\n"
@@ -55,7 +55,7 @@ def version_text() -> str:
 
 
 def modules_text() -> str:
-    """Whether this petcd is compiled, and how to have it compiled."""
+    """Describe whether the modules are compiled and, if not, how to compile them."""
     if are_compiled():
         return "compiled"
     command = "./dev compile" if DOOR in os.environ else "petcd compile"
@@ -63,9 +63,11 @@ def modules_text() -> str:
 
 
 def banner(config: ServerConfig, kind: str) -> str:
-    """What a person at a terminal wants to know once the member or proxy serves.
+    """Return the summary that is printed on a terminal once the member or proxy is ready.
 
-    `./dev run` says how the commands of its environment are called, which are not on the PATH."""
+    The commands of a development checkout are not on the PATH, so `./dev run` passes their prefix
+    in an environment variable.
+    """
     urls = ", ".join(config.listen_client_urls)
     address = config.listen_client_urls[0].removeprefix("http://")
     door, tls = os.environ.get(DOOR, ""), needed_for_tls(config)
@@ -82,7 +84,10 @@ def banner(config: ServerConfig, kind: str) -> str:
 
 
 def needed_for_tls(config: ServerConfig) -> str:
-    """The flags for certificates, the same for etcdctl and curl; clients' files are unknown."""
+    """Return the TLS flags for the example commands, which are the same for etcdctl and curl.
+
+    The server does not know the client's file names, so the flags use placeholders.
+    """
     if not config.listen_client_urls[0].startswith(("https:", "unixs:")):
         return ""
     own = os.path.join(os.path.abspath(config.data_dir), "fixtures", "client", "cert.pem")
@@ -93,15 +98,17 @@ def needed_for_tls(config: ServerConfig) -> str:
 
 
 def person_watches() -> bool:
-    """Whether stderr is a terminal of a person. A container's is read by programs, which expect
-    nothing but log lines."""
+    """Whether stderr is an interactive terminal.
+
+    A container's terminal does not count, because log collectors read it and expect only log lines.
+    """
     marked = any(os.path.exists(mark) for mark in ("/.dockerenv", "/run/.containerenv"))
     contained = os.getpid() == 1 or marked or "KUBERNETES_SERVICE_HOST" in os.environ
     return sys.stderr.isatty() and (DOOR in os.environ or not contained)
 
 
 def loading_progress(show: bool) -> Callable[[int], None]:
-    """A line that counts the rows read at start, on a terminal and for large stores only."""
+    """Return a callback that shows the number of rows loaded, if `show` and the store is large."""
 
     def progress(rows: int) -> None:
         if show and rows >= PROGRESS_ROWS:
@@ -112,14 +119,14 @@ def loading_progress(show: bool) -> Callable[[int], None]:
 
 
 class Member:
-    """A server that shows how it loads its store."""
+    """Runs a `Server` as a process: with loading progress, signal handling and exit on removal."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self._server = Server(config, log)
         self._has_audit_log = bool(config.audit_log)
 
     async def start(self) -> None:
-        """See Server. What rotates the audit log sends SIGHUP, which otherwise ends the process."""
+        """Start the server. With an audit log, SIGHUP reopens the logs instead of exiting."""
         if self._has_audit_log:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
@@ -130,11 +137,11 @@ class Member:
 
     @staticmethod
     def _end(removed: "asyncio.Future[None]") -> None:
-        """A removed member ends as by SIGTERM, when its last messages had time to leave."""
+        """Send SIGTERM to a removed member after a delay that lets its last messages go out."""
         removed.get_loop().call_later(REMOVAL_GRACE_S, signal.raise_signal, signal.SIGTERM)
 
     async def stop(self) -> None:
-        """See Server."""
+        """Stop the server gracefully."""
         await self._server.stop()
 
 
@@ -150,7 +157,7 @@ def warn_of_slow_checksums(log: Logger) -> None:
 
 
 def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
-    """Serve until a signal ends it. Raises what a start raises."""
+    """Run a member or a proxy until a signal stops it. Startup errors propagate to the caller."""
 
     def show(kind: str) -> None:
         if person_watches():
@@ -172,7 +179,7 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
 
 
 def run(arguments: list[str]) -> int:
-    """Run the command; returns the exit code."""
+    """Run the command and return its exit code."""
     if arguments and arguments[0] == "gateway":
         return etcd_gateway.run(arguments[1:])
     if arguments and arguments[0] == "grpc-proxy":
@@ -203,7 +210,7 @@ def run(arguments: list[str]) -> int:
     try:
         serve_member_or_proxy(config, log)
     except MemberRemoved:
-        return 0  # said by the server; a supervisor need not try again
+        return 0  # the server has logged the removal, and a supervisor should not restart it
     except (WalDamaged, WalNotFound, BackendDamaged) as error:
         log.fatal("cannot start", error=str(error), advice=DAMAGE_ADVICE)
         return 1
@@ -214,7 +221,7 @@ def run(arguments: list[str]) -> int:
 
 
 def main() -> None:
-    """Entry point of the command."""
+    """The entry point of the `etcd` command."""
     sys.exit(run(sys.argv[1:]))
 
 

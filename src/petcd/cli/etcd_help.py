@@ -1,4 +1,4 @@
-"""Help of the `etcd` command, rendered from the flag table."""
+"""The help text of the `etcd` command, rendered from the flag table."""
 
 from petcd.server.config.flag import Flag, Support
 from petcd.server.config.flag_table import SECTIONS
@@ -24,7 +24,7 @@ ETCD_LISTEN_CLIENT_URLS for --listen-client-urls.
 
 
 def flag_help() -> str:
-    """All flags by section, with defaults and what is special about them."""
+    """Return the help for all flags by section, with their defaults and notes."""
     parts = []
     for title, flags in SECTIONS:
         parts.append(f"\n{title}:\n")

@@ -1,7 +1,9 @@
-"""What a member or proxy is told to do.
+"""The configuration of a member or proxy.
 
-flag_table (flag, discovery_flags)               every flag, declared once
-command_line   environment   config_file         where texts come from
-  -> flag_texts -> flag_values -> checks         read, and refused where they make no sense
-  -> settings                                    what the rest of the server works with
+    flag_table, discovery_flags, flag         declare every flag once
+    command_line, environment, config_file    read the flags' strings from each source
+    flag_texts, flag_values                   store and parse the strings
+    feature_gates, fallbacks                  replace values as etcd does
+    checks, tls_checks                        validate the result
+    settings, auth_token, log_flags           build the typed `ServerConfig` that the server uses
 """

@@ -1,4 +1,4 @@
-"""--auth-token: `simple`, or `jwt` with options, such as jwt,sign-method=RS256,priv-key=FILE."""
+"""Parses --auth-token: `simple`, or `jwt` with options such as `sign-method=RS256`."""
 
 from dataclasses import dataclass
 from typing import Final
@@ -6,7 +6,7 @@ from typing import Final
 from petcd.server.config.flag_texts import ConfigError, Settings
 from petcd.server.config.flag_values import read_duration_s
 
-# What --auth-token-ttl 0 means, and the life of a signed token when `ttl` is not given.
+# The token TTL if --auth-token-ttl is 0, and the TTL of a JWT if the `ttl` option is omitted.
 TTL_S: Final = 300.0
 SIGN_METHODS: Final = (
     *("RS256", "RS384", "RS512", "PS256", "PS384", "PS512"),
@@ -17,7 +17,7 @@ OPTIONS: Final = ("sign-method", "priv-key", "pub-key", "ttl")
 
 @dataclass(frozen=True, slots=True)
 class JwtConfig:
-    """How tokens are signed and verified. Of the files one may be missing, empty then."""
+    """The settings for signing and verifying JWTs. One of the two file names may be empty."""
 
     sign_method: str
     private_key_file: str
@@ -27,7 +27,11 @@ class JwtConfig:
 
 @dataclass(frozen=True, slots=True)
 class AuthConfig:
-    """Passwords and tokens. `jwt` is None for simple tokens, which live for `token_ttl_s`."""
+    """The password and token settings.
+
+    `jwt` is None for simple tokens, whose TTL is `token_ttl_s`. `issues_tokens` is False if
+    --auth-token is empty.
+    """
 
     bcrypt_cost: int
     token_ttl_s: float
@@ -36,7 +40,7 @@ class AuthConfig:
 
 
 def auth_config(settings: Settings) -> AuthConfig:
-    """From the flags. Raises ConfigError."""
+    """Build the password and token settings from the flags. Raises ConfigError."""
     return AuthConfig(
         bcrypt_cost=settings.value("bcrypt-cost"),
         token_ttl_s=float(settings.value("auth-token-ttl")) or TTL_S,

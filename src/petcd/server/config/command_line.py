@@ -1,4 +1,4 @@
-"""The command line of `etcd`, read by the rules of Go's flag package."""
+"""Parses the command line of `etcd` by the rules of Go's flag package."""
 
 from collections.abc import Sequence
 
@@ -9,8 +9,11 @@ from petcd.server.config.flag_texts import ConfigError, Settings, find_flag
 
 
 def parse_arguments(arguments: Sequence[str]) -> tuple[Settings, list[str]]:
-    """Read a command line by the rules of Go's flag package: one dash or two, `-f v` or `-f=v`,
-    booleans only as `-f` or `-f=v`. Returns the settings and notes for the log."""
+    """Parse a command line, and return the settings and the warnings to log.
+
+    A flag has one or two dashes, and its value follows as `-f v` or `-f=v`. A boolean flag accepts
+    only `-f` and `-f=v`. Raises ConfigError.
+    """
     settings, notes = Settings(), []
     words = list(arguments)
     while words:

@@ -1,7 +1,7 @@
-"""The configuration file of --config-file: YAML or JSON, with the names of etcd's flags as keys.
+"""Reads the --config-file, a YAML or JSON file whose keys are the names of etcd's flags.
 
-Scalars are kept as they are written until the flag's kind is known, so that `proxy: off` and
-`name: no` are words, not booleans. Only the file counts: flags and variables beside it do not.
+Scalars stay strings until the flag's type is known, so `proxy: off` and `name: no` are not read as
+booleans. With a configuration file, other flags and variables are ignored, except for --take-over.
 """
 
 import json
@@ -24,7 +24,7 @@ _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
 
 
 class _Words(yaml.SafeLoader):
-    """Reads every scalar as text, except for null."""
+    """A YAML loader that reads every scalar except null as a string."""
 
     yaml_implicit_resolvers = {  # noqa: RUF012  (as the base class has it)
         first: [(tag, pattern) for tag, pattern in resolvers if tag.endswith((":null", ":merge"))]
@@ -33,9 +33,10 @@ class _Words(yaml.SafeLoader):
 
 
 def read_file(path: str) -> tuple[Settings, list[str]]:
-    """Read a configuration file. Durations there are whole nanoseconds.
+    """Read a configuration file, and return the settings and the warnings to log.
 
-    Unlike a command line it need not say what to advertise, as in etcd.
+    A duration without a unit is in nanoseconds. As in etcd, a file may set listen-client-urls
+    without advertise-client-urls, although a command line may not. Raises ConfigError.
     """
     document = _document(path)
     settings, known = Settings(), set()
@@ -61,7 +62,7 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
 def _document(path: str) -> dict[str, Any]:
     try:
         with open(path, "rb") as file:
-            text = _TRAILING_BLANKS.sub("", decode(file.read()))  # YAML refuses tabs there
+            text = _TRAILING_BLANKS.sub("", decode(file.read()))  # YAML rejects trailing tabs
         document = yaml.load(text, _Words)
     except OSError as error:
         raise ConfigError(f"open {path}: {(error.strerror or str(error)).lower()}") from None
@@ -75,7 +76,7 @@ def _document(path: str) -> dict[str, Any]:
 
 
 def _yaml_paths(flag: Flag) -> list[tuple[str, ...]]:
-    """Where a file may hold the flag; the name that etcd 3.5 knows comes first."""
+    """Return the key paths at which a file may set the flag, with etcd 3.5's name first."""
     older = [(f"experimental-{flag.name}",)] if flag.name in EXPERIMENTAL else []
     return [*older, flag.yaml_path]
 
@@ -98,7 +99,7 @@ def _leaves(document: Mapping[str, Any], above: tuple[str, ...] = ()) -> Iterato
 
 
 def _text(flag: Flag, value: Any) -> str:
-    """The flag's text for a value of the file."""
+    """Convert a value from the file to the string that the flag would have on a command line."""
     if isinstance(value, list):
         return ",".join(str(item) for item in value)
     if isinstance(value, dict):

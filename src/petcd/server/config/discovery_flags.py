@@ -1,6 +1,6 @@
-"""The flags of discovery: how the first members of a cluster find each other (`discovery`).
+"""The flags for cluster discovery, by which the initial members of a cluster find each other.
 
-A part of `flag_table`, where the columns are explained.
+These flags are part of `flag_table`, which explains the fields.
 """
 
 from petcd.server.config.flag import Flag, Kind, Support

@@ -1,4 +1,4 @@
-"""`ETCD_*` variables: every flag has one."""
+"""Reads the `ETCD_*` environment variables. Every flag has a variable."""
 
 import os
 from collections.abc import Mapping
@@ -11,7 +11,10 @@ from petcd.server.config.flag_texts import ConfigError, Settings
 
 
 def apply_environment(settings: Settings, environment: Mapping[str, str]) -> list[str]:
-    """Fill settings from `ETCD_*` variables; returns notes on unknown ones."""
+    """Apply the `ETCD_*` variables, and return warnings for unknown variables.
+
+    Raises ConfigError if a value is invalid, or if a flag was also given on the command line.
+    """
     by_variable = _flags_by_variable()
     notes = []
     for variable, text in sorted(variables(environment, "ETCD_").items()):
@@ -42,16 +45,16 @@ def _flags_by_variable() -> dict[str, Flag]:
 
 
 def known_variables(environment: Mapping[str, str]) -> list[str]:
-    """Names of the variables that set a flag, the configuration file's aside."""
+    """Return the names of the non-empty variables that set a flag, except ETCD_CONFIG_FILE."""
     given = {name for name, text in variables(environment, "ETCD_").items() if text.strip()}
     return sorted(given & _flags_by_variable().keys() - {"ETCD_CONFIG_FILE"})
 
 
 def config_file_variable(environment: Mapping[str, str]) -> str:
-    """The configuration file that a variable names, or nothing."""
+    """Return the value of ETCD_CONFIG_FILE, or an empty string."""
     return variables(environment, "ETCD_").get("ETCD_CONFIG_FILE", "").strip()
 
 
 def environment() -> dict[str, str]:
-    """The environment of this process."""
+    """Return a copy of this process's environment."""
     return dict(os.environ)

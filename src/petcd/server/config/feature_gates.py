@@ -1,8 +1,10 @@
-"""`--feature-gates A=true,B=false`: etcd 3.6's names for what were flags before.
+"""`--feature-gates A=true,B=false`, which replaced several flags in etcd 3.6.
 
-A gate sets its flag, so that the rest of the configuration knows flags alone. Gates of what is
-always so here, or never, are taken and change nothing. `AllAlpha` and `AllBeta` set the gates of
-that stage that are not named themselves. Source: etcd 3.7.
+A gate sets its equivalent flag, so the rest of the configuration deals only with flags. A gate for
+behavior that petcd cannot switch is accepted and ignored. `AllAlpha` and `AllBeta` set every gate
+of that stage that is not listed explicitly.
+
+Source: etcd 3.7.
 """
 
 from typing import Final, NamedTuple
@@ -17,7 +19,8 @@ ALPHA, BETA = "ALPHA", "BETA"
 
 
 class Gate(NamedTuple):
-    """`flag`: the one that does the same; empty where there is none, and `note` says why."""
+    """A feature gate. `flag` is the equivalent flag. If `flag` is empty, `note` gives the reason.
+    """
 
     stage: str
     flag: str
@@ -39,9 +42,9 @@ _STAGES: Final = {"AllAlpha": ALPHA, "AllBeta": BETA}
 
 
 def apply_gates(settings: Settings) -> list[str]:
-    """Set the flags that the gates stand for; notes about gates without effect.
+    """Set the flag of each gate, and return warnings for gates that are ignored.
 
-    Raises ConfigError, also for a gate whose flag is given, too.
+    Raises ConfigError if the value is invalid, or if both a gate and its flag are given.
     """
     text = settings.text(FLAG)
     try:
@@ -67,7 +70,7 @@ def apply_gates(settings: Settings) -> list[str]:
 
 
 def _read(text: str) -> dict[str, bool]:
-    """The gates that are named. Raises ValueError in etcd's words."""
+    """Parse the flag's value into gate names and states. Raises ValueError with etcd's message."""
     named = {}
     for part in filter(None, text.split(",")):
         name, equals, value = (word.strip() for word in part.partition("="))
@@ -84,7 +87,7 @@ def _read(text: str) -> dict[str, bool]:
 
 
 def _with_stages(named: dict[str, bool]) -> dict[str, bool]:
-    """The same, with the gates that a whole stage stands for."""
+    """Expand `AllAlpha` and `AllBeta` into individual gates. An explicit gate takes precedence."""
     found = {}
     for stage, is_on in named.items():
         for name, gate in GATES.items():

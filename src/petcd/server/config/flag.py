@@ -1,11 +1,11 @@
-"""What is known of one flag of the `etcd` command; `flag_table` holds them all."""
+"""The description of one flag of the `etcd` command. `flag_table` declares all the flags."""
 
 from dataclasses import dataclass
 from enum import Enum
 
 
 class Kind(Enum):
-    """How the text of a flag is read."""
+    """The type of a flag's value."""
 
     TEXT = "string"
     BOOL = "bool"
@@ -17,7 +17,7 @@ class Kind(Enum):
 
 
 class Support(Enum):
-    """What setting the flag does."""
+    """Whether petcd honors the flag, accepts and ignores it, or rejects a non-default value."""
 
     USED = "used"
     NO_EFFECT = "no effect"
@@ -26,7 +26,7 @@ class Support(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Flag:
-    """One flag. `default` is text in the form a user would type it."""
+    """One flag. `default` is the default value as a user would type it."""
 
     name: str
     kind: Kind
@@ -38,10 +38,10 @@ class Flag:
 
     @property
     def variable(self) -> str:
-        """Name of the environment variable."""
+        """The name of the flag's environment variable."""
         return "ETCD_" + self.name.upper().replace("-", "_")
 
     @property
     def yaml_path(self) -> tuple[str, ...]:
-        """Keys from the top of a configuration file to the value; empty: not allowed there."""
+        """The path of keys that leads to the flag's value in a configuration file."""
         return self.yaml or (self.name,)

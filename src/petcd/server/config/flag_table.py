@@ -1,16 +1,17 @@
 """Every flag of the `etcd` command, declared once.
 
-From this table come the command line, the `ETCD_*` variables, the YAML keys and `--help`.
+The command line, the `ETCD_*` variables, the YAML keys and `--help` are all derived from this
+table.
 
-    name      without dashes; the variable is ETCD_ + NAME with _ for -
-    kind      how the text is read (see `flag_texts`)
-    support   USED: works; NO_EFFECT: accepted, changes nothing here (the note says why);
-              REFUSED: setting it to something else than the default stops the start, because
-              going on without it would be wrong or unsafe
-    yaml      path in a configuration file when it is not simply the name
+    name      the flag without dashes; its variable is ETCD_ + NAME, with _ for -
+    kind      the type of the value (parsed in `flag_texts`)
+    support   USED: the flag is honored
+              NO_EFFECT: the flag is accepted and ignored, and the note gives the reason
+              REFUSED: a non-default value fails startup, because ignoring it would be unsafe
+    yaml      the path in a configuration file, if it differs from the name
 
-Names, defaults and sections are etcd's as of 3.5 and 3.6, so that unit files, scripts and
-manifests work unchanged. Where a default differs on purpose the note says so.
+Names, defaults and sections are those of etcd 3.5 and 3.6, so that systemd units, scripts and
+manifests work unchanged. If a default differs intentionally, the note says so.
 """
 
 from petcd.server.config.discovery_flags import DISCOVERY
@@ -517,7 +518,7 @@ SECTIONS: tuple[tuple[str, tuple[Flag, ...]], ...] = (
 
 FLAGS: dict[str, Flag] = {flag.name: flag for _, flags in SECTIONS for flag in flags}
 
-# Flags of etcd 3.5 that had `experimental-` in front and mean the same.
+# Flags that are also accepted with the `experimental-` prefix, which they had in etcd 3.5.
 EXPERIMENTAL = frozenset(
     (
         *(flag.name for flag in TUNING),
@@ -530,7 +531,7 @@ EXPERIMENTAL = frozenset(
     )
 )
 
-# Flags of old versions that etcd accepts and ignores, so that old scripts start.
+# Obsolete flags that etcd accepts and ignores, so that old scripts still start.
 IGNORED = frozenset(
     (
         "cluster-active-size",

@@ -1,4 +1,4 @@
-"""The texts that flags were given, whoever gave them, and the values that they mean."""
+"""Stores the string of each flag, from any source, and parses it into a typed value."""
 
 import re
 from collections.abc import Callable
@@ -22,7 +22,7 @@ _SIZES = {"K": 1 << 10, "M": 1 << 20, "G": 1 << 30, "T": 1 << 40}
 
 
 class ConfigError(Exception):
-    """The configuration cannot be used. `exit_code` 2 marks a mistake in the command line."""
+    """The configuration is invalid. An `exit_code` of 2 marks a command-line usage error."""
 
     def __init__(self, message: str, exit_code: int = 1) -> None:
         super().__init__(message)
@@ -30,14 +30,14 @@ class ConfigError(Exception):
 
 
 class Settings:
-    """Flag texts by name, and which of them somebody set."""
+    """The string of every flag by name. `given` holds the names that were set explicitly."""
 
     def __init__(self) -> None:
         self._texts = {flag.name: flag.default for flag in FLAGS.values()}
         self.given: set[str] = set()
 
     def set(self, flag: Flag, text: str) -> None:
-        """Check the text against the kind of the flag and keep it. Raises ValueError."""
+        """Validate the string against the flag's type and store it. Raises ValueError."""
         read_value(flag, text)
         choices = CHOICES.get(flag.name, (text,))
         if text not in choices:
@@ -51,11 +51,11 @@ class Settings:
         self.given.discard(name)
 
     def text(self, name: str) -> str:
-        """The text as given or defaulted."""
+        """Return the flag's string, or its default if the flag was not given."""
         return self._texts[name]
 
     def value(self, name: str) -> Any:
-        """The value in the Python type of the flag's kind."""
+        """Return the flag's value, parsed according to the flag's type."""
         return read_value(FLAGS[name], self._texts[name])
 
 
@@ -71,7 +71,7 @@ _READERS: dict[Kind, Callable[[str], Any]] = {
 
 
 def read_value(flag: Flag, text: str) -> Any:
-    """The value of a flag's text; ValueError tells why it cannot be read, as Go's flags do."""
+    """Parse a flag's string. Raises ValueError with the message that Go's flag package gives."""
     try:
         return _READERS[flag.kind](text)
     except (NumberFault, DurationFault) as error:
@@ -79,7 +79,7 @@ def read_value(flag: Flag, text: str) -> Any:
 
 
 def _way_out(flag: Flag, text: str) -> str:
-    """What to write instead of a number with a unit, which Go's flags do not take."""
+    """Return a hint for an integer that was written with a unit, or "" for any other mistake."""
     found = _WITH_UNIT.fullmatch(text)
     if found is None or flag.kind not in (Kind.INT, Kind.UINT):
         return ""
@@ -90,7 +90,7 @@ def _way_out(flag: Flag, text: str) -> str:
 
 
 def find_flag(name: str) -> Flag | None:
-    """The flag with this name, its `experimental-` alias included."""
+    """Return the flag with this name or `experimental-` alias, or None."""
     if name.startswith("experimental-") and name.removeprefix("experimental-") in EXPERIMENTAL:
         name = name.removeprefix("experimental-")
     return FLAGS.get(name)

@@ -1,7 +1,8 @@
-"""Reading flag texts that Go has no rules of its own for: lists, URLs, how much history to keep.
+"""Parses the flag values that are specific to etcd: lists, URLs and the compaction retention.
 
-Numbers, booleans and durations are read by `petcd.go_text`, because existing unit files and scripts
-were written for a Go program. Every function raises ValueError with a reason for the user.
+`petcd.go_text` parses numbers, booleans and durations by Go's rules, because existing systemd units
+and scripts were written for a Go program. For an invalid value, the functions here raise ValueError
+with a message for the user.
 """
 
 import ipaddress
@@ -12,14 +13,14 @@ from petcd.go_text.units import SECOND, parse_duration
 
 
 def read_duration_s(text: str) -> float:
-    """A Go duration such as 1h30m or 250ms, in seconds; "0" needs no unit."""
+    """Parse a Go duration such as 1h30m or 250ms into seconds. "0" needs no unit."""
     return parse_duration(text) / SECOND
 
 
 def read_retention(mode: str, text: str) -> float:
-    """How much history stays: revisions in mode "revision", else seconds; 0 when nothing goes.
+    """Parse the retention: a revision count in "revision" mode, otherwise seconds.
 
-    A bare number means hours in mode "periodic".
+    In "periodic" mode, a number without a unit means hours. A result of 0 disables compaction.
     """
     try:
         number = parse_int(text or "0")
@@ -35,12 +36,12 @@ def read_retention(mode: str, text: str) -> float:
 
 
 def read_list(text: str) -> tuple[str, ...]:
-    """A comma-separated list; empty text is an empty list."""
+    """Parse a comma-separated list. An empty string gives an empty list."""
     return tuple(part.strip() for part in text.split(",")) if text else ()
 
 
 def read_urls(text: str) -> tuple[str, ...]:
-    """A comma-separated list of URLs: a known scheme, host and port, no path."""
+    """Parse a comma-separated list of URLs. Each needs a known scheme, a port, and no path."""
     return tuple(_checked_url(part) for part in read_list(text))
 
 
@@ -65,7 +66,7 @@ def _checked_url(text: str) -> str:
 
 
 def check_bindable(urls: tuple[str, ...]) -> None:
-    """Raise ValueError when a URL to listen on names a host instead of an address."""
+    """Raise ValueError if a listen URL has a host name, other than localhost, instead of an IP."""
     for url in urls:
         parts = urlsplit(url)
         host = parts.hostname or ""
@@ -78,5 +79,5 @@ def check_bindable(urls: tuple[str, ...]) -> None:
 
 
 def is_secure(url: str) -> bool:
-    """Whether a URL to listen on asks for TLS."""
+    """Whether a listen URL requires TLS."""
     return url.startswith(("https:", "unixs:"))

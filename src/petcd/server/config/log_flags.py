@@ -1,4 +1,4 @@
-"""The settings of `--enable-log-rotation`."""
+"""The settings for `--enable-log-rotation`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 from petcd.server.config.flag_texts import ConfigError, Settings
 
 STREAMS: Final = ("default", "stderr", "stdout", "systemd/journal")
-"""Places for the log that are no files."""
+"""The values of --log-outputs that are not file names."""
 MEGABYTE: Final = 1 << 20
 DEFAULT_MEGABYTES: Final = 100
 _KINDS: Final[dict[str, type[int]]] = {
@@ -21,7 +21,7 @@ _KINDS: Final[dict[str, type[int]]] = {
 
 
 class Rotation(NamedTuple):
-    """A file is full at `bytes_max`; 0 days and 0 backups are no limits."""
+    """Log rotation settings. A file is rotated at `bytes_max`. 0 days or backups means no limit."""
 
     bytes_max: int
     days_max: int
@@ -31,7 +31,7 @@ class Rotation(NamedTuple):
 
 
 def read_rotation(text: str) -> Rotation:
-    """The settings of `--log-rotation-config-json`. Raises ValueError with a reason."""
+    """Parse `--log-rotation-config-json`. Raises ValueError with a message for the user."""
     found = json.loads(text)
     if not isinstance(found, dict):
         raise ValueError('it must be an object, such as {"maxsize": 100}')
@@ -54,7 +54,7 @@ def read_rotation(text: str) -> Rotation:
 
 
 def log_rotation(settings: Settings) -> Rotation | None:
-    """None when files may grow. Raises ConfigError."""
+    """Return the rotation settings, or None if rotation is disabled. Raises ConfigError."""
     if not settings.value("enable-log-rotation"):
         return None
     if len([place for place in settings.value("log-outputs") if place not in STREAMS]) != 1:

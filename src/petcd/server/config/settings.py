@@ -1,10 +1,10 @@
-"""Configuration: flags, `ETCD_*` variables or one YAML file, checked as etcd checks them.
+"""Builds the `ServerConfig` from flags, `ETCD_*` variables or a YAML file, with etcd's checks.
 
-    --config-file (or ETCD_CONFIG_FILE) given:  the file alone counts
-    else:                                       flag > variable > default
+With --config-file (or ETCD_CONFIG_FILE), only the file and --take-over are read. Otherwise each
+setting comes from its flag, its variable or its default. Giving both a flag and its variable is an
+error, because one of them would be silently ignored.
 
-A flag and its variable together are refused, since one of them would be silently ignored.
-The outcome is a `ServerConfig`; every problem is a `ConfigError` of one line with an exit code.
+Every problem raises a `ConfigError` with a one-line message and an exit code.
 """
 
 from collections.abc import Mapping, Sequence
@@ -32,8 +32,7 @@ from petcd.transport.tls.contexts import TlsSettings
 
 @dataclass(frozen=True, slots=True)
 class ProxyConfig:
-    """Proxy mode: "off", "on" or "readonly", its times, and its TLS towards members' clients'
-    ports."""
+    """The v2 proxy settings. `mode` is "off", "on" or "readonly". `tls` is for dialing members."""
 
     mode: str
     failure_wait_ms: int
@@ -46,8 +45,10 @@ class ProxyConfig:
 
 @dataclass(frozen=True, slots=True)
 class PagesConfig:
-    """Which web pages may use plain mode: those from `origins`, and the member's own, which it
-    knows by its `hosts`."""
+    """Which web pages may call the plain HTTP API.
+
+    Allowed are pages from `origins`, and the member's own pages, recognized by a host in `hosts`.
+    """
 
     origins: tuple[str, ...]
     hosts: tuple[str, ...]
@@ -55,9 +56,11 @@ class PagesConfig:
 
 @dataclass(frozen=True, slots=True)
 class DiscoveryConfig:
-    """Where the first members of a cluster find each other: a URL of the v2 protocol, endpoints and
-    a token of the v3 protocol, or a DNS domain; all empty when they are given. `fallback` is
-    "proxy" or "exit"."""
+    """The cluster discovery settings.
+
+    Discovery uses a v2 URL, v3 endpoints with a token, or a DNS domain. All are empty if the
+    members are listed statically. `fallback` is "proxy" or "exit".
+    """
 
     url: str
     fallback: str
@@ -69,7 +72,7 @@ class DiscoveryConfig:
     dial_timeout_s: float
     request_timeout_s: float
     tls: TlsSettings
-    """Towards `endpoints`."""
+    """The TLS settings for connections to `endpoints`."""
     verify: bool
     secure: bool
     """Whether endpoints without a scheme are reached with TLS."""
@@ -79,7 +82,7 @@ class DiscoveryConfig:
 
 @dataclass(frozen=True, slots=True)
 class TracingConfig:
-    """Where traces go, what they say of this member, and how many calls are traced."""
+    """The tracing settings: the collector, the names that identify this member, and sampling."""
 
     address: str
     service_name: str
@@ -89,7 +92,7 @@ class TracingConfig:
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """What the server reads. Times are in the unit their name ends with."""
+    """The validated configuration of a server. The suffix of a time field is its unit."""
 
     name: str
     data_dir: str
@@ -98,11 +101,11 @@ class ServerConfig:
     heartbeat_ms: int
     election_ms: int
     raft_timeouts_s: tuple[float, float]
-    """For reading from a member, and for writing to it."""
+    """The read timeout and the write timeout of peer connections."""
     corrupt_check_time_s: float
     initial_corrupt_check: bool
     compact_hash_check_time_s: float
-    """0: the hashes of compactions are not compared."""
+    """The interval for comparing compaction hashes between members. 0 disables the check."""
     listen_peer_urls: tuple[str, ...]
     listen_client_urls: tuple[str, ...]
     listen_client_http_urls: tuple[str, ...]
@@ -163,13 +166,15 @@ class ServerConfig:
 
     @property
     def request_timeout_s(self) -> float:
-        """How long a request may wait: five seconds and two election timeouts, as in etcd."""
+        """The request timeout: five seconds plus two election timeouts, as in etcd."""
         return 5.0 + 2 * self.election_ms / 1000
 
     @property
     def features(self) -> dict[tuple[str, str], bool]:
-        """Which of etcd's features are on, by name and stage: what the member does, whatever it was
-        told."""
+        """The state of each etcd feature gate, keyed by (name, stage).
+
+        The states describe what the member actually does, regardless of the gates requested.
+        """
         is_on = {
             "CompactHashCheck": self.compact_hash_check_time_s > 0,
             "FastLeaseKeepAlive": True,
@@ -182,7 +187,7 @@ class ServerConfig:
 
 
 def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> ServerConfig:
-    """The configuration from all sources. Raises ConfigError."""
+    """Read and validate the configuration from all sources. Raises ConfigError."""
     settings, notes = parse_arguments(arguments)
     path = settings.text("config-file") or config_file_variable(environment)
     if path:
@@ -217,7 +222,7 @@ def _from_file(
 
 
 def build(settings: Settings, notes: list[str]) -> ServerConfig:
-    """The typed configuration from checked settings; applies the defaults that depend on others."""
+    """Build the typed configuration from validated settings, and fill in derived defaults."""
     value = settings.value
     return ServerConfig(
         name=settings.text("name"),
@@ -293,7 +298,7 @@ def _compact_hash_check_time_s(settings: Settings) -> float:
 
 
 def _initial_cluster(settings: Settings) -> str:
-    """As given, or this member alone."""
+    """Return --initial-cluster, which defaults to a cluster of only this member."""
     if "initial-cluster" in settings.given:
         return settings.text("initial-cluster")
     name, urls = settings.text("name"), settings.value("initial-advertise-peer-urls")
@@ -309,12 +314,12 @@ def _listen_urls(settings: Settings) -> dict[str, Any]:
 
 
 def _once_each(urls: tuple[str, ...]) -> tuple[str, ...]:
-    """A socket for each address, however often it is given."""
+    """Remove duplicate URLs, so that each address gets one socket."""
     return tuple(dict.fromkeys(urls))
 
 
 def _pages_config(settings: Settings) -> PagesConfig:
-    """Defaults of --cors and --host-whitelist, which let everybody in, do not count."""
+    """Build the page rules, ignoring the allow-all defaults of --cors and --host-whitelist."""
     urls = (*settings.value("listen-client-urls"), *settings.value("advertise-client-urls"))
     allowed = settings.value("host-whitelist") if "host-whitelist" in settings.given else ()
     return PagesConfig(
@@ -324,7 +329,7 @@ def _pages_config(settings: Settings) -> PagesConfig:
 
 
 def _client_tls(settings: Settings) -> TlsSettings:
-    """For the ports of clients and of metrics."""
+    """Return the TLS settings of the client and metrics listeners."""
     return TlsSettings(
         cert_file=settings.text("cert-file"),
         key_file=settings.text("key-file"),
@@ -339,7 +344,7 @@ def _client_tls(settings: Settings) -> TlsSettings:
 
 
 def _peer_tls(settings: Settings) -> TlsSettings:
-    """For the port of the other members."""
+    """Return the TLS settings of the peer listeners."""
     return TlsSettings(
         cert_file=settings.text("peer-cert-file"),
         key_file=settings.text("peer-key-file"),
@@ -356,7 +361,7 @@ def _peer_tls(settings: Settings) -> TlsSettings:
 
 
 def _peer_client_tls(settings: Settings) -> TlsSettings:
-    """For connections to the other members: the same certificate, unless there is one for that."""
+    """Return the TLS settings for dialing peers. --peer-client-cert-file is preferred if set."""
     own = "peer-client-" if settings.text("peer-client-cert-file") else "peer-"
     return replace(
         _peer_tls(settings),
@@ -366,8 +371,11 @@ def _peer_client_tls(settings: Settings) -> TlsSettings:
 
 
 def _proxy_tls(settings: Settings) -> TlsSettings:
-    """A proxy shows members what it shows clients, unless there is a certificate for that; old ones
-    have only the flags for peers."""
+    """Return the TLS settings with which a v2 proxy dials members.
+
+    The proxy presents --client-cert-file if set, otherwise --cert-file. The peer certificates are
+    the last resort, because old proxy configurations have only the peer flags.
+    """
     roles = ("client-", "", "peer-client-", "peer-")
     role = next((role for role in roles if settings.text(f"{role}cert-file")), "")
     return TlsSettings(
@@ -431,7 +439,7 @@ def _tracing_config(settings: Settings) -> TracingConfig | None:
 
 
 def default_config(data_dir: str, **changes: object) -> ServerConfig:
-    """A configuration with all defaults, for embedding and tests."""
+    """Return the default configuration with `changes` applied, for embedding and tests."""
     config = build(Settings(), [])
     values = {name: getattr(config, name) for name in ServerConfig.__slots__}
     return ServerConfig(**{**values, "data_dir": data_dir, **changes})

@@ -1,10 +1,12 @@
-"""Who logs in, and what proves it afterwards.
+"""Authentication: verifying passwords, and issuing and verifying tokens.
 
-logins            the parts together, as the services see them (`api.service_host.Logins`)
-password_checks   bcrypt beside the loop, and passwords that are known to be right
-turns             whose password is checked next
-crowds            many logins at once, beside the requests of others
-failures          how long somebody waits who gave wrong ones
-tokens            the kinds of tokens (--auth-token)
-jwt_tokens        signed ones
+    logins            the facade that the API services use (`api.service_host.Logins`)
+    password_checks   bcrypt in worker threads, and the cache of verified passwords
+    fair_queue        round-robin scheduling of password checks
+    batching          pacing of login bursts, so that other requests are not delayed
+    failures          backoff after failed logins
+    tokens            the token providers (--auth-token)
+    jwt_tokens        the JWT provider
+    jwt_keys          loading of the JWT keys
+    empty_passwords   the startup warning about users with an empty password
 """

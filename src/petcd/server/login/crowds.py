@@ -1,11 +1,11 @@
-"""Crowds that log in, so that the requests of others hardly wait for them.
+"""Paces a burst of logins, so that other requests are barely delayed.
 
-    password checked -> entry    the first at once; those that follow within 20 ms together, since a
-                                 sync for each of them would hold up the writes of others
-    applied -> answer            as many in a round of the loop as take 0.1 ms; then the sockets are
-                                 looked at again
+* Proposals: the first login is proposed immediately. Logins that follow within 20 ms are proposed
+  together, because one fsync per login would delay other writes.
+* Responses: each event loop iteration sends responses for at most 0.1 ms, and then lets the loop
+  poll its sockets.
 
-It does not know what a login is.
+This module only schedules callbacks, and knows nothing about logins.
 """
 
 from collections import deque
@@ -16,7 +16,7 @@ from petcd.server.loop_and_clocks import Loop
 from petcd.server.sliced_work import SlicedWork
 
 GATHERED_S: Final = 0.02
-# So many go on together; the others after a shorter pause.
+# The maximum batch size. Remaining proposals follow after a shorter pause.
 TOGETHER_MAX: Final = 32
 CROWDED_S: Final = 0.005
 ANSWERING_S: Final = 0.0001
@@ -25,7 +25,8 @@ Step = Callable[[], None]
 
 
 class Crowds:
-    """All methods belong to the loop's thread."""
+    """Batches login proposals and spreads out the responses. Use it on the event loop thread only.
+    """
 
     def __init__(self, loop: Loop, stopwatch_s: Callable[[], float]) -> None:
         self._loop = loop
@@ -36,13 +37,14 @@ class Crowds:
         self._answering = SlicedWork(loop, self._answer)
 
     def gather(self, propose: Step) -> None:
-        """Call it now, or soon with those of others."""
+        """Call `propose` immediately, or with the next batch if a batch was just proposed."""
         self._entries.append(propose)
         if not self._is_gathering:
             self._propose()
 
     def spread(self, answer: Step) -> None:
-        """Call it in the next round of the loop, or in a later one."""
+        """Call `answer` in the next event loop iteration, or in a later iteration during a burst.
+        """
         self._answers.append(answer)
         self._answering.start()
 

@@ -1,11 +1,11 @@
-"""What a wrong password costs: time, and only its sender's.
+"""Backoff after failed logins. Only the address that sent the wrong password is delayed.
 
-    the same user from the same address    0.1 s after the first failure, then twice as long each
-                                           time, up to 5 s
-    any user from the same address         likewise, from the 21st name on that is tried in vain:
-                                           one client with an old password holds up no others
+* A user at one address waits 0.1 s after the first failure. The delay doubles with each further
+  failure, up to 5 s.
+* The whole address backs off in the same way, starting with the 21st distinct user name that fails.
+  One client with an outdated password therefore does not delay other users at its address.
 
-Five minutes without another failure and all is forgotten.
+A failure count is reset after five minutes without a failure.
 """
 
 from collections import OrderedDict
@@ -13,33 +13,35 @@ from typing import Final
 
 FIRST_S: Final = 0.1
 LONGEST_S: Final = 5.0
-# An address may stand for many clients, and some of them may be wrongly configured.
+# Many clients can share an address, and some of them may be misconfigured.
 FREE_NAMES: Final = 20
 FORGOTTEN_S: Final = 300.0
 
-# An address and the user that was named, None for all of the address together.
+# (address, user name). A user name of None stands for the address as a whole.
 Who = tuple[str, str | None]
 
 
 class Failures:
-    """Counts them. There are no more at a time than passwords can be checked in five minutes."""
+    """Counts of failed logins. Their number is bounded by the checks that fit in five minutes."""
 
     def __init__(self) -> None:
-        self._counts: OrderedDict[Who, tuple[int, float]] = OrderedDict()  # by their last one
+        self._counts: OrderedDict[Who, tuple[int, float]] = OrderedDict()  # oldest failure first
 
     def __len__(self) -> int:
         return len(self._counts)
 
     def add(self, address: str, user: str, now_s: float) -> tuple[float, float]:
-        """A login failed. Returns the seconds for which this user of the address waits, and the
-        address as a whole."""
+        """Record a failed login. Returns the delays in seconds for the user and for the address."""
         self._forget(now_s)
         count = self._count((address, user), now_s)
         names = self._count((address, None), now_s) if count == 1 else 0
         return _wait_s(count), _wait_s(names - FREE_NAMES)
 
     def forgive(self, address: str, user: str) -> None:
-        """The user has logged in from there; the address as a whole has a guess right at most."""
+        """Reset the user's count after a successful login.
+
+        The address keeps its count, because the success may have been one lucky guess among many.
+        """
         self._counts.pop((address, user), None)
 
     def _count(self, who: Who, now_s: float) -> int:

@@ -1,7 +1,7 @@
-"""The keys of signed tokens, read once at the start; whatever is wrong with them is one line.
+"""Loads the JWT keys once at startup, and reports any problem as a one-line ConfigError.
 
-RS, PS, ES, EdDSA    a private key, a public key (or a certificate), or both of one pair
-HS                   the private key's file holds a secret, all of whose bytes count, as in etcd
+* RS, PS, ES and EdDSA take a private key, a public key (or a certificate), or a matching pair.
+* HS takes a shared secret from the private key file. As in etcd, every byte of the file counts.
 """
 
 import warnings
@@ -22,7 +22,7 @@ _PUBLIC: Final = pem.Encoding.DER, pem.PublicFormat.SubjectPublicKeyInfo
 
 @dataclass(frozen=True, slots=True)
 class JwtKeys:
-    """What PyJWT takes for the method. Without `private` no token can be signed."""
+    """A signing method and its keys in PyJWT's form. Without `private`, tokens cannot be signed."""
 
     method: str
     private: Any
@@ -30,7 +30,7 @@ class JwtKeys:
 
 
 def read_keys(config: JwtConfig) -> JwtKeys:
-    """Raises ConfigError."""
+    """Load and validate the keys that --auth-token names. Raises ConfigError."""
     private_file, public_file = config.private_key_file, config.public_key_file
     if config.sign_method.startswith("HS"):
         if not private_file:
@@ -80,8 +80,10 @@ def _der(public: Any) -> bytes:
 
 
 def _tried(keys: JwtKeys, path: str) -> JwtKeys:
-    """The keys, if they fit the method. Short ones are taken, as in etcd; the library would say
-    with each token that they are short."""
+    """Return the keys if they work with the signing method. Raises ConfigError otherwise.
+
+    Short keys are accepted, as in etcd, so PyJWT's warning about them is silenced.
+    """
     warnings.filterwarnings("ignore", message=r"The \w+ key is \d+ \w+ long")
     jws = PyJWS(algorithms=[keys.method])
     try:

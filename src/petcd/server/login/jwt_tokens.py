@@ -1,11 +1,12 @@
-"""Signed tokens (JWT): --auth-token jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m
+"""The JWT provider: --auth-token jwt,sign-method=RS256,priv-key=FILE,pub-key=FILE,ttl=10m
 
-    claims: username, revision (of users and roles when it was signed), exp
+The claims are `username`, `revision` (the auth revision at signing) and `exp`.
 
-No member has to remember them, and a program that has the private key can make them. With a public
-key alone a member verifies and cannot log anybody in. A token whose revision is older than that of
-users and roles is refused by the access rules, as in etcd. `jwt_keys` reads the files.
-Source: the behaviour of etcd 3.5 and 3.6.
+Members need not store JWTs, and any application with the private key can create them. A member that
+has only the public key verifies tokens but cannot log users in. As in etcd, the permission checks
+reject a token whose revision is older than the current auth revision.
+
+Source: the behavior of etcd 3.5 and 3.6.
 """
 
 import json
@@ -22,10 +23,10 @@ from petcd.auth.store import Login
 from petcd.server.login.jwt_keys import JwtKeys
 from petcd.wire.walking import text_bytes
 
-# Tokens that were verified before: what comes with every call is verified once.
+# The size of the cache of verified tokens. A client sends the same token with every request.
 KNOWN_MAX: Final = 10_000
 TOKEN_BYTES_MAX: Final = 8 << 10
-# What odd headers and claims lead to, in the library or here.
+# The exceptions that malformed headers and claims cause, in PyJWT or in this module.
 _ODD: Final = (
     *(PyJWTError, ValueError, TypeError, KeyError, AttributeError),
     *(OverflowError, RecursionError),
@@ -39,7 +40,7 @@ class _Verified(NamedTuple):
 
 
 class JwtKind:
-    """See `tokens.Tokens`. `wall_s` is the time since 1970, which the claims are in."""
+    """Issues and verifies JWTs. Implements `tokens.Tokens`. `wall_s` returns the Unix time."""
 
     def __init__(self, keys: JwtKeys, ttl_s: float, wall_s: Callable[[], float]) -> None:
         self._keys = keys
@@ -49,11 +50,11 @@ class JwtKind:
         self._known: OrderedDict[str, _Verified] = OrderedDict()
 
     def letters(self) -> str:
-        """See `Tokens`: the log needs none."""
+        """Return an empty string, because a JWT needs nothing in the Raft entry."""
         return ""
 
     def issue(self, user: str, login: Login) -> str:
-        """See `Tokens`."""
+        """Sign a token for the user. Raises LoginFailed if the member has no private key."""
         if self._keys.private is None:
             raise LoginFailed
         until_s = int(self._wall_s() + self._ttl_s)
@@ -61,7 +62,7 @@ class JwtKind:
         return self._jws.encode(json.dumps(claims).encode(), self._keys.private, self._keys.method)
 
     def identity(self, token: str) -> Identity:
-        """See `Tokens`."""
+        """Return the identity in a token that is currently valid. Raises InvalidToken otherwise."""
         found = self._known.get(token)
         if found is None:
             found = self._known[token] = self._verify(token)
@@ -83,11 +84,11 @@ class JwtKind:
 
 
 def _read(claims: dict[str, Any]) -> _Verified:
-    """Raises one of `_ODD`."""
+    """Validate and convert the claims. Raises an exception of `_MALFORMED` if they are invalid."""
     user, revision = claims["username"], _number(claims["revision"])
     if not isinstance(user, str) or revision < 0:
         raise ValueError
-    text_bytes(user)  # JSON can hold half a character
+    text_bytes(user)  # raises for an unpaired surrogate, which JSON allows
     starts = [_number(claims[name]) for name in ("iat", "nbf") if name in claims]
     until_s = _number(claims["exp"]) if "exp" in claims else math.inf
     return _Verified(Identity(user, int(revision)), max(starts, default=0.0), until_s)

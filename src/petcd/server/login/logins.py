@@ -1,4 +1,4 @@
-"""The services' side of logging in: passwords, entries in the log, and tokens."""
+"""The login facade for the API services: password checks, batching of proposals, and tokens."""
 
 from collections.abc import Callable
 
@@ -14,7 +14,7 @@ from petcd.server.loop_and_clocks import Environment
 
 
 class Logins:
-    """See `petcd.api.service_host.Logins`."""
+    """One member's implementation of `petcd.api.service_host.Logins`."""
 
     def __init__(
         self,
@@ -23,7 +23,7 @@ class Logins:
         config: AuthConfig,
         signed: Tokens | None = None,
     ) -> None:
-        """`signed`: see `signed_tokens`; without them tokens are simple."""
+        """`signed` is the JWT provider from `signed_tokens`, or None if JWTs are not used."""
         users = member.applier.users
         users.tokens.ttl_s = config.token_ttl_s
         self._checks = PasswordChecks(
@@ -38,31 +38,31 @@ class Logins:
         self._tokens: Tokens = signed or unsigned
 
     def check(self, login: PasswordLogin) -> None:
-        """See `petcd.api.service_host.Logins`."""
+        """Verify the login's password, and call `login.checked` with the result now or later."""
         self._checks.check(login)
 
     def letters(self) -> str:
-        """See `petcd.api.service_host.Logins`."""
+        """Return the random part of a new simple token, or an empty string for other providers."""
         return self._tokens.letters()
 
     def issue(self, user: str, login: Login) -> str:
-        """See `petcd.api.service_host.Logins`."""
+        """Return the token for an applied login entry. Raises LoginFailed if none can be issued."""
         return self._tokens.issue(user, login)
 
     def identity(self, token: str) -> Identity:
-        """See `petcd.api.service_host.Logins`."""
+        """Return the identity that a token proves. Raises InvalidToken."""
         return self._tokens.identity(token)
 
     def stop(self) -> None:
-        """Check no more passwords."""
+        """Stop starting password checks."""
         self._checks.stop()
 
 
 def signed_tokens(config: AuthConfig, wall_s: Callable[[], float]) -> Tokens | None:
-    """The kind that --auth-token jwt asks for; reads its keys. Raises ConfigError."""
+    """Load the keys and return the JWT provider, or None without JWTs. Raises ConfigError."""
     if config.jwt is None:
         return None
-    from petcd.server.login.jwt_keys import read_keys  # slow to import, and few sign their tokens
+    from petcd.server.login.jwt_keys import read_keys  # slow to import, and rarely needed
     from petcd.server.login.jwt_tokens import JwtKind
 
     return JwtKind(read_keys(config.jwt), config.jwt.ttl_s, wall_s)

@@ -1,13 +1,12 @@
-"""Passwords compared with their hashes: bcrypt, which takes some 60 ms, beside the loop.
+"""Verifies passwords. bcrypt takes about 60 ms, so it runs in worker threads.
 
-    a password that was right for this very hash   right at once, by a quick hash with a key of this
-                                                    process; not while wrong ones of the same user
-                                                    and address are waited for or paid for, or that
-                                                    would be a quick way to try many
-    any other                                      waits for its turn (`turns`), then for a worker
-    an unknown user, or one without password       the same, against a hash that fits nothing
+* A password that was already verified against the same stored hash is accepted immediately, from a
+  cache of digests keyed with a per-process secret. The shortcut is skipped while logins of the same
+  user and address are queued, running or backing off, because it would allow fast guessing.
+* Any other password waits in the fair queue (`fair_queue`) for a worker.
+* For an unknown user or a user without a password, a worker compares against a dummy hash.
 
-So an answer tells nobody, neither by its text nor by its time, which names there are.
+Neither the text nor the timing of a response therefore reveals which user names exist.
 """
 
 import hashlib
@@ -30,14 +29,14 @@ from petcd.server.loop_and_clocks import Loop, Worker
 from petcd.server.passwords import BYTES_MAX, matches
 from petcd.wire.walking import text_bytes
 
-# Users whose password is known to be right; some 200 bytes each.
+# The size of the cache of verified passwords. Each user takes about 200 bytes.
 KNOWN_MAX: Final = 100_000
-# Logins that need no worker are answered in such portions, so that the loop is not held up.
+# The maximum number of queued logins handled in one event loop iteration.
 AT_ONCE: Final = 16
 
 
 class PasswordChecks:
-    """All methods belong to the loop's thread. Each worker checks one password at a time."""
+    """Schedules password checks, one per worker at a time. Use it on the event loop thread only."""
 
     def __init__(
         self, *, users: AuthStore, loop: Loop, workers: Sequence[Worker], cost: int
@@ -49,15 +48,15 @@ class PasswordChecks:
         self._turns: Turns[PasswordLogin] = Turns()
         self._failures = Failures()
         self._key = secrets.token_bytes(32)
-        self._known: OrderedDict[str, bytes] = OrderedDict()  # by user
+        self._known: OrderedDict[str, bytes] = OrderedDict()  # user -> digest
         self._stopped = False
 
     def stop(self) -> None:
-        """Begin nothing more."""
+        """Stop starting checks."""
         self._stopped = True
 
     def check(self, login: PasswordLogin) -> None:
-        """`login.checked` is called with the outcome, now or later."""
+        """Verify the password, and call `login.checked` with the result now or later."""
         address = place_of(login.address)
         if self._turns.is_quiet(address, login.name) and self._is_known(login):
             login.checked(None, self._users.revision)
@@ -72,14 +71,14 @@ class PasswordChecks:
         return stored is not None and known == self._digest(stored, login.password)
 
     def _digest(self, stored: bytes, password: str) -> bytes:
-        """Changes with the stored hash, so that nothing is known of a new password."""
+        """Return the cache digest. It covers the stored hash, so a new password invalidates it."""
         secret = text_bytes(password)[:BYTES_MAX]
         return hashlib.blake2b(stored + b"\0" + secret, key=self._key, digest_size=32).digest()
 
-    # -- turns ----------------------------------------------------------------------------------
+    # -- scheduling --------------------------------------------------------------------------------
 
     def _go_on(self) -> None:
-        """Give workers what waits."""
+        """Hand queued logins to idle workers."""
         for _ in range(AT_ONCE):
             if self._stopped or not self._idle:
                 return
@@ -124,7 +123,7 @@ class PasswordChecks:
         future.add_done_callback(lambda future: self._loop.call_soon_threadsafe(done, future))
 
     def _nobodys_hash(self) -> bytes:
-        """A hash that fits no password and takes as long as others: the cost is that of root's."""
+        """Return a hash that nothing matches. It has the cost of root's hash, for equal timing."""
         return unmatchable_hash(bcrypt_cost(self._users.password_hash(ROOT) or b"") or self._cost)
 
     def _remember(self, user: str, digest: bytes) -> None:
@@ -149,7 +148,7 @@ class PasswordChecks:
 
 
 def place_of(address: str) -> str:
-    """`host:port` without the port; of IPv6 the network, since a client may have all of one."""
+    """Return the host of `host:port`; for IPv6, the /64 network, which one client may own."""
     host = address.rpartition(":")[0]
     if not host.startswith("["):
         return host

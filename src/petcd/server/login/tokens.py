@@ -1,7 +1,8 @@
-"""The kinds of tokens (--auth-token): what a client gets when it logs in, and whose it is later.
+"""Token providers (--auth-token), which issue a token at login and later map it to its user.
 
-simple    random letters that all members know from the log (`petcd.auth.simple_tokens`)
-jwt,...   signed: `jwt_tokens`
+    simple    random letters that every member learns from the Raft log (`petcd.auth.simple_tokens`)
+    jwt,...   signed tokens (`jwt_tokens`)
+    (empty)   no tokens
 """
 
 import string
@@ -14,23 +15,23 @@ from petcd.member import Member
 from petcd.server.loop_and_clocks import Environment
 
 _PAIRS: Final = [one + other for one in string.ascii_letters for other in string.ascii_letters]
-# 24 of 52 letters: 136 bits. etcd takes 16, some 91 bits.
+# 24 letters from an alphabet of 52 give 136 bits. etcd uses 16 letters, about 91 bits.
 PAIRS: Final = 12
 
 
 class Tokens(Protocol):
-    """One kind."""
+    """The interface of a token provider."""
 
     def letters(self) -> str:
-        """The random part that goes into the log for a new login; empty when none does."""
+        """Return the random string for a login's Raft entry, or "" if the provider needs none."""
         ...
 
     def issue(self, user: str, login: Login) -> str:
-        """The token of a user who has logged in. Raises LoginFailed when none can be made."""
+        """Return the token for an applied login entry. Raises LoginFailed if none can be issued."""
         ...
 
     def identity(self, token: str) -> Identity:
-        """Whose token this is. Raises InvalidToken."""
+        """Return the identity that a token proves. Raises InvalidToken."""
         ...
 
 
@@ -51,7 +52,7 @@ class NoTokens:
 
 
 class SimpleTokenKind:
-    """Those of one member."""
+    """The provider of simple tokens, backed by the member's auth store."""
 
     def __init__(self, environment: Environment, member: Member) -> None:
         self._users = member.applier.users
@@ -59,7 +60,7 @@ class SimpleTokenKind:
         self._randrange = environment.randrange
 
     def letters(self) -> str:
-        """See `Tokens`."""
+        """Return 24 random letters for a new token."""
         number = self._randrange(len(_PAIRS) ** PAIRS)
         pairs = []
         for _ in range(PAIRS):
@@ -68,11 +69,11 @@ class SimpleTokenKind:
         return "".join(pairs)
 
     def issue(self, user: str, login: Login) -> str:
-        """See `Tokens`."""
+        """Return the token that applying the login entry created."""
         return login.token
 
     def identity(self, token: str) -> Identity:
-        """See `Tokens`."""
+        """Return the token's user at the current auth revision. Raises InvalidToken."""
         user = self._users.tokens.user_of(token, self._now_s())
         if user is None:
             raise InvalidToken

@@ -1,15 +1,16 @@
-"""Whose password is checked next: the addresses take turns, and the users of each take turns.
+"""A fair queue of password checks: round-robin by address, then by user within an address.
 
-    address -> user -> logins in their order
+    address -> user -> logins in arrival order
 
-So whoever sends thousands of logins waits for them, and others wait for one of them at most. Of one
-user and address a single login is checked at a time: the next may have to wait for what it gives.
+A client that sends thousands of logins delays itself, and delays another client by at most one
+check. Only one login per user and address is checked at a time, because a failure delays the next
+login.
 """
 
 from collections import OrderedDict, deque
 from typing import Final, Generic, TypeVar
 
-# Logins that wait, of one address and of all. etcd has no bound.
+# The maximum numbers of queued logins, per address and in total. etcd has no limit.
 ADDRESS_MAX: Final = 10_000
 ALL_MAX: Final = 50_000
 
@@ -17,20 +18,23 @@ LoginT = TypeVar("LoginT")
 
 
 class _Address(Generic[LoginT]):
-    """`ready` has users with logins, in the order of their turns; `held` those whose logins have to
-    wait, even if there are none yet."""
+    """The queued logins of one address.
+
+    `ready` holds the users with queued logins, in round-robin order. `held` holds the users that
+    are being checked or are backing off, even if they have no queued login.
+    """
 
     __slots__ = ("count", "held", "holds", "ready")
 
     def __init__(self) -> None:
         self.ready: OrderedDict[str, deque[LoginT]] = OrderedDict()
         self.held: dict[str, deque[LoginT]] = {}
-        self.holds = 0  # while this is not 0, nobody from here has a turn
+        self.holds = 0  # while nonzero, no login from this address is dequeued
         self.count = 0
 
 
 class Turns(Generic[LoginT]):
-    """The logins that wait."""
+    """The queue of logins that wait for a password check."""
 
     def __init__(self) -> None:
         self._addresses: dict[str, _Address[LoginT]] = {}
@@ -41,12 +45,12 @@ class Turns(Generic[LoginT]):
         return self._count
 
     def is_quiet(self, address: str, user: str) -> bool:
-        """Whether no login of the user from there is waited for, checked or paid for."""
+        """Whether the user at this address has no login that is queued, running or backing off."""
         found = self._addresses.get(address)
         return found is None or not (user in found.held or user in found.ready)
 
     def add(self, address: str, user: str, login: LoginT) -> bool:
-        """Queue a login; False when there are too many."""
+        """Queue a login. Returns False if the queue is full."""
         place = self._addresses.get(address)
         if self._count >= ALL_MAX or (place is not None and place.count >= ADDRESS_MAX):
             return False
@@ -62,7 +66,7 @@ class Turns(Generic[LoginT]):
         return True
 
     def take(self) -> tuple[str, str, LoginT] | None:
-        """The next login with its address and user, who is held until `release`."""
+        """Dequeue the next (address, user, login), if any. The user is held until `release`."""
         if not self._ready:
             return None
         address, place = self._ready.popitem(last=False)
@@ -75,7 +79,7 @@ class Turns(Generic[LoginT]):
         return address, user, login
 
     def release(self, address: str, user: str) -> None:
-        """The user's next login from there may have its turn."""
+        """Allow the next login of this user and address to be dequeued."""
         place = self._addresses[address]
         logins = place.held.pop(user)
         if logins:
@@ -83,19 +87,19 @@ class Turns(Generic[LoginT]):
         self._settle(address, place)
 
     def hold_address(self, address: str) -> None:
-        """Nobody from there has a turn until `release_address`."""
+        """Dequeue no login from this address until `release_address` is called."""
         place = self._addresses[address]
         place.holds += 1
         self._settle(address, place)
 
     def release_address(self, address: str) -> None:
-        """The end of one `hold_address`."""
+        """Undo one call of `hold_address`."""
         place = self._addresses[address]
         place.holds -= 1
         self._settle(address, place)
 
     def _settle(self, address: str, place: _Address[LoginT]) -> None:
-        """The address has its place among those that are ready, or none."""
+        """Add the address to the round-robin order or remove it, and forget an idle address."""
         if place.ready and not place.holds:
             self._ready.setdefault(address, place)
         else:
