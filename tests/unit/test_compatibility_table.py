@@ -93,8 +93,8 @@ def flag_rows() -> list[str]:
 
 
 def flag_row(flag: Flag) -> str:
-    status = {Support.USED: "done", Support.NO_EFFECT: "partial", Support.REFUSED: "refused"}
-    effect = "changes nothing: " if flag.support is Support.NO_EFFECT and flag.note else ""
+    status = {Support.USED: "done", Support.NO_EFFECT: "ignored", Support.REFUSED: "refused"}
+    effect = "accepted and ignored: " if flag.support is Support.NO_EFFECT and flag.note else ""
     default = f"`{flag.default}`" if flag.default else ""
     cells = (f"`--{flag.name}`", default, status[flag.support], effect + flag.note)
     return "| " + " | ".join(cells) + " |"

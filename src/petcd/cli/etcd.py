@@ -34,8 +34,8 @@ from petcd.wire.codec import DecodeError
 # Startup shows its loading progress after reading this many rows.
 PROGRESS_ROWS = 100_000
 DAMAGE_ADVICE = (
-    "if most members run, replace this one: etcdctl member replace; otherwise restore a snapshot: "
-    "etcdctl snapshot restore"
+    "if the other members have a quorum, replace this member with `etcdctl member replace`; "
+    "otherwise restore a snapshot with `etcdctl snapshot restore`"
 )
 UNUSABLE = (ConfigError, StorageError, DataUnusable, DecodeError, OSError)
 # How long a removed member keeps running. etcd also waits one second.
@@ -203,7 +203,7 @@ def run(arguments: list[str]) -> int:
         sys.stderr.write(f"{error}\n" + (USAGE if error.exit_code == 2 else ""))
         return error.exit_code
     except (OSError, ValueError) as error:
-        sys.stderr.write(f"etcd: cannot log: {error}\n")
+        sys.stderr.write(f"etcd: cannot set up logging: {error}\n")
         return 1
     for note in config.notes:
         log.warn(note)

@@ -17,9 +17,10 @@ USAGE = """Usage:
   etcd --config-file
     Path to the server configuration file. Note that if a configuration file is provided, other \
 command line flags and environment variables will be ignored.
+    The only exception is --take-over.
 
-Every flag can also be set by a variable: ETCD_ and its name in capitals, with _ for -, such as
-ETCD_LISTEN_CLIENT_URLS for --listen-client-urls.
+Every flag can also be set with an environment variable: ETCD_ followed by the flag's name in upper
+case, with underscores for dashes. For example, ETCD_LISTEN_CLIENT_URLS sets --listen-client-urls.
 """
 
 
@@ -28,16 +29,16 @@ def flag_help() -> str:
     parts = []
     for title, flags in SECTIONS:
         parts.append(f"\n{title}:\n")
-        parts += [_one(flag) for flag in flags]
+        parts += [_flag_entry(flag) for flag in flags]
     return "".join(parts)
 
 
-def _one(flag: Flag) -> str:
+def _flag_entry(flag: Flag) -> str:
     note = ""
     if flag.support is Support.REFUSED:
-        note = f" (Not available: {flag.note}.)"
+        note = f" (Not supported: {flag.note}.)"
     elif flag.support is Support.NO_EFFECT:
-        note = f" (Accepted without effect: {flag.note}.)"
+        note = f" (Accepted and ignored: {flag.note}.)"
     elif flag.note:
-        note = f" ({flag.note}.)"
+        note = f" (Note: {flag.note}.)"
     return f"  --{flag.name} '{flag.default}'\n    {flag.help}{note}\n"

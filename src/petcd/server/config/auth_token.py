@@ -63,18 +63,20 @@ def _jwt_config(text: str) -> JwtConfig | None:
     if kind in ("simple", ""):
         return None
     if kind != "jwt":
-        raise ConfigError(f"--auth-token: unknown kind '{kind}': it is 'simple' or 'jwt,...'")
+        raise ConfigError(f"--auth-token: unknown token type '{kind}'; use 'simple' or 'jwt,...'")
     options: dict[str, str] = {}
     for pair in pairs:
         name, equals, value = pair.partition("=")
         if not equals or name in options:
             names = " ".join(f"{option}=..." for option in OPTIONS)
-            raise ConfigError(f"--auth-token: '{pair}' cannot be used; give {names}")
+            raise ConfigError(
+                f"--auth-token: malformed or repeated option '{pair}'; the options are {names}"
+            )
         options[name] = value
     method = options.get("sign-method", "")
     if method not in SIGN_METHODS:
         raise ConfigError(
-            f"--auth-token: sign-method '{method}' is none of " + " ".join(SIGN_METHODS)
+            f"--auth-token: unknown sign-method '{method}'; use one of " + " ".join(SIGN_METHODS)
         )
     return JwtConfig(
         sign_method=method,
@@ -92,5 +94,5 @@ def _ttl_s(text: str | None) -> float:
     except ValueError as error:
         raise ConfigError(f"--auth-token: ttl: {error}") from None
     if ttl_s <= 0:
-        raise ConfigError(f"--auth-token: ttl must be longer than 0 (set to {text})")
+        raise ConfigError(f"--auth-token: ttl must be greater than 0 (set to {text})")
     return ttl_s

@@ -23,7 +23,7 @@ _BOOLEANS = {
 _TRAILING_BLANKS = re.compile(r"[ \t]+$", re.MULTILINE)
 
 
-class _Words(yaml.SafeLoader):
+class _StringLoader(yaml.SafeLoader):
     """A YAML loader that reads every scalar except null as a string."""
 
     yaml_implicit_resolvers = {  # noqa: RUF012  (as the base class has it)
@@ -42,7 +42,7 @@ def read_file(path: str) -> tuple[Settings, list[str]]:
     settings, known = Settings(), set()
     for flag in FLAGS.values():
         for keys in _yaml_paths(flag):
-            value = _dig(document, keys)
+            value = _lookup(document, keys)
             known.add(keys)
             if value is None:
                 continue
@@ -63,7 +63,7 @@ def _document(path: str) -> dict[str, Any]:
     try:
         with open(path, "rb") as file:
             text = _TRAILING_BLANKS.sub("", decode(file.read()))  # YAML rejects trailing tabs
-        document = yaml.load(text, _Words)
+        document = yaml.load(text, _StringLoader)
     except OSError as error:
         raise ConfigError(f"open {path}: {(error.strerror or str(error)).lower()}") from None
     except (yaml.YAMLError, UnreadableText) as error:
@@ -71,7 +71,7 @@ def _document(path: str) -> dict[str, Any]:
     if document is None:
         return {}
     if not isinstance(document, dict):
-        raise ConfigError(f"{path}: expected keys and values at the top")
+        raise ConfigError(f"{path}: expected a mapping of flag names to values at the top level")
     return document
 
 
@@ -81,7 +81,7 @@ def _yaml_paths(flag: Flag) -> list[tuple[str, ...]]:
     return [*older, flag.yaml_path]
 
 
-def _dig(document: Mapping[str, Any], path: tuple[str, ...]) -> Any:
+def _lookup(document: Mapping[str, Any], path: tuple[str, ...]) -> Any:
     value: Any = document
     for key in path:
         if not isinstance(value, dict) or key not in value:
@@ -103,7 +103,7 @@ def _text(flag: Flag, value: Any) -> str:
     if isinstance(value, list):
         return ",".join(str(item) for item in value)
     if isinstance(value, dict):
-        raise ValueError(f"expected a value, not {json.dumps(value)}")
+        raise ValueError(f"expected a scalar or a list, not {json.dumps(value)}")
     text = str(value)
     if flag.kind is Kind.BOOL:
         return _BOOLEANS.get(text.lower(), text)

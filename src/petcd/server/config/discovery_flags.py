@@ -12,81 +12,94 @@ _SECURE = (*_CLIENT, "secure")
 
 DISCOVERY = (
     Flag(
-        "discovery", _TEXT, "", "URL of the v2 API under which the first members find each other."
+        "discovery",
+        _TEXT,
+        "",
+        "URL of the v2 discovery service through which the initial members find each other.",
     ),
     Flag(
         "discovery-fallback",
         _TEXT,
         "proxy",
-        "What to do when the cluster is full: become a 'proxy', or 'exit'.",
-        note="of --discovery and --discovery-endpoints",
+        "What to do if discovery finds the cluster already full: run as a 'proxy', or 'exit'.",
+        note="applies to --discovery and --discovery-endpoints",
     ),
-    Flag("discovery-proxy", _TEXT, "", "HTTP proxy in front of an http --discovery URL."),
-    Flag("discovery-srv", _TEXT, "", "DNS domain whose SRV records name the first members."),
-    Flag("discovery-srv-name", _TEXT, "", "Suffix of the services in these records."),
+    Flag("discovery-proxy", _TEXT, "", "HTTP proxy for reaching an http:// --discovery URL."),
+    Flag("discovery-srv", _TEXT, "", "DNS domain whose SRV records list the initial members."),
+    Flag(
+        "discovery-srv-name",
+        _TEXT,
+        "",
+        "Suffix of the SRV service names that --discovery-srv looks up.",
+    ),
     Flag(
         "discovery-token",
         _TEXT,
         "",
-        "Token of the cluster at --discovery-endpoints.",
+        "Token that identifies this cluster in the v3 discovery service.",
         yaml=(_CONFIG, "token"),
     ),
     Flag(
         "discovery-endpoints",
         Kind.LIST,
         "",
-        "Endpoints of the v3 API at which the first members find each other.",
+        "Comma-separated endpoints of the v3 discovery service through which the initial members "
+        "find each other.",
         yaml=(*_CLIENT, "endpoints"),
     ),
     Flag(
         "discovery-dial-timeout",
         Kind.DURATION,
         "2s",
-        "Time to connect to such an endpoint.",
+        "Timeout for connecting to the v3 discovery service.",
         yaml=(*_CLIENT, "dial-timeout"),
     ),
     Flag(
         "discovery-request-timeout",
         Kind.DURATION,
         "5s",
-        "Time for its answer.",
+        "Timeout of a request to the v3 discovery service.",
         yaml=(*_CLIENT, "request-timeout"),
     ),
     Flag(
         "discovery-keepalive-time",
         Kind.DURATION,
         "2s",
-        "Interval of pings to it.",
+        "Interval between keepalive pings to the v3 discovery service.",
         Support.NO_EFFECT,
-        "pings go out after 10 s of silence",
+        "petcd always pings after 10 s without traffic",
         (*_CLIENT, "keepalive-time"),
     ),
     Flag(
         "discovery-keepalive-timeout",
         Kind.DURATION,
         "6s",
-        "Wait for the answer to a ping.",
+        "Timeout of a keepalive ping to the v3 discovery service.",
         Support.NO_EFFECT,
-        "it is 10 s",
+        "petcd always uses a timeout of 10 s",
         (*_CLIENT, "keepalive-timeout"),
     ),
     Flag(
         "discovery-insecure-transport",
         Kind.BOOL,
         "true",
-        "Use no TLS towards it.",
-        note="without effect beside another of these flags, or on https:// endpoints",
+        "Connect to the v3 discovery service without TLS.",
+        note="TLS is still used for https:// endpoints, or if another discovery TLS flag is set",
         yaml=(*_SECURE, "insecure-transport"),
     ),
     *(
-        Flag(f"discovery-{name}", _TEXT, "", f"{what} towards it.", yaml=(*_SECURE, name))
-        for name, what in (("cert", "Certificate"), ("key", "Key"), ("cacert", "Authorities"))
+        Flag(f"discovery-{name}", _TEXT, "", text, yaml=(*_SECURE, name))
+        for name, text in (
+            ("cert", "Path to the client certificate for the v3 discovery service."),
+            ("key", "Path to the private key for --discovery-cert."),
+            ("cacert", "Path to the CA certificates for verifying the v3 discovery service."),
+        )
     ),
     Flag(
         "discovery-insecure-skip-tls-verify",
         Kind.BOOL,
         "false",
-        "Trust any certificate of it.",
+        "Do not verify the TLS certificate of the v3 discovery service.",
         yaml=(*_SECURE, "insecure-skip-tls-verify"),
     ),
     *(
@@ -94,11 +107,11 @@ DISCOVERY = (
             f"discovery-{name}",
             _TEXT,
             "",
-            f"{what} at it.",
+            f"{what} for the v3 discovery service.",
             yaml=(*_CLIENT, "auth", key),
         )
         for name, key, what in (
-            ("user", "username", "User, or USER:PASSWORD,"),
+            ("user", "username", "User name, or USER:PASSWORD,"),
             ("password", "password", "Password"),
         )
     ),

@@ -19,8 +19,7 @@ ALPHA, BETA = "ALPHA", "BETA"
 
 
 class Gate(NamedTuple):
-    """A feature gate. `flag` is the equivalent flag. If `flag` is empty, `note` gives the reason.
-    """
+    """A feature gate and its equivalent flag. If `flag` is empty, `note` gives the reason."""
 
     stage: str
     flag: str
@@ -29,12 +28,14 @@ class Gate(NamedTuple):
 
 GATES: Final = {
     "CompactHashCheck": Gate(ALPHA, "compact-hash-check-enabled"),
-    "FastLeaseKeepAlive": Gate(BETA, "", "renewals wait for no write"),
+    "FastLeaseKeepAlive": Gate(BETA, "", "petcd never makes a lease renewal wait for writes"),
     "InitialCorruptCheck": Gate(ALPHA, "initial-corrupt-check"),
     "LeaseCheckpoint": Gate(ALPHA, "enable-lease-checkpoint"),
     "LeaseCheckpointPersist": Gate(ALPHA, "enable-lease-checkpoint-persist"),
-    "PriorityRequest": Gate(ALPHA, "", "leases are always ended first"),
-    "SetMemberLocalAddr": Gate(ALPHA, "", "the system chooses the address"),
+    "PriorityRequest": Gate(ALPHA, "", "petcd always gives lease revocations priority"),
+    "SetMemberLocalAddr": Gate(
+        ALPHA, "", "petcd lets the operating system choose the source address"
+    ),
     "StopGRPCServiceOnDefrag": Gate(ALPHA, "stop-grpc-service-on-defrag"),
     "TxnModeWriteWithSharedBuffer": Gate(BETA, "txn-mode-write-with-shared-buffer"),
 }
@@ -58,7 +59,7 @@ def apply_gates(settings: Settings) -> list[str]:
             continue
         if gate.flag in settings.given:
             raise ConfigError(
-                f"--{gate.flag} and --{FLAG}={name} are the same: please use one of them"
+                f"--{gate.flag} and --{FLAG}={name} control the same feature; use only one of them"
             )
         if not gate.flag:
             notes.append(f"--{FLAG}={name} has no effect: {gate.note}")

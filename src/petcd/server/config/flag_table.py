@@ -16,84 +16,131 @@ manifests work unchanged. If a default differs intentionally, the note says so.
 
 from petcd.server.config.discovery_flags import DISCOVERY
 from petcd.server.config.flag import Flag, Kind, Support
+from petcd.server.config.monitoring_flags import MONITORING
+from petcd.server.config.security_flags import AUTH, SECURITY
 
 USED, NO_EFFECT, REFUSED = Support.USED, Support.NO_EFFECT, Support.REFUSED
-T, B, N, U, D, URLS, L = (
+T, B, N, U, D, URLS = (
     Kind.TEXT,
     Kind.BOOL,
     Kind.INT,
     Kind.UINT,
     Kind.DURATION,
     Kind.URLS,
-    Kind.LIST,
 )
-_OF_PROXIES = "for proxy mode: a member is no client of itself"
-_LMDB = "the store is LMDB, which has no such setting"
-_CLIENT_TLS = "client-transport-security"
-_PEER_TLS = "peer-transport-security"
+_LMDB = "petcd's database is LMDB, which has no such setting"
 
 MEMBER = (
     Flag("name", T, "default", "Human-readable name for this member."),
     Flag("data-dir", T, "", "Path to the data directory (default: <name>.etcd)."),
-    Flag("wal-dir", T, "", "Path to a directory of its own for the write-ahead log."),
+    Flag("wal-dir", T, "", "Path to a dedicated directory for the write-ahead log (WAL)."),
     Flag(
         "snapshot-count",
         U,
         "10000",
-        "Applied entries after which the log is cut and old segments are released.",
+        "Number of applied entries after which the Raft log is truncated and old WAL segments are "
+        "released.",
     ),
-    Flag("heartbeat-interval", U, "100", "Time of a heartbeat interval, in milliseconds."),
-    Flag("election-timeout", U, "1000", "Time for an election to time out, in milliseconds."),
+    Flag(
+        "heartbeat-interval", U, "100", "Interval between the leader's heartbeats, in milliseconds."
+    ),
+    Flag(
+        "election-timeout",
+        U,
+        "1000",
+        "Time without a heartbeat after which a follower starts an election, in milliseconds "
+        "(randomized between 1x and 2x).",
+    ),
     Flag(
         "initial-election-tick-advance",
         B,
         "true",
-        "Fast-forward the first election timeout at start.",
+        "Shorten the first election timeout at startup, so that a leader is elected sooner.",
     ),
     Flag(
         "listen-peer-urls",
         URLS,
         "http://localhost:2380",
-        "URLs to listen on for peers.",
-        note="unixs has TLS, too; etcd serves it without",
+        "Comma-separated URLs to listen on for peer traffic.",
+        note="petcd uses TLS on unixs:// URLs, but etcd does not",
     ),
     Flag(
         "listen-client-urls",
         URLS,
         "http://localhost:2379",
-        "URLs to listen on for clients.",
+        "Comma-separated URLs to listen on for client traffic.",
     ),
     Flag(
         "listen-client-http-urls",
         URLS,
         "",
-        "URLs for HTTP-only client traffic; takes HTTP off --listen-client-urls.",
+        "Comma-separated URLs to listen on for HTTP clients. If set, --listen-client-urls serves "
+        "only gRPC.",
     ),
     Flag(
         "max-snapshots",
         U,
         "5",
-        "Snapshot files to keep.",
+        "Maximum number of snapshot files to retain.",
         NO_EFFECT,
-        "the store itself is the snapshot",
+        "petcd uses the database as its snapshot and writes no snapshot files",
     ),
-    Flag("max-wals", U, "5", "Write-ahead log segments to keep (0: all)."),
-    Flag("memory-mlock", B, "false", "Keep the pages in memory.", NO_EFFECT, "needs privileges"),
+    Flag("max-wals", U, "5", "Maximum number of WAL segment files to retain (0: unlimited)."),
+    Flag(
+        "memory-mlock",
+        B,
+        "false",
+        "Lock the database pages in RAM.",
+        NO_EFFECT,
+        "petcd does not lock memory, which requires privileges",
+    ),
     Flag(
         "quota-backend-bytes",
         N,
         "0",
-        "Bytes in use at which writes are refused (0: 2 GiB, negative: no limit).",
+        "Database size in use, in bytes, at which the NOSPACE alarm is raised and writes are "
+        "rejected (0: 2 GiB, negative: unlimited).",
     ),
-    Flag("backend-bbolt-freelist-type", T, "map", "Kind of free list.", NO_EFFECT, _LMDB),
-    Flag("backend-batch-interval", D, "100ms", "Longest time before the store is committed."),
-    Flag("backend-batch-limit", N, "10000", "Most operations before the store is committed."),
-    Flag("max-txn-ops", U, "128", "Most operations in a transaction."),
-    Flag("max-request-bytes", U, "1572864", "Largest client request, in bytes."),
-    Flag("max-concurrent-streams", U, "4294967295", "Most streams a client opens at a time."),
-    Flag("grpc-keepalive-min-time", D, "5s", "Shortest interval at which a client may ping."),
-    Flag("grpc-keepalive-interval", D, "2h", "Interval of the server's pings (0: none)."),
-    Flag("grpc-keepalive-timeout", D, "20s", "Wait for the answer to such a ping."),
+    Flag("backend-bbolt-freelist-type", T, "map", "Type of the bbolt freelist.", NO_EFFECT, _LMDB),
+    Flag(
+        "backend-batch-interval",
+        D,
+        "100ms",
+        "Maximum time before applied writes are committed to the database.",
+    ),
+    Flag(
+        "backend-batch-limit",
+        N,
+        "10000",
+        "Maximum number of operations before applied writes are committed to the database.",
+    ),
+    Flag("max-txn-ops", U, "128", "Maximum number of operations in a transaction."),
+    Flag("max-request-bytes", U, "1572864", "Maximum size of a client request, in bytes."),
+    Flag(
+        "max-concurrent-streams",
+        U,
+        "4294967295",
+        "Maximum number of concurrent streams on one client connection.",
+    ),
+    Flag(
+        "grpc-keepalive-min-time",
+        D,
+        "5s",
+        "Minimum interval that a client must leave between keepalive pings.",
+    ),
+    Flag(
+        "grpc-keepalive-interval",
+        D,
+        "2h",
+        "Idle time after which the server sends a keepalive ping to a client (0: the default).",
+    ),
+    Flag(
+        "grpc-keepalive-timeout",
+        D,
+        "20s",
+        "Close a client connection if a keepalive ping gets no reply within this time (0: the "
+        "default).",
+    ),
     Flag(
         "socket-reuse-port",
         B,
@@ -107,20 +154,25 @@ MEMBER = (
         "false",
         "Set SO_REUSEADDR on listeners.",
         NO_EFFECT,
-        "always set",
+        "petcd always sets SO_REUSEADDR",
         yaml=("socket-options", "reuse-address"),
     ),
-    Flag("enable-grpc-gateway", B, "true", "Serve API 3 as JSON below /v3/."),
+    Flag("enable-grpc-gateway", B, "true", "Serve the v3 API as JSON over HTTP under /v3/."),
     Flag(
         "console",
         B,
         "true",
-        "Serve a page for people at /console; needs --enable-grpc-gateway.",
-        note="petcd's own; see console.md",
+        "Serve the web console at /console. Requires --enable-grpc-gateway.",
+        note="petcd only",
     ),
-    Flag("raft-read-timeout", D, "5s", "Read timeout of peer connections."),
-    Flag("raft-write-timeout", D, "5s", "Write timeout of peer connections."),
-    Flag("feature-gates", T, "", "Features to turn on or off: InitialCorruptCheck=true,..."),
+    Flag("raft-read-timeout", D, "5s", "Read timeout of peer connections (at least 5s)."),
+    Flag("raft-write-timeout", D, "5s", "Write timeout of peer connections (at least 5s)."),
+    Flag(
+        "feature-gates",
+        T,
+        "",
+        "Comma-separated features to enable or disable, such as InitialCorruptCheck=true.",
+    ),
 )
 
 CLUSTERING = (
@@ -128,300 +180,164 @@ CLUSTERING = (
         "initial-advertise-peer-urls",
         URLS,
         "http://localhost:2380",
-        "Peer URLs of this member that the others shall use.",
+        "Comma-separated URLs at which other members reach this member.",
     ),
     Flag(
         "initial-cluster",
         T,
         "default=http://localhost:2380",
-        "First members, as name=URL,name=URL; read only when the data directory is new.",
+        "Initial members for bootstrapping, as name=URL,name=URL. Read only if the data directory "
+        "is new.",
     ),
     Flag(
         "initial-cluster-state",
         T,
         "new",
-        "'new' to found a cluster, 'existing' to join one.",
+        "'new' to bootstrap a cluster, or 'existing' to join a running cluster.",
     ),
     Flag(
         "initial-cluster-token",
         T,
         "etcd-cluster",
-        "Text that tells apart clusters founded from the same URLs.",
+        "Bootstrap token that distinguishes clusters created with the same peer URLs.",
     ),
     Flag(
         "advertise-client-urls",
         URLS,
         "http://localhost:2379",
-        "Client URLs of this member that clients shall use.",
+        "Comma-separated URLs at which clients reach this member.",
     ),
     *DISCOVERY,
     Flag(
         "strict-reconfig-check",
         B,
         "true",
-        "Refuse membership changes that would lose the quorum.",
+        "Reject membership changes that would cause quorum loss.",
     ),
-    Flag("pre-vote", B, "true", "Ask before starting an election."),
+    Flag(
+        "pre-vote",
+        B,
+        "true",
+        "Run Raft's pre-vote phase before an election, so that a rejoining member does not "
+        "disrupt the leader.",
+    ),
     Flag(
         "auto-compaction-retention",
         T,
         "12h",
-        "History to keep: a duration (bare numbers are hours) or a number of revisions; 0: off.",
-        note="etcd's default is 0; history without bound fills the quota",
+        "Key history to retain: a duration in periodic mode (a bare number means hours), or a "
+        "number of revisions in revision mode. 0 disables automatic compaction.",
+        note="etcd's default is 0, which lets the history grow until it fills the quota",
     ),
-    Flag("auto-compaction-mode", T, "periodic", "'periodic' or 'revision'."),
-    Flag("max-learners", N, "1", "Most learners in the cluster; the same on every member."),
+    Flag(
+        "auto-compaction-mode",
+        T,
+        "periodic",
+        "How to interpret --auto-compaction-retention: 'periodic' for a duration, or 'revision' "
+        "for a number of revisions.",
+    ),
+    Flag(
+        "max-learners",
+        N,
+        "1",
+        "Maximum number of learners in the cluster. Set the same value on every member.",
+    ),
     Flag("enable-v2", B, "true", "Serve the v2 API.", USED, "etcd's default is false"),
     Flag(
         "v2-deprecation",
         T,
         "not-yet",
-        "Phase of the removal of v2.",
+        "Stage of the v2 API's deprecation.",
         NO_EFFECT,
-        "v2 is not removed here",
+        "petcd does not deprecate the v2 API",
     ),
-)
-
-SECURITY = (
-    Flag("cert-file", T, "", "Server certificate.", yaml=(_CLIENT_TLS, "cert-file")),
-    Flag("key-file", T, "", "Server key.", yaml=(_CLIENT_TLS, "key-file")),
-    Flag(
-        "client-cert-auth",
-        B,
-        "false",
-        "Demand client certificates.",
-        yaml=(_CLIENT_TLS, "client-cert-auth"),
-    ),
-    Flag(
-        "client-cert-file",
-        T,
-        "",
-        "Certificate that a proxy shows to members.",
-        note=_OF_PROXIES,
-        yaml=(_CLIENT_TLS, "client-cert-file"),
-    ),
-    Flag(
-        "client-key-file",
-        T,
-        "",
-        "Its key.",
-        note=_OF_PROXIES,
-        yaml=(_CLIENT_TLS, "client-key-file"),
-    ),
-    Flag("client-crl-file", T, "", "Client revocation list."),
-    Flag(
-        "client-cert-allowed-hostname",
-        T,
-        "",
-        "Host names allowed in client certificates.",
-        yaml=(_CLIENT_TLS, "allowed-hostname"),
-    ),
-    Flag(
-        "trusted-ca-file",
-        T,
-        "",
-        "Authorities trusted for clients.",
-        yaml=(_CLIENT_TLS, "trusted-ca-file"),
-    ),
-    Flag(
-        "auto-tls",
-        B,
-        "false",
-        "Make a certificate at start.",
-        yaml=(_CLIENT_TLS, "auto-tls"),
-    ),
-    Flag("peer-cert-file", T, "", "Peer certificate.", yaml=(_PEER_TLS, "cert-file")),
-    Flag("peer-key-file", T, "", "Peer key.", yaml=(_PEER_TLS, "key-file")),
-    Flag(
-        "peer-client-cert-auth",
-        B,
-        "false",
-        "Demand certificates of peers.",
-        yaml=(_PEER_TLS, "client-cert-auth"),
-    ),
-    Flag(
-        "peer-client-cert-file",
-        T,
-        "",
-        "Certificate used towards peers.",
-        yaml=(_PEER_TLS, "client-cert-file"),
-    ),
-    Flag(
-        "peer-client-key-file",
-        T,
-        "",
-        "Key used towards peers.",
-        yaml=(_PEER_TLS, "client-key-file"),
-    ),
-    Flag(
-        "peer-trusted-ca-file",
-        T,
-        "",
-        "Authorities trusted for peers.",
-        yaml=(_PEER_TLS, "trusted-ca-file"),
-    ),
-    Flag(
-        "peer-cert-allowed-cn",
-        T,
-        "",
-        "Common names allowed to peers.",
-        yaml=(_PEER_TLS, "allowed-cn"),
-    ),
-    Flag(
-        "peer-cert-allowed-hostname",
-        T,
-        "",
-        "Host names allowed to peers.",
-        yaml=(_PEER_TLS, "allowed-hostname"),
-    ),
-    Flag(
-        "peer-auto-tls",
-        B,
-        "false",
-        "Make a peer certificate at start.",
-        note="it encrypts only; not with flags that need an authority",
-        yaml=(_PEER_TLS, "auto-tls"),
-    ),
-    Flag(
-        "self-signed-cert-validity",
-        U,
-        "1",
-        "Years a made certificate lasts.",
-    ),
-    Flag("peer-crl-file", T, "", "Peer revocation list."),
-    Flag("cipher-suites", L, "", "Cipher suites allowed up to TLS 1.2, by Go's names."),
-    Flag("cors", L, "*", "Origins allowed to call over HTTP from a browser."),
-    Flag("host-whitelist", L, "*", "Host names accepted in HTTP requests without TLS."),
-    Flag("tls-min-version", T, "TLS1.2", "Oldest TLS version."),
-    Flag("tls-max-version", T, "", "Newest TLS version."),
-    Flag(
-        "peer-skip-client-san-verification",
-        B,
-        "false",
-        "Let peers connect from addresses that their certificates are not for.",
-        yaml=(_PEER_TLS, "skip-client-san-verification"),
-    ),
-)
-
-AUTH = (
-    Flag("auth-token", T, "simple", "Kind of token: 'simple' or 'jwt,...'."),
-    Flag("bcrypt-cost", U, "10", "Cost of hashing a password (4 to 31)."),
-    Flag("auth-token-ttl", U, "300", "Life of an unused simple token, in seconds."),
-)
-
-MONITORING = (
-    Flag(
-        "enable-pprof", B, "false", "Serve Go profiles.", NO_EFFECT, "there is no Go run time here"
-    ),
-    Flag(
-        "metrics",
-        T,
-        "basic",
-        "'basic', or 'extensive' for histograms of each call.",
-    ),
-    Flag(
-        "listen-metrics-urls",
-        URLS,
-        "",
-        "URLs that serve /metrics and health only.",
-    ),
-    Flag("logger", T, "zap", "Only 'zap' (structured lines) is known.", NO_EFFECT, "one logger"),
-    Flag("log-outputs", L, "default", "default, stdout, stderr or file paths."),
-    Flag("log-level", T, "info", "debug, info, warn, error, panic or fatal."),
-    Flag("log-format", T, "json", "'json' or 'console'."),
-    Flag(
-        "audit-log",
-        T,
-        "",
-        "File, or 'stdout', for a line of JSON for each call: who, which keys, outcome.",
-        note="petcd's own; see authentication.md",
-    ),
-    Flag("enable-log-rotation", B, "false", "Begin a new log file when one is full."),
-    Flag(
-        "log-rotation-config-json",
-        T,
-        '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
-        "When a log file is full (megabytes), how long (days) and how many old ones are kept.",
-    ),
-    Flag(
-        "warning-apply-duration",
-        D,
-        "100ms",
-        "Batches of writes, and reads, that take longer to serve are logged.",
-    ),
-    Flag(
-        "warning-unary-request-duration",
-        D,
-        "300ms",
-        "Calls that take longer are logged.",
-        USED,
-        "of writes; reads are reported by --warning-apply-duration",
-    ),
-    Flag("watch-progress-notify-interval", D, "10m", "Interval of progress notices to watchers."),
 )
 
 TUNING = (
-    Flag("corrupt-check-time", D, "0s", "Interval of corruption checks."),
-    Flag("compact-hash-check-time", D, "1m", "Interval of checks of compaction hashes."),
+    Flag(
+        "corrupt-check-time",
+        D,
+        "0s",
+        "Interval between periodic corruption checks, which compare the members' hashes (0: "
+        "disabled).",
+    ),
+    Flag(
+        "compact-hash-check-time",
+        D,
+        "1m",
+        "Interval between comparisons of the members' compaction hashes.",
+    ),
     Flag(
         "compaction-batch-limit",
         N,
         "1000",
-        "Revisions removed in one batch.",
+        "Maximum number of revisions deleted in one compaction batch.",
         NO_EFFECT,
-        "batches are bounded by time",
+        "petcd limits compaction batches by time",
     ),
     Flag(
         "compaction-sleep-interval",
         D,
         "10ms",
-        "Pause between two batches.",
+        "Pause between compaction batches.",
         NO_EFFECT,
-        "pauses follow the load",
+        "petcd adapts the pauses to the load",
     ),
     Flag(
         "bootstrap-defrag-threshold-megabytes",
         U,
         "0",
-        "Defragment at start when this much would be freed.",
+        "Defragment at startup if that would free at least this many megabytes.",
         NO_EFFECT,
-        "space is reused without it",
+        "petcd reuses free space without defragmentation",
     ),
     Flag(
         "downgrade-check-time",
         D,
         "5s",
-        "Interval of downgrade checks.",
+        "Interval between checks of a cluster downgrade's status.",
         NO_EFFECT,
-        "there is nothing to go down to",
+        "petcd has no older cluster version to downgrade to",
     ),
     Flag(
         "snapshot-catchup-entries",
         U,
         "5000",
-        "Entries kept in the log for slow followers after it is cut.",
+        "Number of Raft entries retained after log truncation, so that slow followers can catch "
+        "up without a snapshot.",
     ),
-    Flag("enable-lease-checkpoint", B, "false", "Record what is left of long leases in the log."),
+    Flag(
+        "enable-lease-checkpoint",
+        B,
+        "false",
+        "Replicate the remaining TTL of long leases periodically, so that a leader change does "
+        "not reset the TTL.",
+    ),
     Flag(
         "enable-lease-checkpoint-persist",
         B,
         "false",
-        "Keep what is left of long leases in the store.",
+        "Store lease checkpoints in the database.",
         NO_EFFECT,
-        "always kept when checkpoints are on",
+        "petcd always stores checkpoints if lease checkpointing is enabled",
     ),
     Flag(
         "initial-corrupt-check",
         B,
         "false",
-        "Check the data before serving.",
+        "Compare this member's data with its peers' before serving clients.",
     ),
-    Flag("compact-hash-check-enabled", B, "false", "Compare hashes at compactions."),
+    Flag(
+        "compact-hash-check-enabled",
+        B,
+        "false",
+        "Detect corruption by comparing the hashes that members compute during compaction.",
+    ),
     Flag(
         "txn-mode-write-with-shared-buffer",
         B,
         "true",
-        "Share the buffer of writing transactions.",
+        "Let write transactions use a shared buffer for their read-only checks.",
         NO_EFFECT,
         _LMDB,
     ),
@@ -429,56 +345,90 @@ TUNING = (
         "stop-grpc-service-on-defrag",
         B,
         "false",
-        "Stop serving while defragmenting.",
+        "Stop serving gRPC requests during defragmentation.",
         NO_EFFECT,
-        "defragmentation does not stop the service",
+        "petcd keeps serving during defragmentation",
     ),
     Flag(
         "enable-distributed-tracing",
         B,
         "false",
-        "Send traces of calls to a collector.",
+        "Export OpenTelemetry traces of requests.",
         USED,
-        "needs the package `opentelemetry-sdk`",
+        "requires the `opentelemetry-sdk` package",
     ),
-    Flag("distributed-tracing-address", T, "localhost:4317", "Collector of OTLP over gRPC."),
-    Flag("distributed-tracing-service-name", T, "etcd", "Name that traces have in common."),
-    Flag("distributed-tracing-instance-id", T, "", "What traces call this member."),
+    Flag(
+        "distributed-tracing-address",
+        T,
+        "localhost:4317",
+        "Address of the trace collector (OTLP over gRPC).",
+    ),
+    Flag(
+        "distributed-tracing-service-name",
+        T,
+        "etcd",
+        "Service name in traces. Use the same name on every member.",
+    ),
+    Flag(
+        "distributed-tracing-instance-id",
+        T,
+        "",
+        "Instance ID that identifies this member in traces.",
+    ),
     Flag(
         "distributed-tracing-sampling-rate",
         N,
         "0",
-        "How many of a million calls are traced, beside those of clients that trace themselves.",
+        "Number of requests to trace per million. Requests that the client has sampled are always "
+        "traced.",
     ),
-    Flag("enable-v2v3", T, "", "Serve v2 under a v3 prefix.", REFUSED, "v2 shares the store of v3"),
+    Flag(
+        "enable-v2v3",
+        T,
+        "",
+        "Emulate the v2 API under this v3 key prefix.",
+        REFUSED,
+        "petcd already stores v2 keys in the v3 store",
+    ),
 )
 
 PROXY = (
-    Flag("proxy", T, "off", "'off', 'readonly' or 'on': pass requests on to the cluster."),
-    Flag("proxy-failure-wait", U, "5000", "Time a failed endpoint is out, in milliseconds."),
+    Flag(
+        "proxy",
+        T,
+        "off",
+        "Run as a v2 proxy that forwards requests to the cluster: 'off', 'readonly' or 'on'.",
+    ),
+    Flag(
+        "proxy-failure-wait",
+        U,
+        "5000",
+        "Time for which a v2 proxy avoids a failed endpoint, in milliseconds.",
+    ),
     Flag(
         "proxy-refresh-interval",
         U,
         "30000",
-        "Interval at which the list of members is fetched anew, in milliseconds.",
+        "Interval at which a v2 proxy refreshes its member list, in milliseconds.",
     ),
     Flag(
         "proxy-dial-timeout",
         U,
         "1000",
-        "Time to connect to a member, in milliseconds (0: no limit).",
+        "Timeout for a v2 proxy to connect to a member, in milliseconds (0: none).",
     ),
     Flag(
         "proxy-write-timeout",
         U,
         "5000",
-        "Time until a member has taken a request, in milliseconds (0: no limit).",
+        "Timeout for a v2 proxy to send a request to a member, in milliseconds (0: none).",
     ),
     Flag(
         "proxy-read-timeout",
         U,
         "0",
-        "Longest silence in an answer, in milliseconds (0: no limit). It ends watches, too.",
+        "Maximum time that a v2 proxy waits for more response data, in milliseconds (0: no "
+        "limit). The timeout also closes idle watches.",
     ),
 )
 
@@ -487,9 +437,9 @@ UNSAFE = (
         "force-new-cluster",
         B,
         "false",
-        "Make this member the only one of a new cluster, keeping the data.",
+        "Keep the data and remove all other members, making this member a one-member cluster.",
     ),
-    Flag("unsafe-no-fsync", B, "false", "Do not sync the disk. A power cut loses data."),
+    Flag("unsafe-no-fsync", B, "false", "Disable fsync. A power failure can then lose data."),
 )
 
 OTHER = (
@@ -497,10 +447,17 @@ OTHER = (
         "take-over",
         B,
         "false",
-        "Go on with the data of a stopped member of etcd 3.4 or 3.5; it is kept beside.",
-        note="petcd's own; see migration.md",
+        "Convert a stopped etcd 3.4 or 3.5 member's data directory in place. The original is kept "
+        "in member.etcd.",
+        note="petcd only",
     ),
-    Flag("config-file", T, "", "Read everything from this YAML file; other flags are ignored."),
+    Flag(
+        "config-file",
+        T,
+        "",
+        "Path to a YAML configuration file. ETCD_* variables and all other flags are then "
+        "ignored, except --take-over.",
+    ),
     Flag("version", B, "false", "Print the version and exit."),
 )
 

@@ -41,7 +41,7 @@ class Settings:
         read_value(flag, text)
         choices = CHOICES.get(flag.name, (text,))
         if text not in choices:
-            raise ValueError("it is " + " or ".join(f"'{choice}'" for choice in choices))
+            raise ValueError("must be " + " or ".join(f"'{choice}'" for choice in choices))
         self._texts[flag.name] = text
         self.given.add(flag.name)
 
@@ -75,18 +75,18 @@ def read_value(flag: Flag, text: str) -> Any:
     try:
         return _READERS[flag.kind](text)
     except (NumberFault, DurationFault) as error:
-        raise ValueError(error.flag_reason + _way_out(flag, text)) from None
+        raise ValueError(error.flag_reason + _unit_hint(flag, text)) from None
 
 
-def _way_out(flag: Flag, text: str) -> str:
+def _unit_hint(flag: Flag, text: str) -> str:
     """Return a hint for an integer that was written with a unit, or "" for any other mistake."""
     found = _WITH_UNIT.fullmatch(text)
     if found is None or flag.kind not in (Kind.INT, Kind.UINT):
         return ""
     factor = _SIZES.get(found[2][0].upper()) if "bytes" in flag.name else None
     if factor is None:
-        return "; it takes a whole number without a unit"
-    return f"; it takes bytes: {int(found[1]) * factor}"
+        return "; expected an integer without a unit"
+    return f"; give the size in bytes: {int(found[1]) * factor}"
 
 
 def find_flag(name: str) -> Flag | None:

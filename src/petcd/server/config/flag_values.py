@@ -48,7 +48,7 @@ def read_urls(text: str) -> tuple[str, ...]:
 def _checked_url(text: str) -> str:
     scheme, separator, _ = text.partition("://")
     if not separator:
-        raise ValueError(f'parse "{text}": write it as http://HOST:PORT')
+        raise ValueError(f'parse "{text}": missing scheme; use the form http://HOST:PORT')
     if scheme in ("unix", "unixs"):
         return text
     if scheme not in ("http", "https"):

@@ -34,7 +34,7 @@ def read_rotation(text: str) -> Rotation:
     """Parse `--log-rotation-config-json`. Raises ValueError with a message for the user."""
     found = json.loads(text)
     if not isinstance(found, dict):
-        raise ValueError('it must be an object, such as {"maxsize": 100}')
+        raise ValueError('expected a JSON object, such as {"maxsize": 100}')
     values: dict[str, Any] = {name.lower(): value for name, value in found.items()}
     for name, kind in _KINDS.items():
         if values.get(name) is None:

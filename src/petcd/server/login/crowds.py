@@ -25,8 +25,7 @@ Step = Callable[[], None]
 
 
 class Crowds:
-    """Batches login proposals and spreads out the responses. Use it on the event loop thread only.
-    """
+    """Batches login proposals and paces the responses. Use it on the event loop thread only."""
 
     def __init__(self, loop: Loop, stopwatch_s: Callable[[], float]) -> None:
         self._loop = loop
@@ -43,8 +42,7 @@ class Crowds:
             self._propose()
 
     def spread(self, answer: Step) -> None:
-        """Call `answer` in the next event loop iteration, or in a later iteration during a burst.
-        """
+        """Call `answer` in the next event loop iteration, or later during a burst."""
         self._answers.append(answer)
         self._answering.start()
 

@@ -16,7 +16,7 @@ from jwt import PyJWS, PyJWTError
 from petcd.server.config.auth_token import JwtConfig
 from petcd.server.config.flag_texts import ConfigError
 
-_FAULTS: Final = (PyJWTError, ValueError, TypeError, UnsupportedAlgorithm, AttributeError)
+_KEY_ERRORS: Final = (PyJWTError, ValueError, TypeError, UnsupportedAlgorithm, AttributeError)
 _PUBLIC: Final = pem.Encoding.DER, pem.PublicFormat.SubjectPublicKeyInfo
 
 
@@ -34,17 +34,17 @@ def read_keys(config: JwtConfig) -> JwtKeys:
     private_file, public_file = config.private_key_file, config.public_key_file
     if config.sign_method.startswith("HS"):
         if not private_file:
-            raise ConfigError("--auth-token: this sign-method needs a secret: give priv-key=FILE")
+            raise ConfigError("--auth-token: this sign-method requires a secret; set priv-key=FILE")
         secret = _read(private_file)
-        return _tried(JwtKeys(config.sign_method, secret, secret), private_file)
+        return _validated(JwtKeys(config.sign_method, secret, secret), private_file)
     if not private_file and not public_file:
-        raise ConfigError("--auth-token: give priv-key=FILE, or pub-key=FILE to verify only")
+        raise ConfigError("--auth-token: no key; set priv-key=FILE, or pub-key=FILE to only verify")
     private = _load_private(private_file) if private_file else None
     own = None if private is None else private.public_key()
     public = _load_public(public_file) if public_file else own
     if own is not None and _der(own) != _der(public):
-        raise ConfigError(f"--auth-token: {private_file} and {public_file} are keys of two pairs")
-    return _tried(JwtKeys(config.sign_method, private, public), private_file or public_file)
+        raise ConfigError(f"--auth-token: {private_file} and {public_file} are not a key pair")
+    return _validated(JwtKeys(config.sign_method, private, public), private_file or public_file)
 
 
 def _read(path: str) -> bytes:
@@ -60,9 +60,9 @@ def _load_private(path: str) -> Any:
     data = _read(path)
     try:
         return pem.load_pem_private_key(data, None)
-    except _FAULTS as error:
-        why = "it has a password" if isinstance(error, TypeError) else "it is none in PEM format"
-        raise ConfigError(f"--auth-token: no private key can be read from {path}: {why}") from None
+    except _KEY_ERRORS as error:
+        why = "the key is encrypted" if isinstance(error, TypeError) else "not a PEM private key"
+        raise ConfigError(f"--auth-token: cannot read a private key from {path}: {why}") from None
 
 
 def _load_public(path: str) -> Any:
@@ -71,15 +71,15 @@ def _load_public(path: str) -> Any:
         if b"-----BEGIN CERTIFICATE" in data:
             return x509.load_pem_x509_certificate(data).public_key()
         return pem.load_pem_public_key(data)
-    except _FAULTS:
-        raise ConfigError(f"--auth-token: {path} holds no public key in PEM format") from None
+    except _KEY_ERRORS:
+        raise ConfigError(f"--auth-token: {path} contains no PEM public key") from None
 
 
 def _der(public: Any) -> bytes:
     return bytes(public.public_bytes(*_PUBLIC))
 
 
-def _tried(keys: JwtKeys, path: str) -> JwtKeys:
+def _validated(keys: JwtKeys, path: str) -> JwtKeys:
     """Return the keys if they work with the signing method. Raises ConfigError otherwise.
 
     Short keys are accepted, as in etcd, so PyJWT's warning about them is silenced.
@@ -91,7 +91,7 @@ def _tried(keys: JwtKeys, path: str) -> JwtKeys:
             jws.encode(b"{}", keys.private, keys.method)
         else:
             jws.get_algorithm_by_name(keys.method).prepare_key(keys.public)
-    except _FAULTS:
+    except _KEY_ERRORS:
         raise ConfigError(
             f"--auth-token: the key in {path} cannot be used with sign-method {keys.method}"
         ) from None

@@ -1,8 +1,8 @@
 """Token providers (--auth-token), which issue a token at login and later map it to its user.
 
-    simple    random letters that every member learns from the Raft log (`petcd.auth.simple_tokens`)
-    jwt,...   signed tokens (`jwt_tokens`)
-    (empty)   no tokens
+simple    random letters that every member learns from the Raft log (`petcd.auth.simple_tokens`)
+jwt,...   signed tokens (`jwt_tokens`)
+(empty)   no tokens
 """
 
 import string

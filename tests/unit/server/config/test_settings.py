@@ -128,7 +128,7 @@ def test_flags_of_old_scripts_are_accepted_with_a_note():
         ),
         (
             ["--initial-cluster-state", "old"],
-            "invalid value \"old\" for flag -initial-cluster-state: it is 'new' or 'existing'",
+            "invalid value \"old\" for flag -initial-cluster-state: must be 'new' or 'existing'",
             2,
         ),
         (
@@ -146,7 +146,7 @@ def test_mistakes_are_told_as_etcd_tells_them(arguments, text, code):
 
 
 def test_a_setting_that_must_not_be_ignored_stops_the_start():
-    assert "v2 shares the store of v3" in refused("--enable-v2v3=/v2")
+    assert "already stores v2 keys in the v3 store" in refused("--enable-v2v3=/v2")
     assert load("--auth-token", "simple").name == "default"
 
 
@@ -303,7 +303,7 @@ def test_a_configuration_file_need_not_say_what_to_advertise(tmp_path):
 
 def test_a_variable_out_of_its_choices_is_refused():
     assert refused(ETCD_PROXY="maybe") == (
-        "invalid value \"maybe\" for ETCD_PROXY: it is 'off' or 'readonly' or 'on'"
+        "invalid value \"maybe\" for ETCD_PROXY: must be 'off' or 'readonly' or 'on'"
     )
 
 
@@ -367,9 +367,9 @@ def test_settings_that_only_tls_reads_do_not_stop_a_start_without_it(tmp_path):
 @pytest.mark.parametrize(
     ("flag", "text", "way_out"),
     [
-        ("quota-backend-bytes", "2G", "it takes bytes: 2147483648"),
-        ("max-request-bytes", "10 MiB", "it takes bytes: 10485760"),
-        ("heartbeat-interval", "100ms", "it takes a whole number without a unit"),
+        ("quota-backend-bytes", "2G", "give the size in bytes: 2147483648"),
+        ("max-request-bytes", "10 MiB", "give the size in bytes: 10485760"),
+        ("heartbeat-interval", "100ms", "expected an integer without a unit"),
     ],
 )
 def test_a_number_with_a_unit_is_told_what_to_write(flag, text, way_out):
@@ -382,13 +382,13 @@ def test_a_number_with_a_unit_is_told_what_to_write(flag, text, way_out):
 @pytest.mark.parametrize(
     ("text", "complaint"),
     [
-        ("signed", "unknown kind 'signed'"),
-        ("jwt", "sign-method '' is none of RS256"),
-        ("jwt,sign-method=none", "sign-method 'none' is none of"),
-        ("jwt,sign-method=RS256,priv-key", "'priv-key' cannot be used"),
-        ("jwt,ttl=1m,ttl=2m", "'ttl=2m' cannot be used"),
+        ("signed", "unknown token type 'signed'"),
+        ("jwt", "unknown sign-method ''; use one of RS256"),
+        ("jwt,sign-method=none", "unknown sign-method 'none'"),
+        ("jwt,sign-method=RS256,priv-key", "malformed or repeated option 'priv-key'"),
+        ("jwt,ttl=1m,ttl=2m", "repeated option 'ttl=2m'"),
         ("jwt,sign-method=RS256,ttl=5", "ttl: "),
-        ("jwt,sign-method=RS256,ttl=-5s", "ttl must be longer than 0"),
+        ("jwt,sign-method=RS256,ttl=-5s", "ttl must be greater than 0"),
     ],
 )
 def test_a_kind_of_token_that_cannot_be_used_is_refused(text, complaint):
@@ -428,7 +428,7 @@ def test_unknown_feature_gates_are_refused(gates, text):
 
 def test_a_gate_and_its_flag_together_are_refused():
     both = refused("--feature-gates=LeaseCheckpoint=true", "--enable-lease-checkpoint=false")
-    assert "please use one of them" in both
+    assert "use only one of them" in both
 
 
 def test_what_is_told_of_features_is_what_the_member_does():

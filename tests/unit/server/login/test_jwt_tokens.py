@@ -135,16 +135,16 @@ def test_any_token_is_somebodys_or_invalid(files):
 @pytest.mark.parametrize(
     ("method", "private", "public", "text"),
     [
-        ("RS256", "", "", "give priv-key=FILE, or pub-key=FILE to verify only"),
-        ("HS256", "", "rsa.pub", "give priv-key=FILE"),
+        ("RS256", "", "", "set priv-key=FILE, or pub-key=FILE to only verify"),
+        ("HS256", "", "rsa.pub", "set priv-key=FILE"),
         ("RS256", "missing", "", "missing: no such file or directory"),
-        ("RS256", "secret", "", "secret: it is none in PEM format"),
-        ("RS256", "locked", "", "locked: it has a password"),
-        ("RS256", "", "secret", "secret holds no public key"),
+        ("RS256", "secret", "", "secret: not a PEM private key"),
+        ("RS256", "locked", "", "locked: the key is encrypted"),
+        ("RS256", "", "secret", "secret contains no PEM public key"),
         ("RS256", "EdDSA", "", "EdDSA cannot be used with sign-method RS256"),
         ("ES256", "ES384", "", "ES384 cannot be used with sign-method ES256"),
         ("ES256", "", "ES384.pub", "ES384.pub cannot be used with sign-method ES256"),
-        ("EdDSA", "EdDSA", "other.pub", "are keys of two pairs"),
+        ("EdDSA", "EdDSA", "other.pub", "are not a key pair"),
     ],
 )
 def test_what_is_wrong_with_keys_is_one_line_that_names_the_file(
