@@ -91,14 +91,14 @@ class GrantedTree:
                 node = grandparent
                 continue
             if node.side != side:
-                self._lift(node)
+                self._rotate_up(node)
                 node, parent = parent, node
             parent.is_red, grandparent.is_red = False, True
-            self._lift(parent)
+            self._rotate_up(parent)
         assert self._root is not None
         self._root.is_red = False
 
-    def _lift(self, node: _Node) -> None:
+    def _rotate_up(self, node: _Node) -> None:
         """Rotate a node into its parent's position."""
         parent = node.above
         assert parent is not None

@@ -33,7 +33,7 @@ from petcd.wire.codec import DecodeError
 
 # Startup shows its loading progress after reading this many rows.
 PROGRESS_ROWS = 100_000
-DAMAGE_ADVICE = (
+CORRUPTION_ADVICE = (
     "if the other members have a quorum, replace this member with `etcdctl member replace`; "
     "otherwise restore a snapshot with `etcdctl snapshot restore`"
 )
@@ -70,20 +70,20 @@ def banner(config: ServerConfig, kind: str) -> str:
     """
     urls = ", ".join(config.listen_client_urls)
     address = config.listen_client_urls[0].removeprefix("http://")
-    door, tls = os.environ.get(DOOR, ""), needed_for_tls(config)
+    prefix, tls = os.environ.get(DOOR, ""), example_tls_flags(config)
     return (
         f"\n  petcd {PETCD_VERSION} (etcd {ETCD_VERSION}) is ready\n"
         f"    {kind:<10}{config.name}\n"
         f"    data      {os.path.abspath(config.data_dir)}\n"
         f"    clients   {urls}\n"
         f"    modules   {modules_text()}\n"
-        f"    try       {door}etcdctl --endpoints {address}{tls} put hello world\n"
+        f"    try       {prefix}etcdctl --endpoints {address}{tls} put hello world\n"
         f"              curl{tls} {config.listen_client_urls[0]}/health\n"
         "    stop      Ctrl-C\n\n"
     )
 
 
-def needed_for_tls(config: ServerConfig) -> str:
+def example_tls_flags(config: ServerConfig) -> str:
     """Return the TLS flags for the example commands, which are the same for etcdctl and curl.
 
     The server does not know the client's file names, so the flags use placeholders.
@@ -97,7 +97,7 @@ def needed_for_tls(config: ServerConfig) -> str:
     return f" --cacert {trusted}" + (" --cert CERT --key KEY" if asks_clients else "")
 
 
-def person_watches() -> bool:
+def is_interactive() -> bool:
     """Whether stderr is an interactive terminal.
 
     A container's terminal does not count, because log collectors read it and expect only log lines.
@@ -130,7 +130,7 @@ class Member:
         if self._has_audit_log:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
-        await self._server.start(loading_progress(person_watches()))
+        await self._server.start(loading_progress(is_interactive()))
         assert self._server.engine is not None
         self._server.engine.report_empty_passwords()
         self._server.removed.add_done_callback(self._end)
@@ -160,7 +160,7 @@ def serve_member_or_proxy(config: ServerConfig, log: Logger) -> None:
     """Run a member or a proxy until a signal stops it. Startup errors propagate to the caller."""
 
     def show(kind: str) -> None:
-        if person_watches():
+        if is_interactive():
             sys.stderr.write(banner(config, kind))
 
     if not is_proxy(config):
@@ -212,7 +212,7 @@ def run(arguments: list[str]) -> int:
     except MemberRemoved:
         return 0  # the server has logged the removal, and a supervisor should not restart it
     except (WalDamaged, WalNotFound, BackendDamaged) as error:
-        log.fatal("cannot start", error=str(error), advice=DAMAGE_ADVICE)
+        log.fatal("cannot start", error=str(error), advice=CORRUPTION_ADVICE)
         return 1
     except (*UNUSABLE, MemoryError) as error:
         log.fatal("cannot start", error=reason(error))

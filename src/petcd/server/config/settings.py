@@ -308,12 +308,12 @@ def _initial_cluster(settings: Settings) -> str:
 def _listen_urls(settings: Settings) -> dict[str, Any]:
     names = ("listen-peer-urls", "listen-client-urls", "listen-client-http-urls")
     return {
-        name.replace("-", "_"): _once_each(settings.value(name))
+        name.replace("-", "_"): _deduplicated(settings.value(name))
         for name in (*names, "listen-metrics-urls")
     }
 
 
-def _once_each(urls: tuple[str, ...]) -> tuple[str, ...]:
+def _deduplicated(urls: tuple[str, ...]) -> tuple[str, ...]:
     """Remove duplicate URLs, so that each address gets one socket."""
     return tuple(dict.fromkeys(urls))
 

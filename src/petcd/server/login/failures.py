@@ -15,47 +15,47 @@ FIRST_S: Final = 0.1
 LONGEST_S: Final = 5.0
 # Many clients can share an address, and some of them may be misconfigured.
 FREE_NAMES: Final = 20
-FORGOTTEN_S: Final = 300.0
+RESET_AFTER_S: Final = 300.0
 
 # (address, user name). A user name of None stands for the address as a whole.
-Who = tuple[str, str | None]
+_Key = tuple[str, str | None]
 
 
 class Failures:
     """Counts of failed logins. Their number is bounded by the checks that fit in five minutes."""
 
     def __init__(self) -> None:
-        self._counts: OrderedDict[Who, tuple[int, float]] = OrderedDict()  # oldest failure first
+        self._counts: OrderedDict[_Key, tuple[int, float]] = OrderedDict()  # oldest failure first
 
     def __len__(self) -> int:
         return len(self._counts)
 
     def add(self, address: str, user: str, now_s: float) -> tuple[float, float]:
         """Record a failed login. Returns the delays in seconds for the user and for the address."""
-        self._forget(now_s)
+        self._expire(now_s)
         count = self._count((address, user), now_s)
         names = self._count((address, None), now_s) if count == 1 else 0
         return _wait_s(count), _wait_s(names - FREE_NAMES)
 
-    def forgive(self, address: str, user: str) -> None:
+    def reset(self, address: str, user: str) -> None:
         """Reset the user's count after a successful login.
 
         The address keeps its count, because the success may have been one lucky guess among many.
         """
         self._counts.pop((address, user), None)
 
-    def _count(self, who: Who, now_s: float) -> int:
-        count = self._counts.get(who, (0, 0.0))[0] + 1
-        self._counts[who] = count, now_s
-        self._counts.move_to_end(who)
+    def _count(self, key: _Key, now_s: float) -> int:
+        count = self._counts.get(key, (0, 0.0))[0] + 1
+        self._counts[key] = count, now_s
+        self._counts.move_to_end(key)
         return count
 
-    def _forget(self, now_s: float) -> None:
+    def _expire(self, now_s: float) -> None:
         while self._counts:
-            who, (_, last_s) = next(iter(self._counts.items()))
-            if now_s - last_s < FORGOTTEN_S:
+            key, (_, last_s) = next(iter(self._counts.items()))
+            if now_s - last_s < RESET_AFTER_S:
                 return
-            del self._counts[who]
+            del self._counts[key]
 
 
 def _wait_s(count: int) -> float:

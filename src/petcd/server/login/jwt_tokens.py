@@ -24,10 +24,10 @@ from petcd.server.login.jwt_keys import JwtKeys
 from petcd.wire.walking import text_bytes
 
 # The size of the cache of verified tokens. A client sends the same token with every request.
-KNOWN_MAX: Final = 10_000
+VERIFIED_MAX: Final = 10_000
 TOKEN_BYTES_MAX: Final = 8 << 10
 # The exceptions that malformed headers and claims cause, in PyJWT or in this module.
-_ODD: Final = (
+_MALFORMED: Final = (
     *(PyJWTError, ValueError, TypeError, KeyError, AttributeError),
     *(OverflowError, RecursionError),
 )
@@ -39,7 +39,7 @@ class _Verified(NamedTuple):
     until_s: float
 
 
-class JwtKind:
+class JwtProvider:
     """Issues and verifies JWTs. Implements `tokens.Tokens`. `wall_s` returns the Unix time."""
 
     def __init__(self, keys: JwtKeys, ttl_s: float, wall_s: Callable[[], float]) -> None:
@@ -47,7 +47,7 @@ class JwtKind:
         self._ttl_s = ttl_s
         self._wall_s = wall_s
         self._jws = PyJWS(algorithms=[keys.method])
-        self._known: OrderedDict[str, _Verified] = OrderedDict()
+        self._verified: OrderedDict[str, _Verified] = OrderedDict()
 
     def letters(self) -> str:
         """Return an empty string, because a JWT needs nothing in the Raft entry."""
@@ -63,13 +63,13 @@ class JwtKind:
 
     def identity(self, token: str) -> Identity:
         """Return the identity in a token that is currently valid. Raises InvalidToken otherwise."""
-        found = self._known.get(token)
+        found = self._verified.get(token)
         if found is None:
-            found = self._known[token] = self._verify(token)
-            if len(self._known) > KNOWN_MAX:
-                self._known.popitem(last=False)
+            found = self._verified[token] = self._verify(token)
+            if len(self._verified) > VERIFIED_MAX:
+                self._verified.popitem(last=False)
         if not found.from_s <= self._wall_s() < found.until_s:
-            del self._known[token]
+            del self._verified[token]
             raise InvalidToken
         return found.identity
 
@@ -79,7 +79,7 @@ class JwtKind:
         try:
             payload = self._jws.decode(token, self._keys.public, algorithms=[self._keys.method])
             return _read(json.loads(payload))
-        except _ODD:
+        except _MALFORMED:
             raise InvalidToken from None
 
 

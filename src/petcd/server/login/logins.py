@@ -7,9 +7,9 @@ from petcd.auth import Identity
 from petcd.auth.store import Login
 from petcd.member import Member
 from petcd.server.config.auth_token import AuthConfig
-from petcd.server.login.crowds import Crowds
+from petcd.server.login.batching import LoginBatcher
 from petcd.server.login.password_checks import PasswordChecks
-from petcd.server.login.tokens import NoTokens, SimpleTokenKind, Tokens
+from petcd.server.login.tokens import NoTokens, SimpleTokenProvider, Tokens
 from petcd.server.loop_and_clocks import Environment
 
 
@@ -32,9 +32,9 @@ class Logins:
             workers=environment.password_workers,
             cost=config.bcrypt_cost,
         )
-        crowds = Crowds(environment.loop, environment.stopwatch_s)
-        self.gather, self.spread = crowds.gather, crowds.spread
-        unsigned = SimpleTokenKind(environment, member) if config.issues_tokens else NoTokens()
+        batcher = LoginBatcher(environment.loop, environment.stopwatch_s)
+        self.gather, self.spread = batcher.gather, batcher.spread
+        unsigned = SimpleTokenProvider(environment, member) if config.issues_tokens else NoTokens()
         self._tokens: Tokens = signed or unsigned
 
     def check(self, login: PasswordLogin) -> None:
@@ -63,6 +63,6 @@ def signed_tokens(config: AuthConfig, wall_s: Callable[[], float]) -> Tokens | N
     if config.jwt is None:
         return None
     from petcd.server.login.jwt_keys import read_keys  # slow to import, and rarely needed
-    from petcd.server.login.jwt_tokens import JwtKind
+    from petcd.server.login.jwt_tokens import JwtProvider
 
-    return JwtKind(read_keys(config.jwt), config.jwt.ttl_s, wall_s)
+    return JwtProvider(read_keys(config.jwt), config.jwt.ttl_s, wall_s)

@@ -24,15 +24,15 @@ from petcd.auth.password_hashes import bcrypt_cost, unmatchable_hash
 from petcd.auth.store import ROOT
 from petcd.member.errors import TooManyRequests
 from petcd.server.login.failures import Failures
-from petcd.server.login.turns import Turns
+from petcd.server.login.fair_queue import FairQueue
 from petcd.server.loop_and_clocks import Loop, Worker
 from petcd.server.passwords import BYTES_MAX, matches
 from petcd.wire.walking import text_bytes
 
 # The size of the cache of verified passwords. Each user takes about 200 bytes.
-KNOWN_MAX: Final = 100_000
+VERIFIED_MAX: Final = 100_000
 # The maximum number of queued logins handled in one event loop iteration.
-AT_ONCE: Final = 16
+DISPATCH_MAX: Final = 16
 
 
 class PasswordChecks:
@@ -45,10 +45,10 @@ class PasswordChecks:
         self._loop = loop
         self._idle = list(workers)
         self._cost = cost
-        self._turns: Turns[PasswordLogin] = Turns()
+        self._queue: FairQueue[PasswordLogin] = FairQueue()
         self._failures = Failures()
         self._key = secrets.token_bytes(32)
-        self._known: OrderedDict[str, bytes] = OrderedDict()  # user -> digest
+        self._verified: OrderedDict[str, bytes] = OrderedDict()  # user -> digest
         self._stopped = False
 
     def stop(self) -> None:
@@ -57,18 +57,18 @@ class PasswordChecks:
 
     def check(self, login: PasswordLogin) -> None:
         """Verify the password, and call `login.checked` with the result now or later."""
-        address = place_of(login.address)
-        if self._turns.is_quiet(address, login.name) and self._is_known(login):
+        address = client_host(login.address)
+        if self._queue.is_idle(address, login.name) and self._is_verified(login):
             login.checked(None, self._users.revision)
-        elif not self._turns.add(address, login.name, login):
+        elif not self._queue.add(address, login.name, login):
             login.checked(TooManyRequests(), 0)
         else:
-            self._go_on()
+            self._dispatch()
 
-    def _is_known(self, login: PasswordLogin) -> bool:
-        known = self._known.get(login.name)
+    def _is_verified(self, login: PasswordLogin) -> bool:
+        verified = self._verified.get(login.name)
         stored = self._users.password_hash(login.name)
-        return stored is not None and known == self._digest(stored, login.password)
+        return stored is not None and verified == self._digest(stored, login.password)
 
     def _digest(self, stored: bytes, password: str) -> bytes:
         """Return the cache digest. It covers the stored hash, so a new password invalidates it."""
@@ -77,25 +77,25 @@ class PasswordChecks:
 
     # -- scheduling --------------------------------------------------------------------------------
 
-    def _go_on(self) -> None:
+    def _dispatch(self) -> None:
         """Hand queued logins to idle workers."""
-        for _ in range(AT_ONCE):
+        for _ in range(DISPATCH_MAX):
             if self._stopped or not self._idle:
                 return
-            turn = self._turns.take()
-            if turn is None:
+            queued = self._queue.take()
+            if queued is None:
                 return
-            self._begin(*turn)
-        self._loop.call_soon(self._go_on)
+            self._begin(*queued)
+        self._loop.call_soon(self._dispatch)
 
     def _begin(self, address: str, user: str, login: PasswordLogin) -> None:
         if login.has_ended:
-            self._turns.release(address, user)
+            self._queue.release(address, user)
         elif not self._users.enabled:
-            self._turns.release(address, user)
+            self._queue.release(address, user)
             login.checked(NotEnabled(), 0)
-        elif self._is_known(login):
-            self._turns.release(address, user)
+        elif self._is_verified(login):
+            self._queue.release(address, user)
             login.checked(None, self._users.revision)
         else:
             self._compare(address, user, login)
@@ -104,50 +104,50 @@ class PasswordChecks:
         stored, revision = self._users.password_hash(user), self._users.revision
         if stored is not None and bcrypt_cost(stored) is None:
             stored = None
-        against = stored or self._nobodys_hash()
+        against = stored or self._dummy_hash()
         worker = self._idle.pop()
 
         def done(future: "Future[bool]") -> None:
             self._idle.append(worker)
             if future.result() and stored is not None:
                 self._remember(user, self._digest(stored, login.password))
-                self._failures.forgive(address, user)
-                self._turns.release(address, user)
+                self._failures.reset(address, user)
+                self._queue.release(address, user)
                 login.checked(None, revision)
             else:
-                self._punish(address, user)
+                self._back_off(address, user)
                 login.checked(LoginFailed(), 0)
-            self._go_on()
+            self._dispatch()
 
         future = worker.submit(matches, login.password, against)
         future.add_done_callback(lambda future: self._loop.call_soon_threadsafe(done, future))
 
-    def _nobodys_hash(self) -> bytes:
+    def _dummy_hash(self) -> bytes:
         """Return a hash that nothing matches. It has the cost of root's hash, for equal timing."""
         return unmatchable_hash(bcrypt_cost(self._users.password_hash(ROOT) or b"") or self._cost)
 
     def _remember(self, user: str, digest: bytes) -> None:
-        self._known[user] = digest
-        self._known.move_to_end(user)
-        if len(self._known) > KNOWN_MAX:
-            self._known.popitem(last=False)
+        self._verified[user] = digest
+        self._verified.move_to_end(user)
+        if len(self._verified) > VERIFIED_MAX:
+            self._verified.popitem(last=False)
 
-    def _punish(self, address: str, user: str) -> None:
+    def _back_off(self, address: str, user: str) -> None:
         user_s, address_s = self._failures.add(address, user, self._loop.time())
-        self._later(user_s, lambda: self._turns.release(address, user))
+        self._later(user_s, lambda: self._queue.release(address, user))
         if address_s:
-            self._turns.hold_address(address)
-            self._later(address_s, lambda: self._turns.release_address(address))
+            self._queue.hold_address(address)
+            self._later(address_s, lambda: self._queue.release_address(address))
 
     def _later(self, delay_s: float, release: Callable[[], None]) -> None:
         def due() -> None:
             release()
-            self._go_on()
+            self._dispatch()
 
         self._loop.call_later(delay_s, due)
 
 
-def place_of(address: str) -> str:
+def client_host(address: str) -> str:
     """Return the host of `host:port`; for IPv6, the /64 network, which one client may own."""
     host = address.rpartition(":")[0]
     if not host.startswith("["):

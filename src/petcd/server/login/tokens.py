@@ -51,7 +51,7 @@ class NoTokens:
         raise InvalidToken
 
 
-class SimpleTokenKind:
+class SimpleTokenProvider:
     """The provider of simple tokens, backed by the member's auth store."""
 
     def __init__(self, environment: Environment, member: Member) -> None:

@@ -15,7 +15,7 @@ from petcd.auth.store import Login
 from petcd.server.config.auth_token import SIGN_METHODS, JwtConfig
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.login.jwt_keys import read_keys
-from petcd.server.login.jwt_tokens import JwtKind
+from petcd.server.login.jwt_tokens import JwtProvider
 
 NOW_S = 1_800_000_000.0
 CURVES = {"ES256": ec.SECP256R1(), "ES384": ec.SECP384R1(), "ES512": ec.SECP521R1()}
@@ -49,7 +49,7 @@ def files(tmp_path_factory):
 
 def kind(files, method, private="", public="", wall_s=lambda: NOW_S):
     names = [str(files / name) if name else "" for name in (private, public)]
-    return JwtKind(read_keys(JwtConfig(method, *names, 300.0)), 300.0, wall_s)
+    return JwtProvider(read_keys(JwtConfig(method, *names, 300.0)), 300.0, wall_s)
 
 
 def key_name(method):

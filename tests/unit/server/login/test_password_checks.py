@@ -7,7 +7,7 @@ import pytest
 
 from petcd.auth import AuthStore
 from petcd.auth.errors import LoginFailed
-from petcd.server.login.password_checks import PasswordChecks, place_of
+from petcd.server.login.password_checks import PasswordChecks, client_host
 from petcd.server.passwords import hash_at
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.auth import (
@@ -173,4 +173,4 @@ def test_a_crowd_with_one_password_has_it_compared_once(rig):
     ],
 )
 def test_an_ipv6_network_is_one_place(address, place):
-    assert place_of(address) == place
+    assert client_host(address) == place

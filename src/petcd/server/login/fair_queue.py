@@ -33,7 +33,7 @@ class _Address(Generic[LoginT]):
         self.count = 0
 
 
-class Turns(Generic[LoginT]):
+class FairQueue(Generic[LoginT]):
     """The queue of logins that wait for a password check."""
 
     def __init__(self) -> None:
@@ -44,65 +44,65 @@ class Turns(Generic[LoginT]):
     def __len__(self) -> int:
         return self._count
 
-    def is_quiet(self, address: str, user: str) -> bool:
+    def is_idle(self, address: str, user: str) -> bool:
         """Whether the user at this address has no login that is queued, running or backing off."""
         found = self._addresses.get(address)
         return found is None or not (user in found.held or user in found.ready)
 
     def add(self, address: str, user: str, login: LoginT) -> bool:
         """Queue a login. Returns False if the queue is full."""
-        place = self._addresses.get(address)
-        if self._count >= ALL_MAX or (place is not None and place.count >= ADDRESS_MAX):
+        state = self._addresses.get(address)
+        if self._count >= ALL_MAX or (state is not None and state.count >= ADDRESS_MAX):
             return False
-        if place is None:
-            place = self._addresses[address] = _Address()
-        if user in place.held:
-            place.held[user].append(login)
+        if state is None:
+            state = self._addresses[address] = _Address()
+        if user in state.held:
+            state.held[user].append(login)
         else:
-            place.ready.setdefault(user, deque()).append(login)
-        place.count += 1
+            state.ready.setdefault(user, deque()).append(login)
+        state.count += 1
         self._count += 1
-        self._settle(address, place)
+        self._update_order(address, state)
         return True
 
     def take(self) -> tuple[str, str, LoginT] | None:
         """Dequeue the next (address, user, login), if any. The user is held until `release`."""
         if not self._ready:
             return None
-        address, place = self._ready.popitem(last=False)
-        user, logins = place.ready.popitem(last=False)
+        address, state = self._ready.popitem(last=False)
+        user, logins = state.ready.popitem(last=False)
         login = logins.popleft()
-        place.held[user] = logins
-        place.count -= 1
+        state.held[user] = logins
+        state.count -= 1
         self._count -= 1
-        self._settle(address, place)
+        self._update_order(address, state)
         return address, user, login
 
     def release(self, address: str, user: str) -> None:
         """Allow the next login of this user and address to be dequeued."""
-        place = self._addresses[address]
-        logins = place.held.pop(user)
+        state = self._addresses[address]
+        logins = state.held.pop(user)
         if logins:
-            place.ready[user] = logins
-        self._settle(address, place)
+            state.ready[user] = logins
+        self._update_order(address, state)
 
     def hold_address(self, address: str) -> None:
         """Dequeue no login from this address until `release_address` is called."""
-        place = self._addresses[address]
-        place.holds += 1
-        self._settle(address, place)
+        state = self._addresses[address]
+        state.holds += 1
+        self._update_order(address, state)
 
     def release_address(self, address: str) -> None:
         """Undo one call of `hold_address`."""
-        place = self._addresses[address]
-        place.holds -= 1
-        self._settle(address, place)
+        state = self._addresses[address]
+        state.holds -= 1
+        self._update_order(address, state)
 
-    def _settle(self, address: str, place: _Address[LoginT]) -> None:
+    def _update_order(self, address: str, state: _Address[LoginT]) -> None:
         """Add the address to the round-robin order or remove it, and forget an idle address."""
-        if place.ready and not place.holds:
-            self._ready.setdefault(address, place)
+        if state.ready and not state.holds:
+            self._ready.setdefault(address, state)
         else:
             self._ready.pop(address, None)
-            if not (place.ready or place.held or place.holds):
+            if not (state.ready or state.held or state.holds):
                 del self._addresses[address]

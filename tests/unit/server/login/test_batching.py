@@ -2,7 +2,12 @@
 
 import pytest
 
-from petcd.server.login.crowds import ANSWERING_S, GATHERED_S, TOGETHER_MAX, Crowds
+from petcd.server.login.batching import (
+    BATCH_INTERVAL_S,
+    BATCH_SIZE_MAX,
+    RESPONSE_SLICE_S,
+    LoginBatcher,
+)
 from tests.support.peer_fakes import FakeClock
 
 
@@ -11,14 +16,14 @@ class Rig:
 
     def __init__(self) -> None:
         self.loop, self.seen, self.worked_s = FakeClock(), [], 0.0
-        self.crowds = Crowds(self.loop, lambda: self.worked_s)
+        self.batcher = LoginBatcher(self.loop, lambda: self.worked_s)
 
     def propose(self, number: int) -> None:
-        self.crowds.gather(lambda: self.seen.append((round(self.loop.now - 100.0, 3), number)))
+        self.batcher.gather(lambda: self.seen.append((round(self.loop.now - 100.0, 3), number)))
 
     def answer(self, name: str) -> None:
         self.seen.append(name)
-        self.worked_s += ANSWERING_S * 0.34
+        self.worked_s += RESPONSE_SLICE_S * 0.34
 
 
 @pytest.fixture
@@ -29,28 +34,28 @@ def rig() -> Rig:
 def test_the_first_login_waits_for_nobody_and_the_next_ones_go_together(rig: Rig) -> None:
     for number in range(3):
         rig.propose(number)
-    rig.loop.pass_by(GATHERED_S / 2)
+    rig.loop.pass_by(BATCH_INTERVAL_S / 2)
     rig.propose(3)
     rig.loop.pass_by(1.0)
     rig.propose(4)
-    assert rig.seen == [(0.0, 0), *((GATHERED_S, number) for number in (1, 2, 3)), (1.01, 4)]
+    assert rig.seen == [(0.0, 0), *((BATCH_INTERVAL_S, number) for number in (1, 2, 3)), (1.01, 4)]
 
 
 def test_a_large_crowd_goes_in_groups_and_nobody_is_left_behind(rig: Rig) -> None:
-    for number in range(2 * TOGETHER_MAX + 2):
+    for number in range(2 * BATCH_SIZE_MAX + 2):
         rig.propose(number)
     rig.loop.pass_by(1.0)
-    assert [number for _, number in rig.seen] == list(range(2 * TOGETHER_MAX + 2))
+    assert [number for _, number in rig.seen] == list(range(2 * BATCH_SIZE_MAX + 2))
     times = [time_s for time_s, _ in rig.seen]
-    assert max(map(times.count, times)) == TOGETHER_MAX
+    assert max(map(times.count, times)) == BATCH_SIZE_MAX
 
 
 def test_between_the_answers_to_a_crowd_others_have_their_turn(rig: Rig) -> None:
     for name in "abcdefg":
-        rig.crowds.spread(lambda name=name: rig.answer(name))
+        rig.batcher.spread(lambda name=name: rig.answer(name))
     rig.loop.call_soon(rig.seen.append, "other")
     rig.loop.pass_by(0.0)
     assert rig.seen == ["a", "b", "c", "other", "d", "e", "f", "g"]
-    rig.crowds.spread(lambda: rig.answer("later"))
+    rig.batcher.spread(lambda: rig.answer("later"))
     rig.loop.pass_by(0.0)
     assert rig.seen[-1] == "later"
