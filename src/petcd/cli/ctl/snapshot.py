@@ -283,7 +283,7 @@ RESTORE_FLAGS = (
         "skip-hash-check",
         BOOL,
         False,
-        "do not verify the SHA-256; required for a copy of member/snap/db",
+        "skip the SHA-256 check (needed for a db copy)",
     ),
     Flag("bump-revision", UINT, 0, "go on so many revisions later than the snapshot"),
     Flag("mark-compacted", BOOL, False, "end watches from before; with --bump-revision"),
