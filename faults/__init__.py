@@ -1,20 +1,25 @@
-"""Clusters of real processes under faults: `./dev faults` and `./dev cluster`.
+"""Fault injection on clusters of real processes: `./dev faults` and `./dev cluster`.
 
 ```
-  workload ---- client ports ----> member m1 ... m3     processes of petcd, or of the real etcd
+  workload ---- client ports ----> member m1 ... m3     petcd or etcd processes
      |                               |  ^
      v                               v  |
-  history                           proxies             every byte between members passes here
+  history                           proxies             all peer traffic passes through here
      |                                  ^
      v                                  |
-  verdict <---- HashKV, values       faults             kill, pause, cut, hold, delay, full disk
+  verdict <---- HashKV, values       faults             kill, pause, partition, delay, disk errors
 ```
 
-`proxy` carries what members say to each other and can do what networks do. `stand` is a cluster
-behind such proxies. `workload` puts, reads, deletes, locks and watches, and writes down what it
-sent and what came back. `kinds` holds the faults, `cycles` runs one after the other under load, and
-`verdict` says whether what was written down is possible: a run without enough traffic is void.
-`local` is the cluster for humans, `./dev cluster 3`.
+* `proxy` forwards peer traffic and injects network faults.
+* `stand` runs a cluster behind these proxies.
+* `workload` sends puts, reads, deletes, transactions and watches, and records every request and
+  response. `go_client` adds writes through etcd's Go client.
+* `kinds` defines the faults, and `cycles` injects them one at a time under load. A run with too
+  little traffic is invalid.
+* `verdict` checks the recorded history for consistency, and `duplicates` for writes that were
+  applied twice.
+* `local` runs an interactive cluster: `./dev cluster 3`.
 
-Nothing here imports the server: any program with etcd's flags can be tried. Not shipped.
+This package does not import the server, so it can test any binary that takes etcd's flags. It is
+not part of the wheel.
 """

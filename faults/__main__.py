@@ -1,4 +1,4 @@
-"""The command line of the fault runs: see `./dev faults --help`."""
+"""The command line of `./dev faults`, which injects faults under load and checks the history."""
 
 import argparse
 import sys

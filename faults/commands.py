@@ -1,4 +1,4 @@
-"""The words by which a human harms and heals a local cluster."""
+"""The interactive commands of `./dev cluster`, which inject and clear faults."""
 
 import asyncio
 

@@ -1,9 +1,10 @@
-"""One fault after the other on one cluster under load, and what must be true at the end.
+"""Injects faults one at a time into a cluster under load, and checks the history at the end.
 
-    a cycle:   load alone | harm | load under the fault | heal | load alone, until all serve | hash
+    one cycle: load | inject | load during the fault | heal | load until all serve | compare hashes
 
-A cycle is void, and the run with it, when there was too little traffic to prove anything: before
-and after a fault `FLOOR_PER_SECOND`, and some during it while a majority is connected.
+A cycle with too little traffic proves nothing and makes the run invalid ("void"). The workload must
+complete `FLOOR_PER_SECOND` operations per second before and after each fault, and some operations
+during a fault that leaves a quorum connected.
 """
 
 import asyncio

@@ -1,8 +1,9 @@
-"""The faults, one function each: it does the harm and says to whom; `Stand.heal` ends all of them.
+"""The faults. Each function injects one fault and returns the affected members' names. `Stand.heal`
+clears all faults.
 
-A fault that leaves a majority connected must leave the cluster usable too: `MAJORITY` ones are
-checked for traffic while they last. Full disks are tried by a test of their own, for they need a
-small file system, and root to mount it.
+The cluster must stay available during a fault that leaves a quorum connected, so faults with
+`majority` set are checked for traffic while they last. Full disks have a separate test, because
+they need a small file system and root privileges to mount it.
 """
 
 from collections.abc import Awaitable, Callable

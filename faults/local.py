@@ -1,16 +1,16 @@
-"""`./dev cluster 3`: a cluster of local members for humans, and commands that harm it.
+"""`./dev cluster 3`: an interactive local cluster, with commands that inject faults.
 
-One process starts the members, shows their logs and listens for commands: on its standard input,
-and on a socket in the data directory, where `./dev cluster kill m1` in another terminal sends its
-words. Members stand behind proxies (`proxy`), so that links between them can be cut.
+One process starts the members, prints their logs and accepts commands. It reads commands from
+standard input and from a socket in the data directory, which `./dev cluster kill m1` uses from
+another terminal. Peer traffic passes through proxies (`proxy`), so members can be partitioned.
 
-| member | clients | other members |
+| member | client port | peer port |
 | --- | --- | --- |
 | m1 | 2379 | 2380 |
 | m2 | 22379 | 22380 |
 | m3 | 32379 | 32380 |
 
-Data stays in the data directory; the next start goes on from there.
+The data directory is kept, and the next start continues from it.
 """
 
 import argparse

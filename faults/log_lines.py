@@ -1,4 +1,4 @@
-"""Logs of several members on one screen: who said it, when, and what."""
+"""Follows several members' logs and formats each line with the member's name and the time."""
 
 import json
 import sys

@@ -1,4 +1,5 @@
-"""A member that can be harmed from inside: petcd behind the shim, or the real etcd as it is."""
+"""A member process with disk and clock fault injection. petcd runs under `shim`; etcd runs
+unmodified."""
 
 import json
 import sys

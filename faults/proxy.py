@@ -1,28 +1,28 @@
-"""What lies between members: TCP proxies on loopback that can do what networks do.
+"""Loopback TCP proxies that inject network faults between members.
 
-A member has one address for all others, so its proxy learns from the first bytes of a connection
-who calls: every request of Raft's traffic carries `X-Server-From`. Who does not say (a question
-for the version or for the members) passes.
+All peers reach a member at the same address, so the member's proxy identifies the caller from the
+first bytes of a connection: every Raft request has an `X-Server-From` header. Connections without
+that header, such as requests for the version or the member list, are not affected by faults.
 
-    a dials b:   a ====> proxy of b ====> b        bytes of a obey the link a -> b,
-                   <====            <====          bytes of b obey the link b -> a
+    a dials b:   a ====> proxy of b ====> b        bytes from a use the link a -> b,
+                   <====            <====          bytes from b use the link b -> a
 
-Members of etcd both dial and are dialled and stream both ways, so that a link, which is one
-direction between two members, takes in its bytes of all connections of the two.
+etcd members dial each other and stream in both directions. A link is therefore one direction
+between two members, across all connections between them.
 
-| a link may | and then |
+| link state | effect |
 | --- | --- |
-| pass | bytes go on at once |
-| be held | nothing arrives and nothing is lost: a black hole until all comes late |
-| be cut | the connections of the two end, new ones end as soon as they say who calls |
-| be slow | each chunk comes `delay_s` and up to `jitter_s` more later, in its order |
-| be in pieces | chunks come as pieces of a few bytes, each written alone |
-| be lossy | the connection breaks with `break_chance` at each chunk |
+| normal | bytes are forwarded immediately |
+| held | bytes are buffered, and delivered late when the link is restored |
+| cut | existing connections close, and new connections close once the caller is identified |
+| slow | each chunk is delayed by `delay_s` plus up to `jitter_s`, in order |
+| fragmented | each chunk is split into separate writes of a few bytes |
+| lossy | each chunk breaks the connection with probability `break_chance` |
 
-A member whose machine vanishes says no goodbye: its connections are lost, and whoever is at their
-other end hears nothing any more, not even an end.
+When a member's host vanishes, its connections stay half-open: the peers receive neither data nor an
+end of stream.
 
-Bytes are never reordered, changed or left out: TCP would not let that happen either.
+As with real TCP, bytes are never reordered, modified or skipped.
 """
 
 import asyncio

@@ -1,7 +1,7 @@
-"""Between a client and the wire: sends a request of the history, records how it ended.
+"""Sends the workload's requests and records their outcomes in the history.
 
-Doubt is kept: only an answer, or a refusal that the applied entry itself gave, ends an operation.
-A time-out, a lost connection, "leader changed" and the like leave it open for ever.
+An operation is completed only by a response, or by an error that came from applying the request.
+After a timeout, a lost connection, "leader changed" or a similar error, its outcome stays unknown.
 """
 
 import asyncio

@@ -1,12 +1,13 @@
-"""petcd with a disk and a clock that obey a file: `python shim.py FILE ARGUMENTS`, as `etcd`.
+"""Runs petcd's `etcd` with disk and clock faults controlled by a file: `python shim.py FILE
+ARGUMENTS`.
 
-    {"sync": "hang"}    no sync of the log, no commit of the backend returns until the file changes
-    {"sync": "fail"}    each returns EIO
-    {"sync_s": 0.5}     each takes so long
-    {"clock_s": 3600}   the time of day is so far off; the monotonic clock is what it is
+    {"sync": "hang"}    WAL syncs and backend commits block until the file changes
+    {"sync": "fail"}    each sync and commit fails with EIO
+    {"sync_s": 0.5}     each sync and commit is delayed by this many seconds
+    {"clock_s": 3600}   the wall clock is offset by this many seconds; the monotonic clock is not
 
-A file that is not there means that all is well. It stands in front of the calls by which Python
-reaches the system, so what these never see (a page that LMDB reads) cannot go wrong here.
+If the file does not exist, no fault is injected. The shim wraps Python-level calls, so it cannot
+inject faults into I/O that bypasses them, such as LMDB's page reads.
 """
 
 import errno

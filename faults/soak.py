@@ -1,8 +1,9 @@
-"""Hours of mixed load with a fault every 20 s: nothing lost, memory flat, no member stalls.
+"""A soak test: hours of mixed load with a fault every 20 s. It checks consistency and reports
+memory growth and stalls.
 
-Memory is sampled of processes that have run for a while, and its slope is that of the best straight
-line through all samples of a member. Stalls are seen from outside (`stalls`); what happens while
-members are killed, stopped or started is no stall of theirs, and is left out.
+Memory is sampled only from processes that have been running for a while, and each member's growth
+rate is a least-squares fit of its samples. `stalls` measures stalls from outside the members.
+Stalls that occur while members are being killed, stopped or started are excluded.
 """
 
 import asyncio

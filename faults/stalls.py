@@ -1,9 +1,9 @@
-"""How long does a member leave a small local read waiting? `python -m faults.stalls PORT ...`.
+"""Measures event-loop stalls of members: `python -m faults.stalls PORT ...`.
 
-A process of its own, so that the load cannot delay it. Every 10 ms it asks each member for one key
-with a serializable read, which nothing but the member's own loop can hold up. Reads that took long
-are printed as JSON lines `[port, when it was sent, seconds]`, less what the probe itself was late;
-members that are away are tried again. It ends with its standard input.
+The probe is a separate process, so the workload cannot delay it. Every 10 ms it sends each member a
+serializable read of one key, which only the member's event loop can delay. Slow reads are printed
+as JSON lines, `[port, time sent, seconds]`, after subtracting the probe's own delays. The probe
+reconnects to members that are down, and exits when its standard input closes.
 """
 
 import asyncio

@@ -1,4 +1,5 @@
-"""A cluster behind proxies: each member a process, each link between two of them in our hands."""
+"""A test cluster: each member is a process, and all peer traffic passes through fault-injecting
+proxies."""
 
 import asyncio
 import random

@@ -1,4 +1,4 @@
-"""Whether what was written down is possible, and how much there was to look at."""
+"""Runs the consistency checkers on a recorded history, and counts its operations and events."""
 
 from collections.abc import Collection
 from pathlib import Path

@@ -1,16 +1,16 @@
-"""Clients that use a cluster while it is harmed, and write down all they see.
+"""Clients that use a cluster during fault injection and record everything that they observe.
 
-| client | does |
+| client | operations |
 | --- | --- |
-| keys | puts of values that come once, reads (linearizable or not, of a key or of all), deletes |
-| guards | reads a key, then writes it if nobody did meanwhile |
-| leases | grants, puts keys with it, revokes it or lets it expire |
-| watchers | watch everything from the first revision on, and go on where they were cut off |
-| compaction | every few seconds, history older than a thousand revisions |
+| keys | puts of unique values, deletes, linearizable and serializable reads of one or all keys |
+| guards | reads a key, then updates it with compare-and-swap |
+| leases | grants a lease, attaches keys, then revokes the lease or lets it expire |
+| watchers | watch all keys from the first revision, and resume after a disconnect |
+| compaction | every few seconds, compacts all but the last 1,000 revisions |
 
-A client has one request on its way at a time, and a pause after each that keeps the whole load
-near `PER_SECOND`: enough to hit every moment, little enough for two cores and a checker. After a
-time-out or a lost connection it goes to another member that is chosen by chance.
+Each client has one request in flight and pauses after it, which keeps the total load near
+`PER_SECOND`. That rate is high enough to overlap every fault, and low enough for two cores and the
+checker. After a timeout or a lost connection, a client reconnects to a random member.
 """
 
 import asyncio

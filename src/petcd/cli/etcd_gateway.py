@@ -30,7 +30,7 @@ USAGE = usage_of("etcd gateway start", FLAGS)
 
 
 class Refused(Exception):
-    """The gateway cannot start; the text is what etcd prints on standard output."""
+    """The gateway cannot start. The message is the text that etcd prints to standard output."""
 
 
 def run(words: Sequence[str]) -> int:
@@ -70,9 +70,11 @@ def run(words: Sequence[str]) -> int:
 def flags_of_start(
     words: Sequence[str], known: Sequence[Flag], group_help: str, start_help: str
 ) -> FlagSet | int:
-    """The flags of `start`, the only command of its group; an exit code when there is nothing to
-    start: help was asked for, or a mistake is reported on standard error."""
-    if "start" not in words:  # flags may stand before it
+    """Parse the flags of `start`, the only subcommand of `gateway` and `grpc-proxy`.
+
+    Returns an exit code instead if this function printed the help or reported a usage error.
+    """
+    if "start" not in words:  # Flags may precede the subcommand.
         sys.stdout.write(group_help)
         return 0
     flags = FlagSet([*known, HELP])
@@ -89,7 +91,7 @@ def flags_of_start(
 
 
 def listen_address(text: str) -> tuple[str, int]:
-    """Host and port of --listen-addr. Raises Refused."""
+    """Parse --listen-addr into a host and a port. Raises Refused."""
     try:
         host, port = split_host_port(text)
         number = int(port)
@@ -103,8 +105,11 @@ def listen_address(text: str) -> tuple[str, int]:
 
 
 def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") -> list[Remote]:
-    """From DNS when that finds any, else from --endpoints. `ca_flag` names the authorities of what
-    DNS finds. Raises Refused, LookupFailed."""
+    """Return the endpoints from DNS discovery, or from --endpoints if discovery finds none.
+
+    `ca_flag` names the flag with the CA file for validating discovered endpoints. Raises Refused or
+    LookupFailed.
+    """
     remotes: list[Remote] = []
     domain = flags.string("discovery-srv")
     if domain:
@@ -128,7 +133,7 @@ def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") 
 
 
 def refuse_loops(remotes: Sequence[Remote], host: str, port: int) -> None:
-    """Raises Refused when an endpoint is the gateway itself."""
+    """Raise Refused if an endpoint cannot be resolved or is the gateway's own address."""
     for remote in remotes:
         try:
             addresses_of(remote.host)

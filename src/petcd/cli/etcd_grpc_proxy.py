@@ -1,6 +1,6 @@
-"""`etcd grpc-proxy start`: gRPC calls of many clients for a cluster, with etcd's flags.
+"""`etcd grpc-proxy start`: parses etcd's flags and runs the gRPC proxy.
 
-What it does with them is in `proxy.grpc_services`.
+`petcd.proxy.grpc_services` describes how the proxy handles each call.
 """
 
 import os
@@ -39,7 +39,7 @@ from petcd.transport.tls.contexts import VERSIONS, ServerTls, TlsError, TlsSetti
 
 _EVERYWHERE = ("", "0.0.0.0", "::")
 GRPC_OVERHEAD_BYTES = 512 << 10
-"""Beside the longest message, as a member allows it."""
+"""Added to the maximum message size to allow for gRPC overhead, as on a member."""
 
 _USED = (
     Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address"),
@@ -132,7 +132,7 @@ def run(words: Sequence[str]) -> int:
 def settings_of(
     flags: FlagSet, host: str, port: int, urls: Sequence[str], log: Logger
 ) -> GrpcProxySettings:
-    """What the proxy is made of. Raises Refused and TlsError."""
+    """Validate the flags and build the proxy's settings. Raises Refused or TlsError."""
     prefix, ttl_s = flags.string("resolver-prefix"), flags.integer("resolver-ttl")
     if prefix and ttl_s < 1:
         raise Refused(f"invalid resolver-ttl {ttl_s}")
@@ -177,7 +177,7 @@ def _is_secured(urls: Sequence[str]) -> bool:
 
 
 def metrics_url(flags: FlagSet) -> str:
-    """Where the metrics are served as well, or empty. Raises Refused."""
+    """Return the validated --metrics-addr URL, which may be empty. Raises Refused."""
     url = flags.string("metrics-addr")
     try:
         parts = urlsplit(url)
@@ -192,7 +192,7 @@ def metrics_url(flags: FlagSet) -> str:
 
 
 def dialling_of(flags: FlagSet) -> Dialling:
-    """How members are connected to."""
+    """Build the settings for connections to members."""
     return Dialling(
         DIAL_TIMEOUT_S,
         keepalive_s=max(flags.seconds("dial-keepalive-time"), KEEPALIVE_S),
@@ -203,14 +203,17 @@ def dialling_of(flags: FlagSet) -> Dialling:
 
 
 def advertised(flags: FlagSet) -> str:
-    """Where clients are told to find the proxy."""
+    """Return the address that the proxy advertises to clients."""
     given = "advertise-client-url" in flags.given
     return flags.string("advertise-client-url" if given else "listen-addr")
 
 
 def urls_of(flags: FlagSet, remotes: Sequence[Remote]) -> list[str]:
-    """The endpoints with their scheme. Without one of their own they use TLS if a flag of it is
-    given, or if the first endpoint does, or if DNS named them and was not to be trusted blindly."""
+    """Return the endpoints as URLs.
+
+    An endpoint without a scheme uses https if a client TLS flag is set, if the first endpoint uses
+    https, or if --discovery-srv is set without --insecure-discovery.
+    """
     texts = flags.strings("endpoints")
     schemes = {remote_of(text).address: text.partition("://")[0] for text in texts if "://" in text}
     secured = (
@@ -223,7 +226,7 @@ def urls_of(flags: FlagSet, remotes: Sequence[Remote]) -> list[str]:
 
 
 def tls_of(flags: FlagSet, urls: Sequence[str], log: Logger) -> ProxyTls:
-    """Towards members and clients, as far as it is used. Raises TlsError."""
+    """Build the TLS settings for member and client connections that use TLS. Raises TlsError."""
     served = _served_tls(flags, log)
     if not _is_secured(urls):
         return ProxyTls(clients=served)
@@ -240,8 +243,12 @@ def tls_of(flags: FlagSet, urls: Sequence[str], log: Logger) -> ProxyTls:
 
 
 def _warn_of_name(path: str, log: Logger) -> None:
-    """Members of petcd know what comes from a proxy, those of etcd do not."""
-    from cryptography import x509  # slow to import, and few proxies have such a certificate
+    """Warn if the proxy's client certificate has a common name.
+
+    etcd members authenticate proxied requests as that user. petcd members recognize proxied
+    requests and do not.
+    """
+    from cryptography import x509  # Slow to import, and few proxies have a client certificate.
 
     with open(path, "rb") as file:
         names = x509.load_pem_x509_certificate(file.read()).subject
@@ -276,7 +283,8 @@ def _served_tls(flags: FlagSet, log: Logger) -> ServerTls | None:
 
 
 def check_versions(settings: TlsSettings) -> None:
-    """Raises TlsError for versions that leave nothing to speak, or no choice of ciphers."""
+    """Raise TlsError if the TLS versions are invalid or conflict with each other or with the cipher
+    suites."""
     lowest, highest = settings.min_version, settings.max_version
     for flag, version in (("tls-min-version", lowest), ("tls-max-version", highest)):
         if version and version not in VERSIONS:
@@ -298,7 +306,7 @@ def _self_signed(flags: FlagSet) -> tuple[str, str]:
 
 
 def limits_of(flags: FlagSet) -> TransportLimits:
-    """The bounds of the clients' side."""
+    """Build the transport limits for client connections."""
     return TransportLimits(
         max_concurrent_streams=flags.integer("max-concurrent-streams"),
         max_message_bytes=flags.integer("max-send-bytes") + GRPC_OVERHEAD_BYTES,

@@ -1,8 +1,8 @@
-"""The methods of a cluster elsewhere, for the JSON gateway and the console's door here.
+"""Forwards the calls of the standalone console, and of its JSON gateway, to a remote cluster.
 
-Every call goes to the same member as long as that one answers, so that people see what they have
-just written. What the console asks beyond API 3 is made of ranges, one after the other: members of
-etcd know nothing of it.
+All calls go to the same member for as long as it responds, so users see their own writes. The
+console's own methods are not part of the v3 API and etcd members do not have them, so this module
+implements them with standard calls, mostly sequences of Range requests.
 """
 
 from __future__ import annotations
@@ -44,7 +44,8 @@ _RANGE: Final = b"/etcdserverpb.KV/Range"
 _STATUS: Final = b"/etcdserverpb.Maintenance/Status"
 _DEFRAGMENT: Final = b"/etcdserverpb.Maintenance/Defragment"
 STATUS_TIMEOUT_S: Final = 4.0
-"""Time for a member to take a connection and tell its status: a little more than dialling has."""
+"""Time for a member to accept a connection and return its status; slightly above the dial timeout.
+"""
 _STREAMS: Final = {
     **dict.fromkeys(("Watch", "LeaseKeepAlive"), BIDI),
     **dict.fromkeys(("Snapshot", "Observe"), SERVER_STREAM),
@@ -52,7 +53,7 @@ _STREAMS: Final = {
 
 
 def forwarded(forwarding: GrpcForwarding) -> Router:
-    """All methods that have a path in JSON."""
+    """Return a router that forwards every method that the JSON gateway exposes."""
     router = Router()
     entries = {(service, entry[0]) for service, paths in TABLE.items() for entry in paths.values()}
     for service, name in sorted(entries):
@@ -63,7 +64,7 @@ def forwarded(forwarding: GrpcForwarding) -> Router:
 
 
 def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
-    """The console's own methods; `each` leads to one member alone."""
+    """Return a router for the console's own methods. Each item of `each` forwards to one member."""
     read = partial(_pass_on, forwarding, _RANGE)
     router = Router()
     for path, kind, walk in (
@@ -80,7 +81,7 @@ def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]
 
 
 def _has_no_audit_log(call: Any, _: bytes) -> None:
-    """Members show theirs on their own page only."""
+    """Report that the audit log is unavailable: a member shows it only in its own console."""
     call.reply(AuditLogResponse(place="elsewhere").encode())
 
 
@@ -94,7 +95,7 @@ def _read_all(
             raise Refused(CANCELLED, "the client has left")
         body = yield ask(call, read, wanted)
         found = RangeResponse.decode(body)
-        header = header or found.header  # the first, as in `lookups`
+        header = header or found.header  # Use the first response's header, as `lookups` does.
         try:
             wanted = walk.send(Read(found.kvs, found.count))
         except StopIteration as end:
@@ -118,8 +119,10 @@ def _defragment(
 
 
 def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None:
-    """The ways to members, with the status of each that answers in time: not of those that are away
-    or hang, or refuse it to this user."""
+    """Request every member's status, and pass a list of (forwarder, status) pairs to `resume`.
+
+    The list omits members that are down, do not respond in time, or deny the request.
+    """
     found: list[tuple[GrpcForwarding, StatusResponse]] = []
     left: dict[GrpcForwarding, Any] = dict.fromkeys(each)
 
@@ -151,7 +154,7 @@ def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None
 
 
 class _OneAnswer:
-    """A unary call as the stream that `GrpcForwarding` passes on."""
+    """Adapts a unary call to the streaming interface that `GrpcForwarding` uses."""
 
     peer = "console"
     deadline = None
@@ -167,26 +170,27 @@ class _OneAnswer:
         self._answer = b""
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """What waits for its turn, such as a lock, is to end with its client."""
+        """Propagate `on_cancel`, so that a blocking call such as Lock ends when its client leaves.
+        """
         if name == "on_cancel" and not isinstance(self._call, InnerCall):
             self._call.on_cancel = value
         object.__setattr__(self, name, value)
 
     def begin(self, metadata: list[Field]) -> None:
-        """See `Call`."""
+        """Ignore the response metadata, which a JSON response does not carry."""
 
     def pause_reading(self) -> None:
-        """See `Call`."""
+        """Do nothing: the only request message has already been read."""
 
     def resume_reading(self) -> None:
-        """See `Call`."""
+        """Do nothing: reading is never paused."""
 
     def send(self, message: bytes) -> None:
-        """See `Call`."""
+        """Store the response message until `finish`."""
         self._answer = message
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """See `Call`."""
+        """Complete the wrapped call with the stored response, or with an error status."""
         if code == OK:
             self._call.reply(self._answer)
         else:
@@ -204,7 +208,7 @@ def _pass_on(forwarding: GrpcForwarding, path: bytes, call: Any, body: bytes) ->
 
 
 class _Stream:
-    """A stream in JSON with what `GrpcForwarding` wants to know beside."""
+    """Adds the attributes that `GrpcForwarding` needs to a streaming JSON call."""
 
     peer = "console"
     deadline = None
@@ -216,7 +220,8 @@ class _Stream:
         return getattr(self._call, "finish" if name == "fail" else name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """A watch goes on when its client has no more requests: that end is not passed on."""
+        """Set an attribute on the wrapped call. A watch's half-close is not forwarded, because the
+        watch must continue after the client's last request."""
         if name != "on_half_close" or self._call.method.name != "Watch":
             setattr(self._call, name, value)
 

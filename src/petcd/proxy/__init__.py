@@ -1,10 +1,10 @@
-"""Proxies between clients and a cluster, without data of their own.
+"""Proxies between clients and a cluster. They store no key-value data.
 
-    gateway     TCP: bytes of a connection to one endpoint and back        etcd gateway start
-    proxy mode  HTTP requests and gRPC calls, one by one, to the members   etcd --proxy on
-    gRPC proxy  the same for gRPC, with what clients can share             etcd grpc-proxy start
+    gateway     copies TCP bytes between a client and one endpoint         etcd gateway start
+    proxy mode  forwards each HTTP request and gRPC call to a member       etcd --proxy on
+    gRPC proxy  forwards gRPC calls, coalesces watches and caches ranges   etcd grpc-proxy start
 
-All leave out what fails, and try it again after a while. None repeats what a member may have done
-already. The first two understand no more of a request than they need to hand it on; `grpc_services`
-tells what the third does.
+All three skip an endpoint that has failed and retry it later. None resends a write that a member
+may already have processed. The gateway and proxy mode parse only as much of a request as forwarding
+requires. `grpc_services` lists the calls that the gRPC proxy handles itself.
 """

@@ -1,7 +1,8 @@
-"""One request of a client, put to a member, whose answer the proxy wants to see first.
+"""Forwards one unary call to a member and lets the proxy process the response before the client
+gets it.
 
-A request that a member certainly did not act on goes to the next one. What ends otherwise than with
-an answer ends so for the client, too.
+If a member certainly did not process the request, the request goes to the next member. Any other
+failure is returned to the client.
 """
 
 from __future__ import annotations
@@ -18,11 +19,13 @@ from petcd.transport.http2.client_call import ClientCall
 
 
 class Asking:
-    """Begins at once. `answered` gets the message and the member's URL, and answers the client's
-    call. `last` is a member that is asked only when no other answers.
+    """A unary call with failover, which starts on construction.
 
-    `given_up` is called when there is no answer, although the member may have acted; if it returns
-    True the client's call is its own to end."""
+    `answered` receives the response and the member's URL, and must complete the client's call.
+    `last` is a member to try only if no other member responds. `given_up` is called if there is no
+    response, in which case a member may still have processed the request. If `given_up` returns
+    True, it is responsible for ending the client's call.
+    """
 
     __slots__ = (
         "_answered",

@@ -1,4 +1,4 @@
-"""A gRPC proxy's endpoints, kept as the members are (`--endpoints-auto-sync-interval`)."""
+"""Keeps a gRPC proxy's endpoints in sync with the cluster (`--endpoints-auto-sync-interval`)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,8 @@ from petcd.wire.codec import DecodeError
 
 
 class EndpointSync:
-    """Asks a member who the members are, every `interval_s`. So do the proxy's own `clients`."""
+    """Refreshes the endpoints of the proxy, and of its own `clients`, every `interval_s` seconds.
+    """
 
     def __init__(
         self,
@@ -36,7 +37,7 @@ class EndpointSync:
         self._log = log
 
     async def run(self) -> None:
-        """For ever."""
+        """Synchronize periodically until cancelled."""
         while True:
             await asyncio.sleep(self._interval_s)
             urls = await self._ask()
@@ -45,12 +46,11 @@ class EndpointSync:
                 self._upstreams.replace(urls)
                 self._connections.keep_only(urls)
             for client in self._clients:
-                with suppress(ClientError):  # as above, where it is logged
+                with suppress(ClientError):  # `_ask` logs the same failure.
                     await client.members.sync()
 
     async def _ask(self) -> list[str]:
-        """The client URLs of all members but learners, which serve no clients; empty when no member
-        answers."""
+        """Return the members' client URLs, or an empty list if no member responds."""
         request = MemberListRequest().encode()
         try:
             answer = await ask_any(self._upstreams, self._connections, MEMBER_LIST, request)
@@ -61,6 +61,6 @@ class EndpointSync:
 
 
 def urls_of(answer: MemberListResponse) -> list[str]:
-    """Where clients are served."""
+    """Return the client URLs of all started members except learners, which do not serve clients."""
     members = [member for member in answer.members if member.name and not member.isLearner]
     return [url for member in members for url in member.clientURLs]

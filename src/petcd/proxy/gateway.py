@@ -1,17 +1,18 @@
-"""The TCP gateway: a client's connection is joined to one of an endpoint.
+"""The TCP gateway: connects each client connection to an endpoint and copies bytes both ways.
 
 ```
   client --- _Side <--partner--> _Side --- endpoint
 ```
 
-What one side receives the other writes; a side whose socket is full stops its partner from reading,
-so that a slow reader holds no more than two socket buffers. The end of one direction is handed on
-and the other direction lives until it ends, too; an error cuts both.
+When one side's write buffer is full, its partner stops reading, so a slow reader uses at most two
+socket buffers. A half-close is forwarded, and the other direction stays open until it also ends. An
+error closes both sides.
 
-Both sides have TCP's keepalive: a quiet watch would not notice that a machine went away.
+Both sides use TCP keepalive, because an idle watch would otherwise not detect a lost host.
 
-An endpoint that cannot be connected is out until a connection, tried every `retry_delay_s`,
-succeeds. A client for whom none is left is hung up on. No TLS of its own: bytes pass as they are.
+An endpoint that cannot be reached is deactivated until a connection attempt, made every
+`retry_delay_s`, succeeds. If no endpoint is active, the client's connection is closed. The gateway
+does not terminate TLS.
 """
 
 from __future__ import annotations
@@ -28,15 +29,16 @@ from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, bind_tcp
 
 DIAL_TIMEOUT_S = 5.0
-"""A silent endpoint counts as failed after this; etcd waits for the system's minutes."""
+"""An endpoint that does not accept a connection within this time has failed. etcd waits for the
+operating system's timeout, which takes minutes."""
 KEEPALIVE_S = 15
-"""As etcd's gateway, which has it from Go."""
+"""The TCP keepalive interval. etcd's gateway uses this value, which is Go's default."""
 SOCKET_BUFFER_BYTES = 256 << 10
 BACKLOG = 1024
 
 
 class _Side(asyncio.Protocol):
-    """One of two joined sockets; made with `partner` when that is there already."""
+    """One of two paired sockets. `partner` is the other side, if that is already connected."""
 
     def __init__(self, gateway: Gateway, partner: _Side | None = None) -> None:
         self.gateway = gateway
@@ -53,7 +55,7 @@ class _Side(asyncio.Protocol):
             self.partner.join(self)
 
     def join(self, partner: _Side) -> None:
-        """The other side is there."""
+        """Pair this side with its newly connected partner."""
         self.partner = partner
 
     def data_received(self, data: bytes) -> None:
@@ -65,7 +67,7 @@ class _Side(asyncio.Protocol):
         self.ended = True
         partner = self.partner
         if partner is None or partner.transport is None or partner.ended:
-            return False  # both directions are through: asyncio closes this side
+            return False  # Both directions have ended, so asyncio closes this side.
         partner.transport.write_eof()
         return True
 
@@ -85,13 +87,14 @@ class _Side(asyncio.Protocol):
             partner.transport.close()
 
     def cut(self) -> None:
-        """End this side at once, and with it its partner."""
+        """Abort this side immediately, which also closes its partner."""
         if self.transport is not None:
             self.transport.abort()
 
 
 class _Client(_Side):
-    """The accepted side; holds what comes before an endpoint is connected, and asks for no more."""
+    """The client's side. If data arrives before an endpoint is connected, it buffers that data and
+    pauses reading."""
 
     def __init__(self, gateway: Gateway) -> None:
         super().__init__(gateway)
@@ -125,7 +128,8 @@ class _Client(_Side):
 
 
 class Gateway:
-    """Listens on one address. `start` once, `stop` once; made inside a running loop."""
+    """A gateway on one address. Create inside a running event loop; call `start` and `stop` once
+    each."""
 
     def __init__(
         self, *, remotes: Sequence[Remote], host: str, port: int, retry_delay_s: float, log: Log
@@ -141,7 +145,7 @@ class Gateway:
         self._monitor: asyncio.Task[None] | None = None
 
     async def start(self) -> None:
-        """Listen. Raises OSError."""
+        """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
         host, port = self.address
         if host in WILDCARDS:
@@ -161,7 +165,7 @@ class Gateway:
         )
 
     async def stop(self) -> None:
-        """Stop listening and cut every connection."""
+        """Stop listening and abort every connection."""
         if self._server is not None:
             self._server.close()
         tasks = [*self._tasks, *([] if self._monitor is None else [self._monitor])]
@@ -171,12 +175,12 @@ class Gateway:
             await asyncio.wait(tasks)
         for side in list(self.sides):
             side.cut()
-        await asyncio.sleep(0)  # lets the transports tell their protocols
+        await asyncio.sleep(0)  # Lets the transports call `connection_lost`.
 
     # -- a client's connection -------------------------------------------------------------------
 
     def connect_for(self, client: _Client) -> None:
-        """Find an endpoint for an accepted connection."""
+        """Connect an accepted connection to an endpoint, in the background."""
         task = asyncio.get_running_loop().create_task(self._connect_for(client))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
@@ -234,5 +238,5 @@ class Gateway:
 
 
 def reason_of(error: OSError) -> str:
-    """One line for a log, also for errors that carry no text."""
+    """Return a one-line description of an error for the log, even if the error has no message."""
     return (error.strerror or str(error) or type(error).__name__).lower()

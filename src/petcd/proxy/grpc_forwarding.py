@@ -1,19 +1,19 @@
-"""gRPC calls to a member and back, message by message, of whatever service.
+"""Forwards gRPC calls of any service to a member, message by message.
 
 ```
   client  Call --messages, half-close, cancel--> _Passage --> ClientCall  member
           Call <--headers, messages, trailers--- _Passage <-- ClientCall
 ```
 
-Every call is passed on as a stream, so that the proxy need not know methods. What one side does not
-take stops the reading of the other: a slow reader costs its stream's window and no more. The
-deadline goes along as the time that is left; a cancellation on either side ends the other.
+Every call is forwarded as a bidirectional stream, so the proxy does not need to know the method.
+Backpressure works in both directions: a slow reader uses no more memory than its stream's
+flow-control window. The deadline is forwarded as described in `deadlines`, and a cancellation on
+either side ends the call on the other side. Only messages of the methods in `rewritings` are
+modified.
 
-Messages of the methods in `rewritings` are changed on their way, all others pass as they are.
-
-Until a member has begun to answer, what the client sent is kept (up to `KEPT_BYTES_MAX`): a call
-that a member certainly did not act on goes to the next one. Any other failure is the client's to
-know about.
+The client's messages are buffered (up to `KEPT_BYTES_MAX`) until a member starts to respond, so
+that a call that one member certainly did not process can be replayed to the next member. Any other
+failure is returned to the client.
 """
 
 from __future__ import annotations
@@ -42,11 +42,11 @@ from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 
 PROXIED = (b"petcd-proxied", b"true")
-"""Tells members of petcd that the certificate they see is not the client's."""
+"""Metadata that tells a petcd member that the TLS certificate is the proxy's, not the client's."""
 KEPT_BYTES_MAX = 4 << 20
-"""A call that sent more before it was answered is not tried elsewhere."""
+"""A call that sends more than this before the response starts is not retried on another member."""
 UNTAKEN_BYTES_MAX = 64 << 10
-"""Bytes that one side has not taken beyond which the other side is not read."""
+"""The proxy stops reading from one side while more than this is queued for the other side."""
 READING = frozenset(
     (
         *(b"/etcdserverpb.KV/Range", b"/etcdserverpb.Watch/Watch"),
@@ -57,7 +57,7 @@ READING = frozenset(
         *(b"/grpc.health.v1.Health/Check", b"/grpc.health.v1.Health/Watch"),
     )
 )
-"""What a read-only proxy passes on."""
+"""The methods that a read-only proxy forwards."""
 _NOT_PASSED_ON = frozenset(
     (
         *(b"te", b"host", b"content-type", b"user-agent", b"content-length"),
@@ -68,7 +68,7 @@ _NOT_PASSED_ON = frozenset(
 
 
 class GrpcForwarding:
-    """Passes calls on. Made inside a running loop."""
+    """Forwards gRPC calls to members. Must be created inside a running event loop."""
 
     def __init__(
         self,
@@ -77,25 +77,25 @@ class GrpcForwarding:
         readonly: bool,
         rewritings: Mapping[bytes, Rewriting] = MappingProxyType({}),
     ) -> None:
-        """`rewritings` by the path of their method."""
+        """`rewritings` maps a method's path to the functions that modify its messages."""
         self.upstreams = upstreams
         self.connections = connections
         self.time = asyncio.get_running_loop().time
         self.rewritings = rewritings
         self.passed: Callable[[Call, bytes], None] | None = None
-        """Gets what members answer."""
+        """Optional callback that receives every response message from a member."""
         self._readonly = readonly
 
     def router(self) -> Router:
-        """A router that brings every call here."""
+        """Return a router that sends every call to `handle`."""
         return Router(Method(b"/any.Service/Any", BIDI, self.handle))
 
     def handle(self, call: Call) -> None:
-        """Pass one call on."""
+        """Forward one gRPC call."""
         self.pass_on(call, call.head.first(b":path") or b"")
 
     def pass_on(self, call: Call, path: bytes) -> None:
-        """The same for a call that did not come by gRPC, and is for this method."""
+        """Forward a call to the method at `path`. The call need not have arrived over gRPC."""
         if self._readonly and path not in READING:
             call.fail(UNIMPLEMENTED, "httpproxy: this proxy is read-only")
             return
@@ -103,7 +103,7 @@ class GrpcForwarding:
 
 
 class _Passage:
-    """One call on its way. `_upstream` is None until a connection is there."""
+    """One call that is being forwarded. `_upstream` is None until a member is connected."""
 
     __slots__ = (
         "_call",
@@ -128,7 +128,7 @@ class _Passage:
         self._connection: Connection | None = None
         self._upstream: ClientCall | None = None
         self._kept: list[bytes] | None = []
-        """What the client sent, until the call cannot be tried elsewhere any more."""
+        """The client's messages, for replay. None once the call can no longer be retried."""
         self._sent_bytes = 0
         self._half_closed = False
         self._over = False
@@ -137,7 +137,7 @@ class _Passage:
         call.on_cancel = self._client_left
 
     def start(self) -> None:
-        """Try the first member, now or when it is connected."""
+        """Open the call on the next member, as soon as that member is connected."""
         self._call.pause_reading()
         self._route.next(self._open, self._fail)
 
@@ -146,7 +146,7 @@ class _Passage:
             self._over = True
             self._call.fail(UNAVAILABLE, f"httpproxy: {reason}")
 
-    # -- to a member -----------------------------------------------------------------------------
+    # -- opening the call --------------------------------------------------------------------------
 
     def _open(self, connection: Connection) -> None:
         if self._over:
@@ -170,7 +170,7 @@ class _Passage:
         else:
             call.resume_reading()
 
-    # -- what the client does --------------------------------------------------------------------
+    # -- events from the client --------------------------------------------------------------------
 
     def _client_sent(self, message: bytes) -> None:
         call, upstream = self._call, self._upstream
@@ -188,7 +188,7 @@ class _Passage:
             return
         if self._sent_bytes > KEPT_BYTES_MAX:
             self._kept = None
-            if not upstream.sid:  # waits for its turn on a connection that has its full of calls
+            if not upstream.sid:  # Still queued behind the connection's concurrent stream limit.
                 self._over = True
                 upstream.cancel()
                 call.fail(RESOURCE_EXHAUSTED, "httpproxy: the member takes no more calls")
@@ -208,7 +208,7 @@ class _Passage:
         if self._upstream is not None:
             self._upstream.cancel()
 
-    # -- what the member does ----------------------------------------------------------------------
+    # -- events from the member --------------------------------------------------------------------
 
     def _member_began(self) -> None:
         self._kept = None
@@ -242,15 +242,18 @@ class _Passage:
 
 
 def plain_fields(fields: Iterable[Field]) -> list[Field]:
-    """Metadata as it travels, without what HTTP/2 and gRPC write themselves."""
+    """Return metadata in wire format, without the headers that HTTP/2 and gRPC generate."""
     return [
         (name, value) for name, value in fields if name[:1] != b":" and name not in _NOT_PASSED_ON
     ]
 
 
 def metadata_of(fields: Iterable[Field]) -> list[Field]:
-    """A request's metadata for `Http2ClientEngine.open`, which wants `-bin` values decoded; several
-    values under one name may stand in one field. Names and values have been checked before."""
+    """Convert a request's metadata for `Http2ClientEngine.open`, and add the `PROXIED` marker.
+
+    `open` expects decoded `-bin` values, and one field may hold several comma-separated values. The
+    transport has already validated the names and values.
+    """
     found = [PROXIED]
     for name, value in plain_fields(fields):
         if name[-4:] == b"-bin":

@@ -1,7 +1,7 @@
-"""`etcd grpc-proxy`: gRPC calls (`grpc_services`), and HTTP beside them.
+"""The server of `etcd grpc-proxy`: gRPC (see `grpc_services`) and HTTP on one port.
 
-Over HTTP it tells of a member (`/metrics`, `/health`) and of itself (`/proxy/metrics`,
-`/proxy/health`: well when a member is).
+`/metrics` and `/health` are forwarded to a member. `/proxy/metrics` returns the proxy's own
+metrics, and `/proxy/health` reports the proxy as healthy if a member is healthy.
 """
 
 from __future__ import annotations
@@ -24,13 +24,13 @@ from petcd.transport.tls.contexts import ServerTls
 
 ANSWER_TIMEOUT_S = 30.0
 KEEPALIVE_S = 30
-"""TCP's, towards clients: as etcd's proxy."""
+"""The TCP keepalive interval for client connections, as in etcd's proxy."""
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
 _NOSNIFF = (b"x-content-type-options", b"nosniff")
 
 
 class GrpcProxy:
-    """Serves one address. `start` once, `stop` once."""
+    """A gRPC proxy on one address. Call `start` and `stop` once each."""
 
     def __init__(self, settings: GrpcProxySettings, log: Log) -> None:
         self.address = (settings.host, settings.port)
@@ -42,7 +42,7 @@ class GrpcProxy:
         self._metrics_listener: Listener | None = None
 
     async def start(self) -> None:
-        """Listen. Raises OSError."""
+        """Start listening and serving. Raises OSError."""
         self._services = GrpcServices(self._settings, self._log)
         await self._services.prepare()
         self._client = HttpClient(DIAL_TIMEOUT_S, self._tls.http)
@@ -72,7 +72,7 @@ class GrpcProxy:
         self._log.info("gRPC proxy listening for metrics", address=url)
 
     async def stop(self) -> None:
-        """Stop serving; what is in flight gets a moment."""
+        """Stop serving, after a short grace period for calls in flight."""
         if self._listener is None:
             return
         if self._metrics_listener is not None:
@@ -83,7 +83,7 @@ class GrpcProxy:
         await self._client.close()
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer one HTTP request."""
+        """Handle one HTTP request."""
         path = urlsplit(request.target).path
         if path == "/proxy/metrics":
             respond.send(200, [METRICS_TYPE], self._metrics.render(self._services.families()))
@@ -99,7 +99,7 @@ class GrpcProxy:
 async def _listen(
     listener: Listener, host: str, port: int, tls: ServerTls | None
 ) -> tuple[str, int]:
-    """Serve all addresses of a host; returns the first that is really bound. Raises OSError."""
+    """Listen on every address of a host, and return the first bound address. Raises OSError."""
     sockets = _bind(host, port)
     for bound in sockets:
         await listener.start_on(bound, tls)
@@ -108,7 +108,10 @@ async def _listen(
 
 
 def _bind(host: str, port: int) -> list[socket.socket]:
-    """A socket for each address of a host; what they accept has their keepalive. Raises OSError."""
+    """Bind a socket to each address of a host. Raises OSError.
+
+    Accepted connections inherit the socket's TCP keepalive settings.
+    """
     if host in WILDCARDS:
         bound = bind_tcp(host, port)
         keep_alive(bound, KEEPALIVE_S)

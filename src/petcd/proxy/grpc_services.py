@@ -1,11 +1,11 @@
-"""The gRPC side of `etcd grpc-proxy`: which calls it serves itself, and which it passes on.
+"""The gRPC services of `etcd grpc-proxy`: which calls the proxy handles and which it forwards.
 
-| calls | |
+| calls | handling |
 | --- | --- |
-| Watch, LeaseKeepAlive | many clients share a stream to a member |
+| Watch, LeaseKeepAlive | many clients share one stream to a member |
 | Range, Put, DeleteRange, Txn | `kv_calls`, with a cache for serializable ranges |
-| MemberList | names proxies |
-| all others | go to a member one by one |
+| MemberList | lists the proxies instead of the members |
+| all others | forwarded to a member individually |
 """
 
 from __future__ import annotations
@@ -37,29 +37,30 @@ from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, Method, Router
 
 FAILURE_WAIT_S = 1.0
-"""So soon a member that was restarted may serve again."""
+"""How long a failed member is skipped. A restarted member can be serving again this soon."""
 DIAL_TIMEOUT_S = 5.0
 DIALLING = Dialling(DIAL_TIMEOUT_S)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GrpcProxySettings:
-    """What an operator chooses; the names are those of the flags."""
+    """The gRPC proxy's configuration. The fields are named after the command-line flags."""
 
     urls: Sequence[str]
-    """The endpoints with their scheme."""
+    """The members' endpoints, each with its URL scheme."""
     host: str
     port: int
     limits: TransportLimits
     dialling: Dialling = DIALLING
     tls: ProxyTls = PLAIN
     files: Tls | None = None
-    """The same towards members, for the proxy's own client."""
+    """The TLS settings for connections to members, in the form that the proxy's own client takes.
+    """
     metrics_url: str = ""
-    """Where `/metrics` and `/health` are served as well."""
+    """An additional URL that serves `/metrics` and `/health`."""
     namespace: bytes = b""
     advertise_client_url: str = ""
-    """Empty: clients learn the members' own addresses."""
+    """If empty, MemberList returns the members' own addresses."""
     resolver_prefix: str = ""
     resolver_ttl_s: int = 0
     auto_sync_interval_s: float = 0.0
@@ -68,7 +69,8 @@ class GrpcProxySettings:
 
 
 class GrpcServices:
-    """Made inside a running loop. `start` once, `stop` once."""
+    """The proxy's services. Create inside a running event loop; call `start` and `stop` once each.
+    """
 
     def __init__(self, settings: GrpcProxySettings, log: Log) -> None:
         self._settings = settings
@@ -96,7 +98,8 @@ class GrpcServices:
         self._syncing: asyncio.Task[None] | None = None
 
     def _client(self) -> AsyncClient[bytes]:
-        """For the proxy's own keys, which lie where those of its clients do."""
+        """Create a client for the proxy's own keys, which are in the same namespace as its clients'
+        keys."""
         given = self._settings
         client = AsyncClient(given.urls, codec=BYTES, tls=given.files, namespace=given.namespace)
         self._clients.append(client)
@@ -112,7 +115,7 @@ class GrpcServices:
         )
 
     def router(self) -> Router:
-        """All methods."""
+        """Return a router for all gRPC methods."""
         router = self._forwarding.router()
         self._kv.register(router)
         router.add(Method(WATCH, BIDI, self._watches.watch))
@@ -123,17 +126,18 @@ class GrpcServices:
         return router
 
     def _keep_alive(self, call: Call) -> None:
-        """Clients whose renewals may be refused keep streams of their own."""
+        """Route a LeaseKeepAlive call. A client with a token may be denied, so it gets its own
+        stream."""
         handle = self._forwarding.handle if credentials_of(call) else self._renewals.keep_alive
         handle(call)
 
     async def prepare(self) -> None:
-        """What has to be known before clients are served."""
+        """Fetch the state that the proxy needs before it serves clients."""
         if self._settings.serializable_ordering:
             await self._kv.recover_order(self._log)
 
     def start(self) -> None:
-        """Clients are served: register, and follow the cluster."""
+        """Start the background tasks: registration, leasing and endpoint synchronization."""
         if self._registry is not None:
             self._registry.start()
         if self._kv.leasing is not None:
@@ -150,7 +154,7 @@ class GrpcServices:
             self._syncing = asyncio.get_running_loop().create_task(sync.run())
 
     async def stop(self) -> None:
-        """Leave the members."""
+        """Stop the background tasks and disconnect from the members."""
         if self._syncing is not None:
             self._syncing.cancel()
             await asyncio.wait((self._syncing,))
@@ -163,7 +167,7 @@ class GrpcServices:
         await self._connections.stop()
 
     def families(self) -> list[Family]:
-        """etcd's `etcd_grpc_proxy_*`."""
+        """Return etcd's `etcd_grpc_proxy_*` metrics."""
         cache = self._kv.cache
         return [
             _family("cache_hits", "gauge", "cache hits", cache.hits),

@@ -1,18 +1,19 @@
-"""HTTP requests to a member and its answers back, as they come.
+"""Forwards HTTP requests to a member and streams the responses back.
 
 ```
   client --request--> _Exchange --request bytes--> member
          <--respond--           <--head, body*, end--
 ```
 
-A member that cannot be connected, or that ends before it answers, is left out for a while and the
-next one is tried; but a request that may have changed something is never sent twice, its client is
-told that no answer came (etcd sends it again, and a POST then makes two keys).
+If a member cannot be reached, or closes the connection before it responds, the proxy marks it
+unavailable for a while and tries the next member. However, a request that may have changed data is
+never sent twice: the client gets a 502 response. (etcd resends the request, so a POST can create
+two keys.)
 
-A short answer is gathered and sent with its length, a long one or one without end (a watch) is
-passed on piece by piece; while the client does not read, the member is not read either. A client
-that goes away takes its request to the member with it. When a member is lost in the middle of an
-answer a watch just ends, and every other client is shown that something is missing.
+A short response is buffered and sent with its length. A long or unbounded response, such as a
+watch, is streamed in chunks with backpressure. If the client disconnects, the proxy closes its
+request to the member. If the member is lost during a response, a watch ends normally, and any other
+response is aborted so that the client can see that it is incomplete.
 """
 
 from __future__ import annotations
@@ -34,20 +35,23 @@ from petcd.transport.http1.connection import Connection
 from petcd.transport.http1.response import ExchangeFailed, ResponseHead
 
 GATHERED_BYTES_MAX = 64 << 10
-"""Announced answers up to this are sent in one piece."""
+"""Responses with a Content-Length up to this size are buffered and sent whole."""
 UNSENT_BYTES_MAX = 256 << 10
-"""Bytes that a client has not taken beyond which its member is not read."""
+"""The proxy stops reading from the member while more than this is queued for the client."""
 _REPEATABLE = frozenset(("GET", "HEAD", "OPTIONS"))
 _WITHOUT_BODY = (204, 304)
 _WRITTEN_BY_US = (b"content-length", b"date")
 _CORS = b"access-control-"
-"""The members' headers for browsers give way to the proxy's own."""
+"""The prefix of CORS headers. The proxy replaces the member's CORS headers with its own."""
 
 
 class Timeouts:
-    """Seconds; 0 is none. `write_s`: until a member's socket has taken a request; `read_s`: between
-    two pieces of an answer; `answer_s`: until the answer of a v2 request that does not wait for an
-    event, which a member gives in a bounded time unless it hangs."""
+    """Timeouts in seconds; 0 disables a timeout.
+
+    `write_s` limits writing a request to the member's socket. `read_s` limits the time between two
+    chunks of a response. `answer_s` limits the wait for the response to a v2 request other than a
+    watch, which a member sends within a bounded time unless it hangs.
+    """
 
     __slots__ = ("answer_s", "read_s", "write_s")
 
@@ -57,7 +61,8 @@ class Timeouts:
         self.answer_s = answer_s
 
     def until_answer_s(self, target: str) -> float | None:
-        """For one request."""
+        """Return how long to wait for the start of the response to `target`, or None for no limit.
+        """
         bounded = target.startswith("/v2/") and not _is_watch(target)
         return (
             min(self.read_s or self.answer_s, self.answer_s) if bounded else self.read_s
@@ -65,7 +70,7 @@ class Timeouts:
 
 
 class HttpForwarding:
-    """Passes requests on. Made inside a running loop."""
+    """Forwards HTTP requests to members. Must be created inside a running event loop."""
 
     def __init__(
         self,
@@ -87,7 +92,7 @@ class HttpForwarding:
     def handle(
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header] = ()
     ) -> None:
-        """Answer one request, now or later, with `more` headers."""
+        """Forward one request in the background, and add the headers in `more` to its response."""
         self.metrics.received(request.method)
         exchange = _Exchange(self, request, respond, more)
         task = self.loop.create_task(exchange.run())
@@ -96,7 +101,7 @@ class HttpForwarding:
         task.add_done_callback(self._tasks.discard)
 
     async def stop(self) -> None:
-        """Drop the requests that no member has answered yet."""
+        """Cancel the requests to which no member has responded yet."""
         for task in list(self._tasks):
             task.cancel()
         if self._tasks:
@@ -104,7 +109,7 @@ class HttpForwarding:
 
 
 class _Exchange:
-    """One request; takes a member's answer (`ResponseSink`)."""
+    """One forwarded request. Implements `ResponseSink` to receive the member's response."""
 
     def __init__(
         self,
@@ -127,7 +132,8 @@ class _Exchange:
     # -- the request -----------------------------------------------------------------------------
 
     async def run(self) -> None:
-        """Find a member that answers; a failure of our own must not leave the client waiting."""
+        """Forward the request. An internal error results in a 500 response, so the client never
+        hangs."""
         try:
             await self._run()
         except Exception as error:
@@ -158,7 +164,11 @@ class _Exchange:
         self._refuse(502, f"unable to get response from {tried} endpoint(s)")
 
     async def _try(self, url: str) -> bool | None:
-        """None when the member answers, else whether another one may be tried."""
+        """Send the request to one member.
+
+        Returns None if the member responds, and otherwise whether the request may be retried on
+        another member.
+        """
         forwarding, method = self._forwarding, self._request.method
         data = request_bytes(self._request, urlsplit(url).netloc)
         may_repeat = method in _REPEATABLE
@@ -166,7 +176,7 @@ class _Exchange:
             self._began = forwarding.loop.create_future()
             try:
                 connection, kept = await forwarding.client.begin(url, data, self, method == "HEAD")
-            except (ExchangeFailed, OSError, UnicodeError) as error:  # of a host that is no name
+            except (ExchangeFailed, OSError, UnicodeError) as error:  # Unicode: invalid host.
                 self._note_failure(url, error)
                 return True
             self._connection = connection
@@ -175,12 +185,12 @@ class _Exchange:
                 return None
             connection.close()
             if kept and may_repeat:
-                continue  # a member may close a kept connection in the moment when it is used
+                continue  # A member may close an idle connection just as the proxy reuses it.
             self._note_failure(url, fault)
             return may_repeat
 
     async def _answer(self, connection: Connection) -> Exception | None:
-        """Wait until the answer begins; what went wrong if it does not."""
+        """Wait for the response headers. Returns None on success, and otherwise the error."""
         timeouts = self._forwarding.timeouts
         try:
             async with asyncio.timeout(timeouts.write_s or None):
@@ -189,7 +199,8 @@ class _Exchange:
                 return await self._began
         except (ExchangeFailed, TimeoutError) as error:
             began = self._began
-            answered = began.done() and not began.cancelled()  # before it took the whole request
+            # A response can precede the write's end.
+            answered = began.done() and not began.cancelled()
             return began.result() if answered else error
 
     def _note_failure(self, url: str, error: Exception) -> None:
@@ -204,18 +215,18 @@ class _Exchange:
         self._respond.send(status, [*self._more, (b"content-type", b"application/json")], body)
 
     def abandon(self, task: asyncio.Task[None]) -> None:
-        """The client is gone."""
+        """Cancel the request because the client has disconnected."""
         task.cancel()
         self._stop_timer()
         if self._connection is not None:
             self._connection.close()
 
-    # -- the answer ------------------------------------------------------------------------------
+    # -- the response ------------------------------------------------------------------------------
 
     def head(self, head: ResponseHead) -> None:
-        """See ResponseSink."""
+        """Receive the response headers, and either start buffering or start streaming."""
         forwarding = self._forwarding
-        if self._began.done():  # given up already
+        if self._began.done():  # The proxy has already timed out.
             return
         self._began.set_result(None)
         self._head = head
@@ -230,7 +241,7 @@ class _Exchange:
             self._respond.start(head.status, self._headers(head))
 
     def body(self, data: bytes) -> None:
-        """See ResponseSink."""
+        """Buffer or forward one chunk of the response body."""
         self._restart_timer()
         if self._gathered is not None:
             self._gathered += data
@@ -242,7 +253,7 @@ class _Exchange:
             respond.on_drain = connection.resume_reading
 
     def end(self) -> None:
-        """See ResponseSink."""
+        """Complete the response to the client."""
         self._stop_timer()
         self._respond.on_drain = None
         head = self._head
@@ -252,11 +263,11 @@ class _Exchange:
             return
         body = bytes(self._gathered)
         if self._request.method == "HEAD":
-            body = bytes(int(head.header(b"content-length") or 0))  # only its length is told
+            body = bytes(int(head.header(b"content-length") or 0))  # Only the length is sent.
         self._respond.send(head.status, self._headers(head), body)
 
     def failed(self, error: Exception) -> None:
-        """See ResponseSink."""
+        """Handle a failure of the connection to the member, before or during the response."""
         self._stop_timer()
         if not self._began.done():
             self._began.set_result(error)
@@ -264,7 +275,7 @@ class _Exchange:
             self._refuse(502, "unable to get response from 1 endpoint(s)")
         elif self._head is not None:
             if self._head.header(b"content-length") is None and _is_watch(self._request.target):
-                self._respond.end()  # as etcd: clients that watch then watch again
+                self._respond.end()  # As in etcd; the client then starts a new watch.
             else:
                 self._respond.cut()
 
@@ -294,6 +305,6 @@ class _Exchange:
 
 
 def _is_watch(target: str) -> bool:
-    """Whether a request of API 2 waits for events."""
+    """Return whether a request target is a v2 watch."""
     path, _, query = target.partition("?")
     return path.startswith("/v2/") and "wait=" in query

@@ -1,15 +1,15 @@
-"""KV through a gRPC proxy: ranges answered from its cache, and reads that never go back.
+"""The gRPC proxy's KV service: cached ranges and monotonic reads.
 
-| call | |
+| call | handling |
 | --- | --- |
-| Range, serializable | from the cache, if it has an answer that is good for this client |
-| Range | passes; its answer is kept for serializable ones |
-| Put, DeleteRange, Txn | pass; what they write leaves the cache, before and after |
-| all of them, with `--experimental-leasing-prefix` | see `leasing` |
+| Range, serializable | served from the cache if the entry is recent enough for this client |
+| Range | forwarded; the response is cached for serializable reads |
+| Put, DeleteRange, Txn | forwarded; the written keys are evicted before and after the write |
+| all of these, with `--experimental-leasing-prefix` | see `leasing` |
 
-With `--experimental-serializable-ordering` no Range or Txn gives less than any client of the proxy
-has seen: a serializable one whose member lags is done again as a linearizable one. RangeStream
-passes as it is.
+With `--experimental-serializable-ordering`, no Range or Txn returns a revision older than one that
+any client of the proxy has seen. If a member lags behind, the serializable read is retried as a
+linearizable read. RangeStream is forwarded unchanged.
 """
 
 from __future__ import annotations
@@ -39,14 +39,14 @@ NO_GREATER_REVISION = (
     "etcdclient: no cluster members have a revision higher than the previously received revision"
 )
 _HEADER, _REVISION = 0x0A, 0x18
-"""Tags of an answer's first field, and of the revision in it."""
+"""The protobuf tags of a response's header and of the revision in that header."""
 RETRY_S = 1.0
 Write = tuple[bytes, bytes]
 _AS_IT_IS = Rewriting(unchanged, unchanged)
 
 
 class KvCalls:
-    """Handlers of the KV service. Made inside a running loop."""
+    """Handles the KV service. Must be created inside a running event loop."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class KvCalls:
     ) -> None:
         self.cache = RangeCache(forwarding.time)
         self.revision = 0
-        """The latest that any client was told of."""
+        """The highest revision that has been sent to any client."""
         self._forwarding = forwarding
         self._rewritings = rewritings
         self._is_ordered = is_ordered
@@ -75,12 +75,13 @@ class KvCalls:
             router.add(Method(KV + name, UNARY, _guarded(handler)))
 
     def saw(self, client: str, revision: int) -> None:
-        """A client was told of a revision."""
+        """Record that a revision was sent to a client."""
         self.revision = max(self.revision, revision)
         self.cache.saw(client, revision)
 
     async def recover_order(self, log: Log) -> None:
-        """Learn what clients may have seen before this proxy has started."""
+        """Read the cluster's current revision, which bounds what clients saw before this proxy
+        started."""
         log.info("waiting for linearized read from cluster to recover ordering")
         request = RangeRequest(key=b"_", keys_only=True).encode()
         members = self._forwarding
@@ -102,10 +103,10 @@ class KvCalls:
                 await asyncio.sleep(RETRY_S)
 
     def passed(self, call: Call, message: bytes) -> None:
-        """A member has answered a call of another service."""
+        """Observe a member's response to a call that was forwarded without KV handling."""
         path = call.head.first(b":path") or b""
         if path.startswith(AUTH) and path != AUTH + b"Authenticate":
-            self.cache.clear()  # who may read what may be different now
+            self.cache.clear()  # Permissions may have changed.
             if self.leasing is not None:
                 self.leasing.forget_answers()
         self.saw(call.peer, revision_of(message))
@@ -126,7 +127,7 @@ class KvCalls:
                     return
         request.serializable = was_serializable
         if self.leasing is not None and not who and self.leasing.read(call, request):
-            return  # only a member knows what clients with credentials may read
+            return  # Reads with credentials skip leasing: only a member can check permissions.
         self._ask_range(call, body, request, question)
 
     def _ask_range(
@@ -157,8 +158,11 @@ class KvCalls:
         self.ask(call, b"Range", body, answered, lagging)
 
     def _read_txn(self, call: Call, request: TxnRequest, lagging: str = "") -> None:
-        """One that only reads, with ordering: members answer it by themselves if all its ranges are
-        serializable."""
+        """Forward a read-only transaction and enforce ordering.
+
+        A member serves the transaction from its local state, which may be stale, if all of its
+        ranges are serializable.
+        """
         floor = self.revision
 
         def answered(message: bytes, member: str) -> None:
@@ -195,7 +199,8 @@ class KvCalls:
     def _write(
         self, call: Call, name: bytes, body: bytes, writes: list[Write], operation: RequestOp
     ) -> None:
-        """What is read while it is under way may be from before it, so that it counts twice."""
+        """Forward a write. Its keys are evicted twice, because a concurrent read may cache old
+        data."""
 
         def answered(message: bytes, _: str) -> None:
             self._wrote(writes)
@@ -226,7 +231,8 @@ class KvCalls:
         lagging: str = "",
         given_up: Callable[[], bool] | None = None,
     ) -> None:
-        """Put a request of a client to a member; see `Asking`."""
+        """Send a client's request to a member, applying the namespace. `Asking` describes the
+        callbacks."""
         path = KV + name
         rewriting = self._rewritings.get(path, _AS_IT_IS)
 
@@ -247,7 +253,7 @@ class KvCalls:
 
 
 def writes_of(request: TxnRequest) -> Iterable[Write]:
-    """The keys and ranges that a transaction may write."""
+    """Yield the keys and ranges that a transaction may write."""
     for op in (*request.success, *request.failure):
         yield from _writes_of_op(op)
 
@@ -270,15 +276,15 @@ def _linearize(request: TxnRequest) -> None:
 
 
 def credentials_of(call: Call) -> bytes:
-    """What a member knows a client by."""
+    """Return the call's authentication token, or empty bytes if it has none."""
     return call.head.first(b"token") or call.head.first(b"authorization") or b""
 
 
 def revision_of(answer: bytes) -> int:
-    """The revision in an answer's header; 0 where there is none.
+    """Return the revision in an encoded response's header, or 0 if there is none.
 
-    A piece of a RangeStream holds an answer, of which only the last has a header: the others begin
-    with pairs, whose bytes are the clients' own.
+    Each RangeStream chunk wraps a range response, and only the last one has a header. The others
+    start with key-value pairs, whose arbitrary bytes must not be mistaken for a header.
     """
     try:
         if answer[0] != _HEADER:
@@ -289,7 +295,7 @@ def revision_of(answer: bytes) -> int:
         end = pos + size
         while pos < end:
             tag = answer[pos]
-            if tag & 7:  # no number, so this is no header
+            if tag & 7:  # Not a varint field, so this message is not a header.
                 return 0
             value, pos = read_varint(answer, pos + 1)
             if tag == _REVISION:

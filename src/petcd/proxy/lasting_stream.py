@@ -1,13 +1,14 @@
-"""One stream to the cluster that is opened again, at another member, whenever it is lost.
+"""A gRPC stream to the cluster that reconnects, to another member if necessary, whenever it is
+lost.
 
 ```
   connect -> opened -> received ... -> lost -.
      ^                                       |
-     '------- the next member, in time ------'
+     '------ next member, with backoff ------'
 ```
 
-Its owner keeps what it has asked for and asks again in `opened`. An answer that another member
-would give, too (a token that is not valid, a service that does not exist), ends it for good.
+The stream's owner remembers its requests and resends them in `opened`. An error that every member
+would return, such as an invalid token or an unknown service, ends the stream permanently.
 """
 
 from __future__ import annotations
@@ -27,24 +28,24 @@ from petcd.wire.codec import DecodeError
 
 NO_LEADER = "etcdserver: no leader"
 RETRIED = frozenset((CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN))
-"""What a member that stops, or has no leader, ends streams with."""
+"""The status codes with which a member ends a stream when it stops or has no leader."""
 WAIT_S_MIN, WAIT_S_MAX = 0.05, 1.0
-"""After each member was tried in vain; doubled until one serves."""
+"""Backoff between rounds of trying all members. It doubles until a member responds."""
 
 
 class StreamOwner(Protocol):
-    """Who uses the stream."""
+    """The callbacks of the object that uses the stream."""
 
     def opened(self) -> None:
-        """A stream has begun; ask for everything again."""
+        """A new stream is open; the owner must resend its requests."""
         ...
 
     def received(self, message: bytes) -> None:
-        """The member has answered."""
+        """Handle a response message from the member."""
         ...
 
     def lost(self) -> None:
-        """The stream has ended; another one follows."""
+        """The stream has ended and will be reopened."""
         ...
 
     def unserved(self, reason: str) -> None:
@@ -55,12 +56,15 @@ class StreamOwner(Protocol):
         ...
 
     def failed(self, code: int, details: str) -> None:
-        """It has ended for good."""
+        """The stream has failed permanently with this status."""
         ...
 
 
 class LastingStream:
-    """Begins at once, inside a running loop. `preferred` is the member that is tried first."""
+    """A stream that connects on construction, which requires a running event loop.
+
+    `preferred` is the URL of the member to try first.
+    """
 
     def __init__(
         self,
@@ -84,12 +88,12 @@ class LastingStream:
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def send(self, message: bytes) -> None:
-        """Between `opened` and `lost`."""
+        """Send a request message. Valid only between `opened` and `lost`."""
         assert self._call is not None
         self._call.send(message)
 
     def close(self) -> None:
-        """Nobody wants it any more; the owner is not called again."""
+        """Close the stream. The owner receives no further callbacks."""
         self._task.cancel()
         if self._call is not None:
             self._call.on_message = self._call.on_end = None
@@ -119,7 +123,7 @@ class LastingStream:
             wait_s = min(2 * wait_s, WAIT_S_MAX)
 
     def _order(self) -> list[str]:
-        """All members: those that have failed lately may be back."""
+        """Return all members, with those that failed recently last: they may have recovered."""
         available = self._upstreams.available()
         return sorted(
             self._upstreams.urls, key=lambda url: (url not in available, url != self._preferred)
@@ -136,13 +140,13 @@ class LastingStream:
         return connection
 
     async def _use(self, connection: Connection) -> ClientCall:
-        """Until the stream ends."""
+        """Open the stream on a connection and return the call once it has ended."""
         ended = asyncio.get_running_loop().create_future()
         call = self._call = connection.engine.open(self._path, self._metadata)
         call.on_message = self._received
         call.on_end = partial(ended.set_result, None)
         self._owner.opened()
-        if call.status is None:  # on a connection that is just being lost it ends at once
+        if call.status is None:  # On a closing connection the call has already ended.
             await ended
         self._call = None
         self._owner.lost()

@@ -1,10 +1,12 @@
-"""Writes through a gRPC proxy while proxies own keys: see `leasing`.
+"""Writes through a gRPC proxy that uses the leasing cache (see `leasing`).
+
+Each write is wrapped in a guarded transaction:
 
 ```
-  if no ownership of what it writes is newer than those known  --> the write
-  else                                                         --> who owns it
-                                                                    |  revoke each, wait a little
-                                                                    '--> again
+  if no written key has an ownership newer than those known  --> apply the write
+  else                                                       --> read the ownership keys
+                                                                  |  revoke each one, back off
+                                                                  '--> retry
 ```
 """
 
@@ -28,13 +30,15 @@ from petcd.wire.kv import (
 )
 
 WAIT_S_MIN, WAIT_S_MAX = 0.005, 0.2
-"""Between two tries, while an owner gives a key back."""
+"""Backoff between attempts, while an owner releases a key."""
 Write = tuple[bytes, bytes]
 
 
 class LeasedWrite:
-    """One Put, DeleteRange or Txn, which begins at once. `writes` are the keys and ranges that it
-    may write."""
+    """One Put, DeleteRange or Txn, which is sent on construction.
+
+    `writes` lists the keys and ranges that the operation may modify.
+    """
 
     def __init__(
         self,
@@ -51,7 +55,7 @@ class LeasedWrite:
         self._writes = list(dict.fromkeys(writes))
         self._answered = answered
         self._known: dict[Write, int] = {}
-        """Up to which revision all ownerships in a range are this proxy's own."""
+        """For each range, the revision up to which all ownerships in it belong to this proxy."""
         self._touched: list[tuple[bytes, Owned]] = []
         self._wait_s = WAIT_S_MIN
         self._try()
@@ -80,7 +84,7 @@ class LeasedWrite:
         self._leasing.asks.ask(self._call, b"Txn", body, answered, given_up=given_up)
 
     def _guard(self, write: Write) -> Compare:
-        """That nobody has taken any of these keys without this proxy's knowledge."""
+        """Build the comparison that no key in `write` has an owner unknown to this proxy."""
         key, range_end = write
         owned = None if range_end else self._leasing.owned.get(key)
         known = self._known.get(write, 0) if owned is None else owned.since
@@ -115,7 +119,8 @@ class LeasedWrite:
             self._try()
 
     def _unknown(self) -> bool:
-        """It may be done, now or later: that must not change a key that is owned."""
+        """Release the affected keys: the write may still be applied, which would make their cached
+        values stale."""
         for key, owned in self._touched:
             if self._leasing.owned.get(key) is owned:
                 self._leasing.release(key, owned.since)
@@ -124,7 +129,8 @@ class LeasedWrite:
     # -- owners ----------------------------------------------------------------------------------
 
     def _other_owners(self, answer: TxnResponse) -> list[KeyValue]:
-        """Ownerships that are not this proxy's, by what the members said."""
+        """Return the ownership keys in a failed transaction's response that are not this proxy's.
+        """
         others = []
         for write, response in zip(self._writes, answer.responses, strict=True):
             assert response.response_range is not None and answer.header is not None
@@ -135,7 +141,7 @@ class LeasedWrite:
         return others
 
     def _revoke(self, owners: list[KeyValue]) -> None:
-        """Ask the next of them to give its key back; then wait."""
+        """Ask each owner in turn to release its key, then retry the write after a backoff."""
         if not owners:
             asyncio.get_running_loop().call_later(self._wait_s, self._try)
             self._wait_s = min(2 * self._wait_s, WAIT_S_MAX)
@@ -153,7 +159,7 @@ class LeasedWrite:
 
 
 def _answer_of(answer: TxnResponse) -> bytes:
-    """The answer to the write that was the only operation of a transaction."""
+    """Extract the response to the write from the response to its wrapping transaction."""
     (response,) = answer.responses
     done = response.response_put or response.response_delete_range or response.response_txn
     assert done is not None, response

@@ -1,23 +1,24 @@
-"""Keys that a gRPC proxy owns, so that it answers linearizable reads of them by itself
-(`--experimental-leasing-prefix`).
+"""The leasing cache (`--experimental-leasing-prefix`): a gRPC proxy takes ownership of keys, so
+that it can serve linearizable reads of them without contacting a member.
 
-    PREFIX + key     exists while a proxy owns the key, with that proxy's lease
-    ... = REVOKE     somebody wants to write it: the owner forgets the key and deletes this
+    PREFIX + key     the ownership key: exists, with the owner's lease, while a proxy owns `key`
+    ... = REVOKE     a writer is waiting: the owner evicts `key` and deletes the ownership key
 
-A read of one key takes ownership in the same transaction; writes are in `leased_writes`. All
-proxies of a cluster must have the same prefix, those of etcd included, and all writers must come
-through them: a write that comes by itself is not seen.
+A single-key read acquires ownership in the same transaction. `leased_writes` handles writes. All
+proxies of a cluster, including etcd's, must use the same prefix, and all writers must go through
+these proxies: the cache does not see a write that bypasses them.
 
-Invariants
-* A key is answered from here only while the lease is known to last, nothing that writes it is under
-  way through this proxy, and a member has been asked since the last write.
-* A write whose outcome is unknown ends the ownership. Should it be applied later, it names an
-  ownership that is no more, and does nothing if there is a new one.
-* Keys with a lease of their own are not owned: they go without a write. Nor are keys that do not
-  exist: Lock and Campaign make some without asking who owns them.
-* Clients with credentials are answered by members, which know what they may read.
+Invariants:
 
-Source: etcd's client, package leasing.
+* A key is served from the cache only while the lease is certainly alive, no write to the key is in
+  flight through this proxy, and the value was read from a member after the last write.
+* A write with an unknown outcome ends the ownership. If the write is applied later, its guard
+  refers to the old ownership, so it has no effect if the key has a new owner.
+* The proxy does not own keys that have a lease, because they can disappear without a write. It does
+  not own missing keys either, because Lock and Campaign create keys without checking ownership.
+* Reads with credentials always go to a member, which checks their permissions.
+
+Source: the `leasing` package of etcd's Go client.
 """
 
 from __future__ import annotations
@@ -54,26 +55,26 @@ from petcd.wire.kv import (
 
 REVOKE = b"REVOKE"
 TTL_S = 60
-"""As etcd's. Writers wait so long for a proxy that has died."""
+"""The lease TTL, as in etcd. Writers wait up to this long for the keys of a proxy that crashed."""
 LEASE_MARGIN_S = 1.0
 """The proxy stops serving owned keys this long before its lease can expire, because the leader's
 clock may run faster than the proxy's."""
 RETRY_S = 1.0
 REVOKED_S = 2.0
-"""A key that somebody wanted to write is not taken again for so long, nor one that could not be
-taken: each try is a write."""
+"""How long the proxy waits before it tries again to acquire a key that it lost or failed to
+acquire. Every attempt is a write."""
 ANSWER_S_MAX = 10.0
-"""An ownership that is answered later than this is given back: what happened to it meanwhile may be
-forgotten already."""
+"""An ownership is released if the response that grants it takes longer than this, because a
+revocation in the meantime may already have been forgotten."""
 OWNED_MAX = 10_000
 LOST_MAX = 100_000
-"""Keys of which it is remembered when they were lost, or could not be taken."""
+"""The maximum number of keys for which a loss or a failed acquisition is remembered."""
 
 Answered = Callable[[bytes, str], None]
 
 
 class Asks(Protocol):
-    """Puts a request of a client to a member: see `KvCalls`."""
+    """Sends a client's request to a member. `KvCalls` implements this protocol."""
 
     revision: int
 
@@ -91,8 +92,12 @@ class Asks(Protocol):
 
 
 class Owned:
-    """A key. `since` is the revision that made it this proxy's. `answer` is None while a member has
-    to be asked; `writes` counts those that have begun, `under_way` those that have not ended."""
+    """The state of an owned key.
+
+    `since` is the revision at which this proxy acquired the key. `answer` is the cached result, or
+    None if the key must be read from a member. `writes` counts the writes that have started, and
+    `under_way` the writes that are still in flight.
+    """
 
     __slots__ = ("answer", "header", "since", "under_way", "writes")
 
@@ -105,7 +110,7 @@ class Owned:
 
 
 class Leasing:
-    """The keys that one proxy owns. `client` sees them as the proxy's clients do."""
+    """The keys that one proxy owns. `client` uses the same namespace as the proxy's clients."""
 
     def __init__(self, asks: Asks, client: AsyncClient[bytes], prefix: bytes, log: Log) -> None:
         self.asks = asks
@@ -116,23 +121,23 @@ class Leasing:
         self._time = asyncio.get_running_loop().time
         self._lease: AsyncLease | None = None
         self._lost: OrderedDict[bytes, tuple[int, float]] = OrderedDict()
-        """By key: up to which revision it was certainly not owned any more, and when that was."""
+        """For each lost key: the revision up to which any ownership has ended, and the time."""
         self._refused: OrderedDict[bytes, float] = OrderedDict()
-        """When keys could not be taken; only as long as that matters: clients may ask for any."""
+        """When acquiring each key last failed. Entries expire, since clients can read any key."""
         self._forgot_at = -inf
         self._releases: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
         self._end: Callable[[], None] = _nothing
-        """Ends the lease that there is now."""
+        """Ends the current lease."""
 
     # -- the lease -------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Take keys from now on, until `stop`."""
+        """Start acquiring keys, until `stop` is called."""
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     async def stop(self) -> None:
-        """Give all keys back, if a member answers in time."""
+        """Release all keys by revoking the lease, if a member responds in time."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait((self._task, *self._releases))
@@ -147,7 +152,8 @@ class Leasing:
             await asyncio.sleep(RETRY_S)
 
     async def _own(self) -> None:
-        """Until the lease or the watch is lost; both end here, and the keys with them."""
+        """Hold a lease and watch the ownership keys. If either fails, end both and drop all keys.
+        """
         async with self._client.watch(prefix=self.prefix) as events:
             self._end = events.cancel
             lease = await self._client.lease(TTL_S, on_lost=lambda _: self._end())
@@ -162,7 +168,7 @@ class Leasing:
             finally:
                 self._lease = None
                 self.owned.clear()
-                with suppress(ClientError):  # it ends by itself when no member answers
+                with suppress(ClientError):  # If no member responds, the lease expires.
                     await lease.revoke(timeout=RETRY_S)
 
     def _lose(self, key: bytes, revision: int) -> None:
@@ -173,7 +179,7 @@ class Leasing:
             self._lost.popitem(last=False)
 
     def release(self, key: bytes, since: int, revision: int = 0) -> None:
-        """Forget a key, then let others have it."""
+        """Evict a key from the cache, then delete its ownership key in the background."""
         self._lose(key, max(revision, since))
         task = asyncio.get_running_loop().create_task(self._give_back(key, since))
         self._releases.add(task)
@@ -185,15 +191,15 @@ class Leasing:
             await self._client.transaction([When(name).create_revision == since], [Delete(name)])
         except ClientError as error:
             self._log.warn("a leased key was not given back", error=str(error))
-            self._end()  # with the lease, so that nobody waits for the key for ever
+            self._end()  # End the lease, so that writers do not wait for the key forever.
 
     def has(self, ownership: KeyValue) -> bool:
-        """Whether a key below the prefix says that this proxy owns something, and it does."""
+        """Return whether an ownership key is the one by which this proxy currently owns a key."""
         owned = self.owned.get(ownership.key[len(self.prefix) :])
         return owned is not None and owned.since == ownership.create_revision
 
     def owned_in(self, key: bytes, range_end: bytes) -> list[tuple[bytes, Owned]]:
-        """What this proxy owns of a key or range, and what it owns by keys in there."""
+        """Return the owned keys that are in a range, or whose ownership keys are in it."""
         if not range_end:
             names = {key, key.removeprefix(self.prefix)}
             return [(name, self.owned[name]) for name in names if name in self.owned]
@@ -205,14 +211,14 @@ class Leasing:
         ]
 
     def forget_answers(self) -> None:
-        """Ask a member for every key again: not everybody may read what could be read before."""
+        """Invalidate all cached values, because read permissions may have changed."""
         self._forgot_at = self._time()
         for owned in self.owned.values():
             owned.answer = None
             owned.writes += 1
 
     def wrote(self, key: bytes, range_end: bytes, revision: int) -> None:
-        """A key or range was written, perhaps deleted: ownerships in there are no more."""
+        """Record a write to a key or range, and drop the keys whose ownership keys it covered."""
         self._refused.pop(key, None)
         written = (key, range_end)
         if overlap((self.prefix, prefix_end(self.prefix)), written):
@@ -223,7 +229,8 @@ class Leasing:
     # -- reading ---------------------------------------------------------------------------------
 
     def read(self, call: Call, request: RangeRequest) -> bool:
-        """Answer a read, if it is one for here; False if it is not."""
+        """Handle a read if it is eligible for leasing. Returns False if the caller must forward it.
+        """
         plain = RangeRequest(key=request.key, keys_only=request.keys_only)
         if request != plain or not request.key or request.key.startswith(self.prefix):
             return False
@@ -235,7 +242,7 @@ class Leasing:
         if owned.answer is None:
             self._ask_again(call, request, owned)
         else:
-            # Nobody has written the key: so it was the same at the latest revision known here.
+            # The key has not been written, so its value is also valid at the latest known revision.
             owned.header.revision = max(owned.header.revision, self.asks.revision)
             self.asks.saw(call.peer, owned.header.revision)
             call.reply(_answer_of(owned.answer, owned.header, request))
@@ -246,7 +253,7 @@ class Leasing:
 
         def answered(message: bytes, _: str) -> None:
             answer = RangeResponse.decode(message)
-            if is_quiet and owned.writes == writes:  # else it may be from before a write
+            if is_quiet and owned.writes == writes:  # Otherwise the value may predate a write.
                 self._learn(request.key, owned, answer)
             call.reply(_answer_of(answer.kvs, answer.header, request))
 
@@ -259,7 +266,7 @@ class Leasing:
             owned.answer, owned.header = answer.kvs, answer.header
 
     def _acquire(self, call: Call, request: RangeRequest, lease: AsyncLease) -> bool:
-        """Read a key and own it from then on, unless somebody else does."""
+        """Read a key and try to acquire it. Returns False if the proxy may not try now."""
         key, asked_at = request.key, self._time()
         lost = self._lost.get(key)
         left_at = max(lost[1] if lost else -inf, self._refused.get(key, -inf))
@@ -279,7 +286,10 @@ class Leasing:
             call.reply(_answer_of(found.kvs, found.header, request))
 
         def given_up() -> bool:
-            """Perhaps it is owned all the same; a plain read tells the client what is wrong."""
+            """Fall back to a plain read, which returns any error to the client.
+
+            The acquisition may have succeeded anyway; `_release_leftover` handles that case.
+            """
             if not call.has_ended:
                 body = request.encode()
                 self.asks.ask(call, b"Range", body, lambda message, _: call.reply(message))
@@ -297,7 +307,7 @@ class Leasing:
             self._refused.popitem(last=False)
 
     def _release_leftover(self, found: RangeResponse | None, lease: AsyncLease) -> None:
-        """An ownership that this proxy has got and does not know of: its answer was lost."""
+        """Release an ownership that this proxy holds unknowingly, because the response was lost."""
         for ownership in () if found is None else found.kvs:
             if ownership.lease == lease.id and not self.has(ownership):
                 self.release(ownership.key[len(self.prefix) :], ownership.create_revision)
@@ -321,7 +331,8 @@ def _nothing() -> None:
 
 
 def _taking(key: bytes, name: bytes, lease_id: int) -> TxnRequest:
-    """Reads a key, and takes it if it exists, is nobody's and has no lease."""
+    """Build a transaction that reads a key and acquires it if it exists, has no owner and has no
+    lease."""
     read = RequestOp(request_range=RangeRequest(key=key))
     is_free = Compare(
         key=name, target=CompareTarget.CREATE, result=CompareResult.EQUAL, create_revision=0
@@ -338,7 +349,7 @@ def _taking(key: bytes, name: bytes, lease_id: int) -> TxnRequest:
 def _answer_of(
     pairs: list[KeyValue], header: ResponseHeader | None, request: RangeRequest
 ) -> bytes:
-    """The answer to a read of one key."""
+    """Encode the response to a single-key read."""
     if request.keys_only:
         pairs = [_without_value(pair) for pair in pairs]
     return RangeResponse(header=header, kvs=pairs, count=len(pairs)).encode()
@@ -355,5 +366,5 @@ def _without_value(pair: KeyValue) -> KeyValue:
 
 
 def range_end_of(prefix: bytes, range_end: bytes) -> bytes:
-    """The end of the ownerships of a range."""
+    """Return the range end that covers the ownership keys of a range."""
     return prefix_end(prefix) if range_end == b"\0" else range_end and prefix + range_end

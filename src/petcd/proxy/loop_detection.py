@@ -1,8 +1,8 @@
-"""Whether an address leads back to the process that would dial it.
+"""Detects endpoints that point back to the proxy or gateway itself.
 
-A gateway or proxy that forwards to itself answers one request with endless connections. A target is
-our own when its port is one we listen on and its host resolves to the address we listen on, or to
-any address of this machine when we listen on all.
+A proxy that forwards to itself would open connections endlessly for a single request. A target is
+the process itself if the process listens on the target's port, and the target's host resolves to
+the listen address. With a wildcard listen address, any local address matches.
 """
 
 from __future__ import annotations
@@ -11,24 +11,24 @@ import socket
 from collections.abc import Iterable
 
 Address = tuple[str, int]
-"""Host or IP, and port."""
+"""A host name or IP address, and a port."""
 
 _EVERYWHERE = frozenset(("0.0.0.0", "::"))
 
 
 def addresses_of(host: str) -> set[str]:
-    """The IP addresses of a host. Raises OSError."""
+    """Resolve a host to its IP addresses. Raises OSError."""
     try:
         found = socket.getaddrinfo(host or "localhost", None, type=socket.SOCK_STREAM)
-    except UnicodeError as error:  # no name that DNS could hold
+    except UnicodeError as error:  # The host is not a valid DNS name.
         raise OSError(str(error)) from None
     return {str(address[4][0]) for address in found}
 
 
 def own_address(target: Address, listening: Iterable[Address]) -> str | None:
-    """The IP by which `target` would reach one of our sockets, None when it would not.
+    """Return the IP address through which `target` reaches a listening socket, or None.
 
-    Blocks while names are looked up. Raises OSError when the target cannot be resolved.
+    Blocks during name resolution. Raises OSError if the target cannot be resolved.
     """
     host, port = target
     candidates = [own_host for own_host, own_port in listening if own_port == port]
@@ -45,7 +45,7 @@ def own_address(target: Address, listening: Iterable[Address]) -> str | None:
 
 
 def _is_of_this_machine(ip: str) -> bool:
-    """The kernel lets a socket be bound to local addresses only."""
+    """Return whether an IP address is local, by testing whether a socket can bind to it."""
     family = socket.AF_INET6 if ":" in ip else socket.AF_INET
     with socket.socket(family, socket.SOCK_DGRAM) as probe:
         try:

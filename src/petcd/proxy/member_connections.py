@@ -1,7 +1,7 @@
-"""One HTTP/2 connection to each member, shared by all calls that go there.
+"""Maintains one HTTP/2 connection to each member, shared by all calls to that member.
 
-Dialled when the first call wants it, forgotten when it is lost or going away. A member that is no
-longer one keeps its connection until its last call is over.
+A connection is opened on first use and replaced when it is lost or receives GOAWAY. The connection
+to a removed member stays open until its last call ends.
 """
 
 from __future__ import annotations
@@ -26,19 +26,19 @@ USER_AGENT = f"petcd-proxy/{PETCD_VERSION}".encode()
 
 
 class Dialling(NamedTuple):
-    """How members are connected to. `timeout_s` None is no end."""
+    """Settings for connections to members. A `timeout_s` of None means no dial timeout."""
 
     timeout_s: float | None = None
     keepalive_s: float = KEEPALIVE_S
-    """A member that is silent for so long while calls are open is asked whether it is there."""
+    """The proxy pings a member that has sent nothing for this long while calls are open."""
     keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S
     pings_idle: bool = False
-    """Whether it is asked also while no calls are open."""
+    """Whether the proxy also pings while no calls are open."""
     answer_bytes_max: int = RECEIVE_BYTES_MAX
 
 
 class MemberConnections:
-    """Made inside a running loop."""
+    """The connections to members, by URL. Must be created inside a running event loop."""
 
     def __init__(self, dialling: Dialling, tls: ClientTls | None = None) -> None:
         self._settings = dialling
@@ -49,14 +49,15 @@ class MemberConnections:
         self._leaving: list[Connection] = []
 
     def usable(self, url: str) -> Connection | None:
-        """The connection to a member if there is one on which a call can be made."""
+        """Return the connection to a member, or None if there is none that accepts new calls."""
         connection = self._open.get(url)
         if connection is not None and connection.usable:
             return connection
         return None
 
     def dial(self, url: str) -> asyncio.Task[Connection]:
-        """The connection that is being made; its exception is an OSError."""
+        """Return the task that connects to a member, starting it if needed. It may raise OSError.
+        """
         task = self._dialling.get(url)
         if task is None:
             task = asyncio.get_running_loop().create_task(self._dial(url))
@@ -92,7 +93,7 @@ class MemberConnections:
         return connection
 
     def keep_only(self, urls: Collection[str]) -> None:
-        """Let the connections to all other members go."""
+        """Close the connections to members that are not in `urls`, once they are idle."""
         for url in [url for url in self._open if url not in urls]:
             self._leave(self._open.pop(url))
         self._leaving = [each for each in self._leaving if not _close_if_idle(each)]
@@ -102,7 +103,7 @@ class MemberConnections:
             self._leaving.append(connection)
 
     async def stop(self) -> None:
-        """Close all."""
+        """Cancel all connection attempts and close all connections."""
         dialling = list(self._dialling.values())
         for task in dialling:
             task.cancel()

@@ -1,6 +1,6 @@
-"""MemberList of a gRPC proxy: where clients find proxies, not members.
+"""The gRPC proxy's MemberList, which lists proxies instead of members.
 
-Clients that keep their endpoints up to date would leave the proxy, and its namespace, otherwise.
+Otherwise, clients that synchronize their endpoints would bypass the proxy and its namespace.
 """
 
 from __future__ import annotations
@@ -15,14 +15,17 @@ MEMBER_LIST = b"/etcdserverpb.Cluster/MemberList"
 
 
 class MemberList:
-    """`advertised` is the address at which clients reach this proxy."""
+    """Handles MemberList. `advertised` is the address at which clients reach this proxy."""
 
     def __init__(self, advertised: str, registry: Registry | None) -> None:
         self._advertised = advertised
         self._registry = registry
 
     def answer(self, call: UnaryCall, _request: bytes) -> None:
-        """List all registered proxies, or else this one; without a header, as in etcd's answer."""
+        """List the registered proxies, or only this proxy if none is registered.
+
+        As in etcd, the response has no header.
+        """
         members = [] if self._registry is None else self._registry.proxies()
         if not members:
             members = [Member(name=socket.gethostname(), clientURLs=[self._advertised])]

@@ -1,12 +1,12 @@
-"""Who the members are: asked of any of them, remembered in a file.
+"""Fetches the cluster's member list for proxy mode and stores it in a file.
 
-A member's peer port tells all members' URLs under `/members`. The peer URLs that were last known
-stand in `<data-dir>/proxy/cluster`, so that a proxy finds the cluster again when the members it was
-started with are gone:
+Every member's peer port lists all members' URLs at `/members`. The last known peer URLs are stored
+in `<data-dir>/proxy/cluster`, so a proxy can find the cluster even after its initial members have
+been removed:
 
     {"PeerURLs":["http://10.0.0.8:2380","http://10.0.0.14:2380"]}
 
-Source: etcd's proxy.
+Source: etcd's v2 proxy.
 """
 
 from __future__ import annotations
@@ -32,11 +32,11 @@ class Members(NamedTuple):
 
 
 class MembersUnknown(Exception):
-    """No member told who the members are; the text has each one's reason."""
+    """No member returned the member list. The message contains each member's error."""
 
 
 async def ask_members(client: HttpClient, peer_urls: Sequence[str]) -> Members:
-    """The members according to the first that answers. Raises MembersUnknown."""
+    """Return the member list from the first member that responds. Raises MembersUnknown."""
     faults = []
     for url in peer_urls:
         try:
@@ -50,7 +50,7 @@ async def ask_members(client: HttpClient, peer_urls: Sequence[str]) -> Members:
 
 
 def parse_members(body: bytes) -> Members:
-    """The answer of `/members`. Raises ValueError."""
+    """Parse the response of `/members`. Raises ValueError."""
     document = _read_json(body)
     if not isinstance(document, list) or not all(isinstance(each, dict) for each in document):
         raise ValueError("the answer is not a list of members")
@@ -76,14 +76,16 @@ def _urls(members: Sequence[dict[str, object]], key: str) -> tuple[str, ...]:
 
 
 class ClusterFile:
-    """Where the peer URLs are remembered; the folder is made on the first save."""
+    """The file that stores the last known peer URLs. Call `make_directory` before `save`."""
 
     def __init__(self, data_dir: str) -> None:
         self.path = os.path.join(data_dir, "proxy", "cluster")
 
     def load(self) -> tuple[str, ...] | None:
-        """The peer URLs, None when there is no file. Raises OSError, and ValueError for a file
-        that is none of ours."""
+        """Return the stored peer URLs, or None if the file does not exist.
+
+        Raises OSError, or ValueError if the file is malformed.
+        """
         try:
             with open(self.path, "rb") as file:
                 document = _read_json(file.read())
@@ -94,11 +96,12 @@ class ClusterFile:
         return _urls([document], "PeerURLs")
 
     def make_directory(self) -> None:
-        """Make the folder, by which the data directory becomes a proxy's. Raises OSError."""
+        """Create the `proxy` directory, which marks the data directory as a proxy's. Raises
+        OSError."""
         os.makedirs(os.path.dirname(self.path), DIRECTORY_MODE, exist_ok=True)
 
     def save(self, peer_urls: Sequence[str]) -> None:
-        """Replace the file, so that at any time the old or the new one is whole. Raises OSError."""
+        """Replace the file atomically. Raises OSError."""
         text = json.dumps({"PeerURLs": list(peer_urls)}, separators=(",", ":"))
         beside = self.path + ".bak"
         fd = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE)

@@ -1,4 +1,4 @@
-"""What the proxy counts: etcd's `etcd_proxy_*` metrics and no others."""
+"""The proxy's `etcd_proxy_*` metrics, which match etcd's."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from petcd.prometheus import Family, Histogram, text_of
 
 _BOUNDS_S = [0.0005 * 2**power for power in range(13)]
 _METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"))
-"""Others are counted together: a label must not be the client's to invent."""
+"""Other methods share one label value, so that clients cannot create unlimited time series."""
 
 ZERO_ENDPOINTS = "zero_endpoints"
 FAILED_SENDING = "failed_sending_request"
@@ -17,31 +17,31 @@ FAILED_GETTING = "failed_getting_response"
 
 
 class ProxyMetrics:
-    """Counters of one proxy."""
+    """The metrics of one proxy."""
 
     def __init__(self) -> None:
-        # By the values of their labels.
+        # Each mapping is keyed by label values.
         self._requests: Counter[tuple[str, ...]] = Counter()
         self._handled: Counter[tuple[str, ...]] = Counter()
         self._dropped: Counter[tuple[str, ...]] = Counter()
         self._durations: dict[tuple[str, ...], Histogram] = {}
 
     def received(self, method: str) -> None:
-        """A request came."""
+        """Count an incoming request."""
         self._requests[(_label(method),)] += 1
 
     def handled(self, method: str, status: int, took_s: float) -> None:
-        """A member answered it."""
+        """Count a member's response and record its latency."""
         name = _label(method)
         self._handled[name, str(status)] += 1
         self._durations.setdefault((name,), Histogram(_BOUNDS_S)).observe(took_s)
 
     def dropped(self, method: str, error: str) -> None:
-        """It could not be passed on, or not to the first member that was tried."""
+        """Count a failure to forward a request, even if another member then handles the request."""
         self._dropped[_label(method), error] += 1
 
     def render(self, others: Sequence[Family] = ()) -> bytes:
-        """All of them as Prometheus text, with others behind them."""
+        """Render these metrics, followed by `others`, in the Prometheus text format."""
         return text_of(
             [
                 _counted("requests", "Requests by method.", ("method",), self._requests),

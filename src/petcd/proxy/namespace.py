@@ -1,13 +1,13 @@
-"""Keys of a proxy's clients, which lie under a prefix in the cluster (`--namespace`).
+"""Namespacing (`--namespace`): stores the keys of a proxy's clients under a prefix in the cluster.
 
     client  get k  --> get nsk    member
     client  k = v  <-- nsk = v    member
 
-Every message that names keys is rewritten on its way: requests of KV, Watch, Lock and Election, and
-their answers; of a lease only the keys of the namespace are told. An empty key stays as it is, so
-that members refuse it in their own words.
+The proxy rewrites every message that contains keys: the requests and responses of KV, Watch, Lock
+and Election. LeaseTimeToLive lists only the keys inside the namespace. An empty key is left
+unchanged, so that the member rejects it with its usual error.
 
-Roles, snapshots and hashes know nothing of it: they are about the whole cluster, as in etcd.
+As in etcd, roles, snapshots and hashes are not namespaced and apply to the whole cluster.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 EVERYTHING = b"\0"
-"""As a range's end: no end. As a key: the first there can be."""
+"""As a range end, this value means "no upper bound". As a key, it is the smallest possible key."""
 
 
 class Namespace:
-    """The keys under one prefix, which is not empty."""
+    """Adds a non-empty prefix to the keys in requests and removes it from the keys in responses."""
 
     def __init__(self, prefix: bytes) -> None:
         assert prefix
@@ -72,16 +72,16 @@ class Namespace:
             election + b"Proclaim": Rewriting(self._proclaim, unchanged),
             election + b"Resign": Rewriting(self._resign, unchanged),
         }
-        """By path; other methods pass as they are."""
+        """The rewriters by method path. Other methods are forwarded unchanged."""
 
     # -- keys ------------------------------------------------------------------------------------
 
     def inner(self, key: bytes) -> bytes:
-        """A client's key as members know it."""
+        """Add the prefix to a client's key, unless the key is empty."""
         return self._prefix + key if key else key
 
     def outer(self, key: bytes) -> bytes:
-        """A member's key as clients know it."""
+        """Remove the prefix from a member's key."""
         return key[len(self._prefix) :]
 
     def _enclose(

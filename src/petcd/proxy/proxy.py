@@ -1,15 +1,14 @@
-"""Proxy mode: serves the client port for a cluster of which it is no member.
+"""Proxy mode (etcd's v2 proxy): serves a client port for a cluster without being a member.
 
 ```
   HTTP/1.1 and plain HTTP/2  -> HttpForwarding --+
   gRPC                       -> GrpcForwarding --+--> Upstreams: members' client URLs
-                                    refresh -----^    (asked of a member every so often)
+                                    refresh -----^    (fetched from a member periodically)
 ```
 
-Answers itself: `/metrics` and `/v2/config/local/proxy`. Keeps nothing but the cluster file. A
-read-only proxy answers 501 to everything that is not a GET, and UNIMPLEMENTED to calls that write.
-
-It forwards to no URL that leads back to itself.
+The proxy serves `/metrics` and `/v2/config/local/proxy` itself, and stores only the cluster file. A
+read-only proxy responds with 501 to every HTTP request except GET, and with UNIMPLEMENTED to gRPC
+calls that write. URLs that point to the proxy itself are ignored.
 """
 
 from __future__ import annotations
@@ -38,10 +37,10 @@ from petcd.transport.options import TransportLimits
 
 CONFIG_PATH = "/v2/config/local/proxy"
 IDLE_CONNECTIONS_MAX = 128
-"""Kept HTTP/1.1 connections to one member, as etcd's proxy."""
+"""The maximum number of idle HTTP/1.1 connections to one member, as in etcd's proxy."""
 EAGER_BELOW_S = 30.0
-"""With a refresh interval of this or more, members are asked for every `EAGER_S` while none is
-known."""
+"""If the refresh interval is at least this long, the proxy refreshes every `EAGER_S` seconds for as
+long as it knows no members."""
 EAGER_S = 1.0
 STOP_GRACE_S = 1.0
 
@@ -52,7 +51,7 @@ METRICS_TYPE = (b"content-type", b"text/plain; version=0.0.4; charset=utf-8")
 
 @dataclass(frozen=True, slots=True)
 class ProxySettings:
-    """What an operator sets. Times are seconds; a timeout of 0 is none."""
+    """The proxy's configuration. Times are in seconds, and 0 disables a timeout."""
 
     readonly: bool
     failure_wait_s: float
@@ -65,7 +64,7 @@ class ProxySettings:
 
 
 class Proxy:
-    """`start` once, `stop` once. `cors` gives the headers for a request from a browser."""
+    """The v2 proxy. Call `start` and `stop` once each. `cors` returns a request's CORS headers."""
 
     def __init__(
         self,
@@ -111,8 +110,10 @@ class Proxy:
     async def start(
         self, sockets: Sequence[socket.socket], secure: Sequence[socket.socket] = ()
     ) -> None:
-        """Look for the members once and serve on bound sockets, with TLS on those that are to be
-        `secure`. Raises OSError."""
+        """Fetch the member list once, then serve on the bound sockets. Raises OSError.
+
+        The sockets in `secure` use TLS.
+        """
         self._listening = [bound.getsockname()[:2] for bound in (*sockets, *secure)]
         await self.refresh()
         for bound in sockets:
@@ -122,7 +123,7 @@ class Proxy:
         self._refreshing = asyncio.get_running_loop().create_task(self._keep_refreshing())
 
     async def stop(self) -> None:
-        """Stop serving; what is in flight gets a moment."""
+        """Stop serving, after a short grace period for requests in flight."""
         if self._refreshing is not None:
             self._refreshing.cancel()
             await asyncio.wait((self._refreshing,))
@@ -142,7 +143,7 @@ class Proxy:
             await self.refresh()
 
     async def refresh(self) -> None:
-        """Ask who the members are; when none answers, those that were known stay."""
+        """Fetch the member list. If no member responds, keep the current list."""
         try:
             members = await ask_members(self._peers, self._peer_urls)
         except MembersUnknown as error:
@@ -172,7 +173,7 @@ class Proxy:
             target = (parts.hostname or "", parts.port or 0)
             own = own_address(target, self._listening)
         except (OSError, ValueError):
-            return False  # it cannot be dialled either
+            return False  # An address that cannot be resolved cannot cause a loop.
         if own is not None:
             self._log.warn("left out an endpoint that is this proxy", endpoint=url)
         return own is not None
@@ -190,7 +191,7 @@ class Proxy:
     # -- requests --------------------------------------------------------------------------------
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer or pass on one HTTP request."""
+        """Handle one HTTP request, locally or by forwarding it."""
         path = urlsplit(request.target).path
         if path == "/metrics":
             respond.send(200, [METRICS_TYPE], self._metrics.render())

@@ -1,12 +1,14 @@
-"""Answers to ranges that a gRPC proxy gives again to clients that take old ones (serializable).
+"""The gRPC proxy's cache of Range responses, which serves serializable reads.
 
-An answer is given again for `AGE_S` at most, unless a write of its keys passes through the proxy
-before. To the same client nothing older is given than what it has seen already, of whatever key.
+An entry is served for at most `AGE_S`, and is evicted earlier if a write to its keys passes through
+the proxy. A client never gets an entry older than the highest revision that it has already seen for
+any key.
 
-Invariants
-* An answer that was on its way while a write of its keys passed is not kept: nobody knows which of
-  the two came first.
-* Answers are kept apart by who asked: members decide by it what may be read.
+Invariants:
+
+* A response is not cached if a write to its keys passed through while the read was in flight,
+  because the order of the two is unknown.
+* Entries are keyed by the client's credentials, because permissions differ between users.
 """
 
 from __future__ import annotations
@@ -16,25 +18,25 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 ENTRIES_MAX = 2048
-"""As etcd's proxy."""
+"""The maximum number of entries, as in etcd's proxy."""
 ANSWER_BYTES_MAX = 256 << 10
-"""Longer ones are not kept: all together take half a gigabyte at worst."""
+"""Larger responses are not cached, which limits the cache to 512 MiB."""
 AGE_S = 1.0
-"""So long another client's write, which did not pass here, may stay unseen. etcd: for ever."""
+"""How long a write that bypasses this proxy can stay invisible. etcd's proxy has no limit."""
 WRITES_KEPT = 1024
 CLIENTS_MAX = 20_000
-"""As many as a listener has connections."""
+"""The number of clients whose revisions are tracked; equal to a listener's connection limit."""
 
 
 class Question(NamedTuple):
-    """Who asked what: `who` are the client's credentials, `request` the encoded RangeRequest."""
+    """A cache key: `who` is the client's credentials, and `request` is the encoded RangeRequest."""
 
     who: bytes
     request: bytes
 
 
 class Kept(NamedTuple):
-    """An answer; `range_end` is empty for a single key."""
+    """A cached response. `range_end` is empty for a single key."""
 
     message: bytes
     revision: int
@@ -44,7 +46,7 @@ class Kept(NamedTuple):
 
 
 class RangeCache:
-    """`clock` gives monotonic seconds."""
+    """An LRU cache of Range responses. `clock` returns monotonic seconds."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self.hits = 0
@@ -52,12 +54,12 @@ class RangeCache:
         self._clock = clock
         self._kept: OrderedDict[Question, Kept] = OrderedDict()
         self._places: dict[tuple[bytes, bytes], set[Question]] = {}
-        """What is kept of each key or range."""
+        """The cache keys of the entries for each key or range."""
         self._ranges: set[tuple[bytes, bytes]] = set()
-        """Those of them that are no single key."""
+        """The keys of `_places` that are ranges rather than single keys."""
         self._writes: deque[tuple[bytes, bytes]] = deque(maxlen=WRITES_KEPT)
         self.written = 0
-        """How many writes have passed: the place of an answer that is on its way."""
+        """Counts writes. A read samples it when it is sent, so that `add` can find later writes."""
         self._seen: OrderedDict[str, int] = OrderedDict()
 
     def __len__(self) -> int:
@@ -66,7 +68,8 @@ class RangeCache:
     # -- reading ---------------------------------------------------------------------------------
 
     def get(self, question: Question, client: str, revision_min: int = 0) -> bytes | None:
-        """An answer that is good for this client, and not from before a revision."""
+        """Return a cached response, or None if it is missing, expired, or older than `revision_min`
+        or than a revision that this client has seen."""
         kept = self._kept.get(question)
         floor = max(self._seen.get(client, 0), revision_min)
         if kept is None or kept.revision < floor or kept.until < self._clock():
@@ -78,7 +81,7 @@ class RangeCache:
         return kept.message
 
     def add(self, question: Question, answer: Kept, written: int) -> None:
-        """Keep an answer. `written` is what it was when the question left."""
+        """Cache a response. `written` is the value of `self.written` when the read was sent."""
         if len(answer.message) > ANSWER_BYTES_MAX or self._was_written(answer, written):
             return
         self._drop(question)
@@ -92,7 +95,7 @@ class RangeCache:
             self._drop(next(iter(self._kept)))
 
     def _drop_expired(self) -> None:
-        """Those that were used last stay until the ones before them have expired, too."""
+        """Evict expired entries in least-recently-used order, up to the first unexpired entry."""
         now = self._clock()
         while self._kept:
             question, kept = next(iter(self._kept.items()))
@@ -107,17 +110,17 @@ class RangeCache:
         recent = list(self._writes)[len(self._writes) - since :]
         return any(overlap((answer.key, answer.range_end), write) for write in recent)
 
-    # -- what passes -----------------------------------------------------------------------------
+    # -- tracking revisions and writes -------------------------------------------------------------
 
     def saw(self, client: str, revision: int) -> None:
-        """A client has been told of a revision."""
+        """Record that a revision was sent to a client."""
         if revision > self._seen.get(client, 0):
             self._seen[client] = revision
             if len(self._seen) > CLIENTS_MAX:
                 self._seen.popitem(last=False)
 
     def wrote(self, key: bytes, range_end: bytes = b"") -> None:
-        """A key or range is being written, or was."""
+        """Evict the entries that overlap a write. Called before and after the write."""
         self.written += 1
         write = (key, range_end)
         self._writes.append(write)
@@ -128,7 +131,7 @@ class RangeCache:
                     self._drop(question)
 
     def clear(self) -> None:
-        """Everything may be different now."""
+        """Evict all entries, and prevent reads in flight from being cached."""
         self._kept.clear()
         self._places.clear()
         self._ranges.clear()
@@ -145,7 +148,7 @@ class RangeCache:
 
 
 def overlap(one: tuple[bytes, bytes], other: tuple[bytes, bytes]) -> bool:
-    """Whether two ranges, as requests name them, have a key in common."""
+    """Return whether two (key, range_end) pairs, as used in requests, have a key in common."""
     (key, end), (other_key, other_end) = one, other
     if not end:
         end = key + b"\0"

@@ -1,9 +1,9 @@
-"""Proxies that register themselves, so that clients find all of them (`--resolver-prefix`).
+r"""Proxy registration (`--resolver-prefix`), which lets clients discover all proxies.
 
     PREFIX/ADDRESS  {"Op":0,"Addr":"ADDRESS","Metadata":"{\\"name\\":\\"HOST\\"}"}   with a lease
 
-Each follows the keys of the others. A proxy that dies is gone when its lease ends. The format is
-that of etcd's Go client, whose resolvers read it, too.
+Each proxy watches the other proxies' keys. The key of a proxy that crashes disappears when its
+lease expires. The format is that of etcd's Go client, so its resolvers can read these keys too.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ GOODBYE_S = 1.0
 
 
 class Registry:
-    """The proxies under one prefix. `client` sees the keys as clients of the proxy do."""
+    """The proxies registered under one prefix. `client` uses the proxy's namespace."""
 
     def __init__(
         self, client: AsyncClient[bytes], *, prefix: str, address: str, ttl_s: int, log: Log
@@ -39,12 +39,12 @@ class Registry:
         self._tasks: list[asyncio.Task[None]] = []
 
     def start(self) -> None:
-        """Register this proxy, and follow the others, until `stop`."""
+        """Register this proxy and watch the other proxies, until `stop` is called."""
         jobs: tuple[Coroutine[Any, Any, None], ...] = (self._register(), self._follow())
         self._tasks = [asyncio.get_running_loop().create_task(job) for job in jobs]
 
     async def stop(self) -> None:
-        """Take this proxy off the list, if a member answers in time."""
+        """Deregister this proxy, if a member responds in time."""
         for task in self._tasks:
             task.cancel()
         if self._tasks:
@@ -52,7 +52,7 @@ class Registry:
         await self._client.close()
 
     def proxies(self) -> list[Member]:
-        """All that are registered, by address."""
+        """Return all registered proxies, sorted by address."""
         return [self._proxies[key] for key in sorted(self._proxies)]
 
     # -- this proxy ------------------------------------------------------------------------------
@@ -67,7 +67,7 @@ class Registry:
             await asyncio.sleep(RETRY_S)
 
     async def _stay_registered(self) -> None:
-        """Until the lease is lost. Raises ClientError."""
+        """Register this proxy and wait until its lease is lost. Raises ClientError."""
         lost = asyncio.Event()
         lease = await self._client.lease(self._ttl_s, on_lost=lambda _: lost.set())
         try:
@@ -83,7 +83,7 @@ class Registry:
                 except ClientError as error:
                     self._log.warn("the proxy stays registered for a while", error=str(error))
 
-    # -- all of them -----------------------------------------------------------------------------
+    # -- all proxies -------------------------------------------------------------------------------
 
     async def _follow(self) -> None:
         while True:
@@ -114,14 +114,14 @@ class Registry:
 
 
 def entry_of(address: str) -> bytes:
-    """What a proxy registers."""
+    """Return the value that a proxy at `address` registers."""
     metadata = json.dumps({"name": socket.gethostname()}, separators=(",", ":"))
     entry = {"Op": 0, "Addr": address, "Metadata": metadata}
     return json.dumps(entry, separators=(",", ":")).encode()
 
 
 def member_of(value: bytes) -> Member | None:
-    """The proxy that has registered this; None for what is no such entry."""
+    """Parse a registered value into a Member. Returns None if the value is malformed."""
     try:
         entry = json.loads(value)
         address, name = entry["Addr"], json.loads(entry["Metadata"]).get("name", "")

@@ -1,8 +1,11 @@
-"""Which remote the next connection goes to.
+"""Chooses the endpoint for the gateway's next connection.
 
-Among the active remotes of the lowest priority number: by chance in proportion to their weights, as
-the SRV records ask; those without weight take turns, and beside weighted ones are chosen once in a
-hundred. Pure: chance is passed in. Source: RFC 2782, the behaviour of etcd's gateway.
+Only the active endpoints with the lowest priority number are candidates. They are chosen at random
+in proportion to their SRV weights. Endpoints with weight 0 are used round-robin; if there are also
+weighted endpoints, those with weight 0 get one connection in a hundred. The caller supplies the
+randomness.
+
+Sources: RFC 2782 and the behaviour of etcd's gateway.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ WEIGHTLESS_ONE_IN = 100
 
 
 class Remote:
-    """One endpoint. `active` is false from a failed connection until one succeeds."""
+    """One endpoint. `active` is False after a failed connection, until a connection succeeds."""
 
     __slots__ = ("active", "host", "port", "priority", "weight")
 
@@ -26,12 +29,12 @@ class Remote:
 
     @property
     def address(self) -> str:
-        """`host:port` for people."""
+        """The endpoint as `host:port`, for messages."""
         return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
 
 
 class Remotes:
-    """The endpoints of one gateway. `chance(n)` is a number from 0 to n-1."""
+    """The endpoints of one gateway. `chance(n)` returns a random integer from 0 to n-1."""
 
     def __init__(self, remotes: Sequence[Remote], chance: Callable[[int], int]) -> None:
         self.all = list(remotes)
@@ -39,7 +42,7 @@ class Remotes:
         self._turn = 0
 
     def pick(self) -> Remote | None:
-        """The remote for the next connection, None when all are out."""
+        """Return the endpoint for the next connection, or None if no endpoint is active."""
         active = [remote for remote in self.all if remote.active]
         if not active:
             return None

@@ -1,10 +1,12 @@
-"""LeaseKeepAlive through a gRPC proxy: renewals of many clients on one stream to a member.
+"""The gRPC proxy's LeaseKeepAlive: multiplexes many clients' keep-alives onto one stream to a
+member.
 
-Clients that ask for the same lease while its renewal is under way share the next one. So nobody
-gets an answer from before he asked, and counts on time that has passed.
+Clients that renew a lease while a renewal of it is in flight share the next renewal. A client
+therefore never gets a response to a renewal that predates its request, which would overstate the
+remaining TTL.
 
-Clients with tokens have streams of their own (`grpc_forwarding`): a member that refuses the renewal
-of a lease ends the stream.
+Clients with tokens get their own streams (`grpc_forwarding`), because a member ends the whole
+stream when it denies a renewal.
 """
 
 from __future__ import annotations
@@ -20,11 +22,11 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 KEEP_ALIVE = b"/etcdserverpb.Lease/LeaseKeepAlive"
 UNANSWERED_MAX = 1_000
-"""Of one client; no more is read from it until it has answers."""
+"""The proxy stops reading from a client that has this many keep-alives pending."""
 
 
 class RenewalCalls:
-    """Handler of LeaseKeepAlive. Made inside a running loop."""
+    """Handles LeaseKeepAlive. Must be created inside a running event loop."""
 
     def __init__(self, upstreams: Upstreams, connections: MemberConnections) -> None:
         self.upstreams = upstreams
@@ -32,7 +34,7 @@ class RenewalCalls:
         self._streams: dict[str, _SharedStream] = {}
 
     def keep_alive(self, call: Call) -> None:
-        """LeaseKeepAlive of a client without a token."""
+        """Attach the LeaseKeepAlive call of a client without a token to a shared stream."""
         order = self.upstreams.order_for(call.peer)
         member = order[0] if order else ""
         stream = self._streams.get(member)
@@ -41,17 +43,17 @@ class RenewalCalls:
         stream.add(_Client(call, stream))
 
     def ended(self, member: str) -> None:
-        """A stream has no clients any more."""
+        """Forget the shared stream to a member after it has closed."""
         del self._streams[member]
 
     def stop(self) -> None:
-        """End the streams to members."""
+        """Close all streams to members."""
         for stream in list(self._streams.values()):
             stream.close()
 
 
 class _Client:
-    """One client's stream."""
+    """One client's LeaseKeepAlive stream."""
 
     __slots__ = ("_half_closed", "_stream", "_unanswered", "call")
 
@@ -80,7 +82,7 @@ class _Client:
         self._finish_if_done()
 
     def answer(self, message: bytes) -> None:
-        """One of its leases was renewed, or is gone."""
+        """Send the client a keep-alive response: the lease was renewed or no longer exists."""
         self.call.send(message)
         self._unanswered -= 1
         if self._unanswered == UNANSWERED_MAX // 2 and self.call.read_paused:
@@ -94,21 +96,22 @@ class _Client:
 
     @property
     def is_waiting(self) -> bool:
-        """Whether it is owed an answer."""
+        """Whether the client has keep-alives pending."""
         return self._unanswered > 0
 
 
 class _SharedStream:
-    """One stream to a member and its clients; ends with the last of them."""
+    """One stream to a member, and the clients that share it. It closes when the last client leaves.
+    """
 
     def __init__(self, calls: RenewalCalls, member: str) -> None:
         self._calls = calls
         self._member = member
         self._clients: set[_Client] = set()
         self._asked: dict[int, list[_Client]] = {}
-        """Who gets the answer that is under way, by lease."""
+        """For each lease, the clients that wait for the renewal in flight."""
         self._next: dict[int, list[_Client]] = {}
-        """Who asked since."""
+        """For each lease, the clients whose requests arrived after that renewal was sent."""
         self._is_open = False
         self._stream = LastingStream(
             upstreams=calls.upstreams,
@@ -122,18 +125,18 @@ class _SharedStream:
     # -- clients -----------------------------------------------------------------------------------
 
     def add(self, client: _Client) -> None:
-        """A client has begun to renew leases."""
+        """Attach a client to this stream."""
         self._clients.add(client)
 
     def left(self, client: _Client) -> None:
-        """A client is gone; what was asked for it is answered to nobody."""
+        """Detach a client. Responses to its pending requests are discarded."""
         if client in self._clients:
             self._clients.remove(client)
             if not self._clients:
                 self.close()
 
     def close(self) -> None:
-        """Leave the member."""
+        """Close the stream to the member and drop all clients."""
         self._clients.clear()
         self._stream.close()
         self._calls.ended(self._member)
@@ -153,17 +156,17 @@ class _SharedStream:
     # -- the stream --------------------------------------------------------------------------------
 
     def opened(self) -> None:
-        """Renewing twice does no harm."""
+        """Resend the pending renewals, which is safe because renewing is idempotent."""
         self._is_open = True
         for lease_id in self._asked:
             self._ask(lease_id)
 
     def lost(self) -> None:
-        """Another stream follows."""
+        """Hold back renewals until the stream is reopened."""
         self._is_open = False
 
     def received(self, message: bytes) -> None:
-        """A lease was renewed, or is gone."""
+        """Pass a keep-alive response to the waiting clients, and send the next renewal if any."""
         lease_id = LeaseKeepAliveResponse.decode(message).ID
         clients = self._asked.pop(lease_id, ())
         waiting = self._next.pop(lease_id, None)
@@ -175,13 +178,14 @@ class _SharedStream:
                 client.answer(message)
 
     def unserved(self, reason: str) -> None:
-        """Clients that wait must know that time runs out."""
+        """Fail the clients with pending keep-alives: they must learn that their leases may expire.
+        """
         self._asked.clear()
         self._next.clear()
         for client in [client for client in self._clients if client.is_waiting]:
             client.call.end(UNAVAILABLE, f"httpproxy: {reason}")
 
     def failed(self, code: int, details: str) -> None:
-        """No member will ever serve them."""
+        """End every client's call with the member's permanent error."""
         for client in list(self._clients):
             client.call.end(code, details)

@@ -1,8 +1,8 @@
-"""A client's request as it goes to a member: pure.
+"""Serializes a client's request as HTTP/1.1 for a member. This module does no I/O.
 
-What concerns only the client's own connection is taken off, the client's address is added to
-`X-Forwarded-For`. A request that came over HTTP/2 may carry what HTTP/1.1 would read differently (a
-space in the target, a line end in a name); it is refused, for it could smuggle a second request.
+Hop-by-hop headers are removed, and the client's address is appended to `X-Forwarded-For`. An HTTP/2
+request can contain characters that HTTP/1.1 would parse differently, such as a space in the target
+or a line break in a header name. Such a request is rejected to prevent request smuggling.
 """
 
 from __future__ import annotations
@@ -25,11 +25,11 @@ _VALUE = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
 
 
 class Unspeakable(ValueError):
-    """A request that cannot be written in HTTP/1.1."""
+    """The request cannot be represented in HTTP/1.1."""
 
 
 def request_bytes(request: HttpRequest, authority: str) -> bytes:
-    """Head and body for a member at `authority`. Raises Unspeakable."""
+    """Return the headers and body to send to the member at `authority`. Raises Unspeakable."""
     headers = end_to_end(request.headers)
     host = request.header(b"host") or authority.encode()
     fields = [(b"host", host)]
@@ -49,7 +49,7 @@ def request_bytes(request: HttpRequest, authority: str) -> bytes:
 
 
 def end_to_end(headers: Sequence[Header]) -> list[Header]:
-    """Headers without those that belong to one connection, also those that it names itself."""
+    """Remove the hop-by-hop headers, including those listed in the Connection header."""
     named = {
         name.strip().lower()
         for field, value in headers
@@ -61,7 +61,8 @@ def end_to_end(headers: Sequence[Header]) -> list[Header]:
 
 
 def _forwarded_for(request: HttpRequest) -> bytes:
-    """Never empty: members must see that the request is not the proxy's own."""
+    """Build `X-Forwarded-For`. It is never empty, because it tells members that the request is
+    forwarded."""
     ip = request.peer.rpartition(":")[0].strip("[]").encode()
     before = [value for name, value in request.headers if name == b"x-forwarded-for"]
-    return b", ".join([*before, ip or b"unknown"])  # clients of a socket file have no address
+    return b", ".join([*before, ip or b"unknown"])  # Unix socket clients have no address.

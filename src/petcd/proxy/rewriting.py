@@ -1,4 +1,4 @@
-"""What a proxy changes in the messages of a method on their way."""
+"""Types for the functions that modify a method's messages as a proxy forwards them."""
 
 from __future__ import annotations
 
@@ -6,16 +6,16 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 Rewriter = Callable[[bytes], bytes]
-"""One encoded message in, another out. Raises DecodeError."""
+"""Transforms one encoded message into another. Raises DecodeError."""
 
 
 class Rewriting(NamedTuple):
-    """Of one method, both ways."""
+    """The rewriters for one method's requests and responses."""
 
     request: Rewriter
     answer: Rewriter
 
 
 def unchanged(message: bytes) -> bytes:
-    """For messages that stay as they are."""
+    """Return the message unchanged."""
     return message

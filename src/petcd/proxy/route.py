@@ -1,6 +1,6 @@
-"""The members that can serve one client, tried in turn.
+"""Failover: tries the members one after another on behalf of one call.
 
-A member that cannot be reached is left out for a while, for other clients as well.
+A member that cannot be reached is marked unavailable for a while, for all clients.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ ANSWER_TIMEOUT_S = 5.0
 
 
 class Route:
-    """Of one call."""
+    """The members that one call has not tried yet."""
 
     __slots__ = ("_connections", "_left", "_tried", "_upstreams", "url")
 
@@ -29,7 +29,7 @@ class Route:
         *,
         last: str = "",
     ) -> None:
-        """`last` is a member that is tried only when no other answers."""
+        """`last` is the URL of a member to try only if no other member responds."""
         order = upstreams.order_for(client)
         if last:
             order.sort(key=lambda url: url == last)
@@ -38,10 +38,11 @@ class Route:
         self._left = order[::-1]
         self._tried = 0
         self.url = ""
-        """The one that is tried now."""
+        """The URL of the member that is being tried."""
 
     def next(self, found: Callable[[Connection], None], over: Callable[[str], None]) -> None:
-        """Find the next member, now or when it is connected; `over` is told why there is none."""
+        """Call `found` with a connection to the next reachable member, or `over` with the reason if
+        no member is left."""
         if not self._left:
             none = "zero endpoints currently available"
             over(f"unable to get response from {self._tried} endpoint(s)" if self._tried else none)
@@ -69,8 +70,10 @@ class Route:
 async def ask_any(
     upstreams: Upstreams, connections: MemberConnections, path: bytes, request: bytes
 ) -> bytes:
-    """The answer of the first member that gives one; for reads of the proxy's own. Raises
-    ClientError."""
+    """Send one of the proxy's own reads and return the first member's successful response.
+
+    Raises ClientError if every member fails.
+    """
     last: ClientError = Unavailable("no endpoint is available")
     for url in upstreams.available():
         try:
@@ -79,7 +82,7 @@ async def ask_any(
                 return await connection.unary(path, request)
         except ClientError as error:
             last = error
-        except OSError as error:  # TimeoutError as well
+        except OSError as error:  # Includes TimeoutError.
             upstreams.failed(url, str(error) or type(error).__name__)
             last = Unavailable(f"{url}: {str(error) or type(error).__name__}")
     raise last

@@ -1,4 +1,4 @@
-"""Watches of many clients as few watches at a member.
+"""Coalesces the watches of many clients into a few watches on a member.
 
 ```
   client A  watch 0 ---.
@@ -6,20 +6,22 @@
   client B  watch 1 ------- MemberWatch 2 ---+--> one stream to a member
 ```
 
-Each watch of a client begins as a watch of its own at the member, which answers in its own words
-and with its own revision. As soon as it has got as far as another one for the same events, the two
-are joined. So a watch that reads history does not hold up those that wait for news.
+Each client watch starts as a separate watch on the member, so the member's own revision and errors
+reach the client. Once it has caught up with another watch for the same events, the two are merged.
+A watch that replays history therefore never delays watches that wait for new events.
 
-Invariants
-* A watch of a client gets every event once, in order: `position` is the first revision that it has
-  still to get, and what is below is left out.
-* The member's stream may be lost at any time: `opened` asks again for everything from the positions
-  on, at whatever member it is then.
-* Members answer creations in the order in which they were asked for.
-* No watch at the member waits for a later revision: it would answer no question for progress on the
-  whole stream. Such a watch is made again as one from now on, and `position` holds back the rest.
+Invariants:
 
-Does not do: connections (`lasting_stream`), the clients' streams (`watch_clients`).
+* A client watch receives every event once and in order. Its `position` is the next revision to
+  deliver, and older events are filtered out.
+* The stream to the member may be lost at any time. `opened` then recreates every watch from its
+  position, possibly on another member.
+* Members respond to create requests in the order in which they were sent.
+* No watch on the member starts at a future revision, because the member would then ignore progress
+  requests for the whole stream. Such a watch is recreated at the current revision, and `position`
+  filters out the earlier events.
+
+`lasting_stream` handles the connection to the member, and `watch_clients` the clients' streams.
 """
 
 from __future__ import annotations
@@ -45,7 +47,7 @@ _WATCH_ID_TAG = b"\x10"
 
 
 class Wanted(NamedTuple):
-    """The events that a watch is for; watches that want the same can be joined."""
+    """The events that a watch selects. Watches with equal selections can be merged."""
 
     key: bytes
     range_end: bytes
@@ -54,35 +56,35 @@ class Wanted(NamedTuple):
 
 
 class ClientWatch(Protocol):
-    """A watch of a client. Only `SharedWatches` writes `position` and `source`."""
+    """A client's watch. Only `SharedWatches` modifies `position` and `source`."""
 
     wanted: Wanted
     position: int
-    """The first revision that it still has to get; 0 until the member has said what is now."""
+    """The next revision to deliver; 0 until the member has reported its current revision."""
     is_created: bool
-    """Whether the client knows of it."""
+    """Whether the client has received the "created" response."""
     wants_progress: bool
     source: MemberWatch | None
 
     def created(self, answer: WatchResponse) -> bool:
-        """The member has created it; False if it is not wanted any more."""
+        """Handle the watch's creation on the member. Returns False to have the watch removed."""
         ...
 
     def refused(self, answer: WatchResponse) -> None:
-        """The member has not created it."""
+        """Handle the member's rejection of a new watch."""
         ...
 
     def take(self, answer: SharedAnswer) -> None:
-        """Events, or how far the member is. It may remove watches."""
+        """Deliver events or a progress notification. This call may remove watches."""
         ...
 
     def ended(self, answer: WatchResponse) -> None:
-        """The member has ended it."""
+        """Handle the member's cancellation of the watch, or its refusal to recreate the watch."""
         ...
 
 
 class SharedAnswer:
-    """An answer that goes to several watches; its bytes are made once, but for the id."""
+    """A response for several watches. Everything except the watch ID is encoded only once."""
 
     __slots__ = ("_head", "_tail", "message")
 
@@ -93,13 +95,13 @@ class SharedAnswer:
         self._head, self._tail = header, message.encode()[len(header) :]
 
     def encoded(self, watch_id: int) -> bytes:
-        """The answer for a watch."""
+        """Return the encoded response with the given watch ID."""
         if not watch_id:
             return self._head + self._tail
         return b"".join((self._head, _WATCH_ID_TAG, svarint(watch_id), self._tail))
 
     def fragments(self, bytes_max: int) -> list[SharedAnswer]:
-        """The same in pieces that stay below `bytes_max` if their events do."""
+        """Split the response into fragments below `bytes_max`. A single event is never split."""
         if len(self._tail) < bytes_max or len(self.message.events) < 2:
             return [self]
         pieces, size = [WatchResponse(header=self.message.header)], 0
@@ -115,8 +117,11 @@ class SharedAnswer:
 
 
 class MemberWatch:
-    """A watch at the member. `position` is the first revision that is still to come, 0 when it is
-    to begin now; `is_level` once it is known to have reached the present."""
+    """A watch on the member.
+
+    `position` is the next revision expected from the member, or 0 to start at the current revision.
+    `is_level` is True once the watch is known to have caught up with the current revision.
+    """
 
     __slots__ = ("clients", "is_created", "is_level", "position", "wanted", "watch_id")
 
@@ -127,39 +132,39 @@ class MemberWatch:
         self.is_created = False
         self.is_level = False
         self.clients: dict[ClientWatch, None] = {}
-        """In the order in which they came."""
+        """The client watches that this watch serves, in the order in which they were attached."""
 
 
 class SharedWatches:
-    """The watches of one stream to a member. `send` takes a request for it."""
+    """The watches on one stream to a member. `send` writes a request to that stream."""
 
     def __init__(self, send: Callable[[bytes], None], rewriting: Rewriting | None) -> None:
         self.header: ResponseHeader | None = None
-        """Of the last answer."""
+        """The header of the member's latest response."""
         self.joined_events = 0
-        """Answers that clients got although the member did not send them for them."""
+        """The number of responses that coalescing saved the member from sending."""
         self._send = send
         self._rewriting = rewriting
         self._last_id = 0
         self._watches: dict[int, MemberWatch] = {}
         self._alike: dict[Wanted, list[MemberWatch]] = {}
         self._creating: deque[tuple[MemberWatch, int]] = deque()
-        """With the revision from which each was asked for."""
+        """Pending create requests, each with its start revision."""
         self._asking: dict[Callable[[ResponseHeader], None], None] = {}
         self._is_open = False
 
     def __len__(self) -> int:
-        """How many watches there are at the member."""
+        """Return the number of watches on the member."""
         return len(self._watches)
 
     def joined(self) -> int:
-        """How many watches of clients need none of their own at the member."""
+        """Return the number of watches on the member that coalescing currently saves."""
         return sum([len(watch.clients) - 1 for watch in self._watches.values()])
 
-    # -- what clients do -------------------------------------------------------------------------
+    # -- requests from clients ---------------------------------------------------------------------
 
     def add(self, client: ClientWatch) -> None:
-        """Begin to give a client's watch what it wants from its position on."""
+        """Start delivering events to a client watch, from its position."""
         watch = self._new(client.wanted, client.position)
         self._attach(client, watch)
         if self._is_open:
@@ -172,7 +177,7 @@ class SharedWatches:
         return watch
 
     def remove(self, client: ClientWatch) -> None:
-        """Give it nothing more."""
+        """Stop delivering events to a client watch."""
         watch, client.source = client.source, None
         if watch is not None:
             client.position = max(client.position, watch.position)
@@ -181,33 +186,36 @@ class SharedWatches:
                 self._cancel(watch)
 
     def ask_progress(self, told: Callable[[ResponseHeader], None]) -> None:
-        """Have the member tell how far it is, once it has sent all events until then. It says
-        nothing while it still has some to send. `told` is called once, however often it asked."""
+        """Request a progress notification, and pass its header to `told`.
+
+        The member ignores the request while it still has events to send. `told` is called once,
+        even if it was registered several times.
+        """
         self._asking[told] = None
         self._request(WatchRequest(progress_request=WatchProgressRequest()))
 
     def forget_question(self, told: Callable[[ResponseHeader], None]) -> None:
-        """Whoever asked for progress has left."""
+        """Unregister a callback that was passed to `ask_progress`."""
         self._asking.pop(told, None)
 
-    # -- what the stream does --------------------------------------------------------------------
+    # -- events from the member's stream -----------------------------------------------------------
 
     def opened(self) -> None:
-        """There is a new stream, and nothing was asked for on it."""
+        """Recreate every watch on a newly opened stream."""
         self._is_open = True
         self._creating.clear()
         for watch in self._watches.values():
-            # The client that it began for may have left, and its revision may be compacted.
+            # Skip history that no remaining client needs: it may have been compacted.
             first = min([client.position for client in watch.clients])
             watch.position = max(watch.position, first)
             self._create(watch, watch.position)
 
     def lost(self) -> None:
-        """The stream has ended."""
+        """Stop sending requests until the stream is reopened."""
         self._is_open = False
 
     def received(self, message: bytes) -> None:
-        """The member has answered. Raises DecodeError."""
+        """Handle a response from the member. Raises DecodeError."""
         if self._rewriting is not None:
             message = self._rewriting.answer(message)
         answer = WatchResponse.decode(message)
@@ -222,7 +230,7 @@ class SharedWatches:
             return
         watch = self._watches.get(answer.watch_id)
         if watch is None:
-            return  # cancelled meanwhile
+            return  # The watch has been cancelled in the meantime.
         if answer.canceled:
             self._ended(watch, answer)
         else:
@@ -231,7 +239,7 @@ class SharedWatches:
 
     def _created(self, watch: MemberWatch, start: int, answer: WatchResponse) -> None:
         if not watch.clients:
-            return  # cancelled meanwhile
+            return  # The watch has been cancelled in the meantime.
         if answer.canceled:
             self._forget(watch)
             for client in list(watch.clients):
@@ -249,11 +257,11 @@ class SharedWatches:
         self._join(watch.wanted)
         if watch.clients and start > now:
             self._begin_again(watch, 0)
-        elif watch.clients and not start and watch.position <= now:  # what it was to wait for
+        elif watch.clients and not start and watch.position <= now:  # Its revision has passed.
             self._begin_again(watch, watch.position)
 
     def _begin_again(self, watch: MemberWatch, start: int) -> None:
-        """The same from another revision, or from now on."""
+        """Replace a watch with one that starts at `start`, or at the current revision if 0."""
         again = self._new(watch.wanted, watch.position)
         self._move(watch, again)
         self._create(again, start)
@@ -266,7 +274,7 @@ class SharedWatches:
         self._cancel(watch)
 
     def _deliver(self, watch: MemberWatch, answer: WatchResponse) -> None:
-        """Events or progress, for all who have not got them."""
+        """Deliver events or a progress notification to the client watches that need them."""
         events = answer.events
         now = revision_of(answer)
         first, last = now + 1, now
@@ -274,7 +282,8 @@ class SharedWatches:
             first, last = revision_of_event(events[0]), revision_of_event(events[-1])
         watch.position = max(watch.position, last + 1)
         watch.is_level = watch.is_level or last >= now
-        # Before any of them takes it: one that cannot take more leaves, with all of its stream.
+        # Select all recipients first: a delivery can fill a client's send buffer, which removes all
+        # of that client's watches.
         level = [client for client in watch.clients if client.position <= first]
         ahead = [client for client in watch.clients if first < client.position <= last]
         if not events:
@@ -293,10 +302,10 @@ class SharedWatches:
             client.source = None
             client.ended(answer)
 
-    # -- joining ---------------------------------------------------------------------------------
+    # -- merging -----------------------------------------------------------------------------------
 
     def _join(self, wanted: Wanted) -> None:
-        """Join the watches for the same events that have got as far as the present."""
+        """Merge the watches with this selection that have caught up with the current revision."""
         alike = self._alike.get(wanted, ())
         if len(alike) < 2:
             return
@@ -348,17 +357,17 @@ class SharedWatches:
 
 
 def revision_of(answer: WatchResponse) -> int:
-    """Where the member's store was."""
+    """Return the store revision in a response's header, or 0 if there is no header."""
     return 0 if answer.header is None else answer.header.revision
 
 
 def revision_of_event(event: Event) -> int:
-    """At which it happened."""
+    """Return the revision at which an event happened."""
     assert event.kv is not None, event
     return event.kv.mod_revision
 
 
 def later_events(answer: WatchResponse, position: int) -> WatchResponse:
-    """The answer without what happened before a revision."""
+    """Return a copy of the response without the events before revision `position`."""
     events = [event for event in answer.events if revision_of_event(event) >= position]
     return WatchResponse(header=answer.header, events=events)

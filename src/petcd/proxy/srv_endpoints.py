@@ -1,7 +1,7 @@
-"""A gateway's endpoints from DNS, and which of them are what they say.
+"""Discovers a gateway's endpoints from DNS SRV records and validates them.
 
-Records can be forged, so that unless it is waived only https endpoints are taken, and of these only
-those that show a certificate for the domain. Blocks while it looks up and connects.
+DNS records can be forged. Unless validation is disabled, only https endpoints that present a valid
+certificate for the domain are accepted. The functions block during lookups and handshakes.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ HANDSHAKE_TIMEOUT_S = 5.0
 def discover_remotes(
     lookup: Lookup, domain: str, name: str, ca_file: str, insecure: bool, log: Log
 ) -> list[Remote]:
-    """The endpoints of a domain's SRV records. Raises LookupFailed."""
+    """Return the endpoints in a domain's SRV records. Raises LookupFailed."""
     found = client_endpoints(lookup, domain, name)
     urls = [url for url, _ in found]
     log.info("discovered cluster from SRV", srv_server=domain, endpoints=urls)
@@ -53,7 +53,7 @@ def _is_valid(url: str, target: Target, domain: str, ca_file: str, log: Log) -> 
 
 
 def remote_of(endpoint: str) -> Remote:
-    """The remote of an endpoint as users write it, with or without a scheme. Raises ValueError."""
+    """Parse an endpoint with or without a URL scheme. Raises ValueError."""
     address = endpoint.partition("://")[2].partition("/")[0] or endpoint
     try:
         host, port = split_host_port(address)

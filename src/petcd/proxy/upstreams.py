@@ -1,10 +1,11 @@
-"""The members' client URLs: which can be tried, and in which order for whom.
+"""Tracks which members' client URLs are available, and orders them for each client.
 
-Each client has its own order, the same for all of its requests: whoever keeps a connection speaks
-to one member, and reads there what it wrote there, as long as that member is well. When a member
-fails only its clients move, and they spread over the others (rendezvous hashing).
+Each client connection has a stable order, so it uses one member and reads its own writes for as
+long as that member is healthy. When a member fails, only its clients move, and they spread across
+the other members (rendezvous hashing).
 
-A member that failed is out for `failure_wait_s`, whatever the list of members says meanwhile.
+A failed member is skipped for `failure_wait_s`, even if the member list is refreshed in the
+meantime.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from petcd.proxy.log import Log
 
 
 class Upstreams:
-    """`clock` gives monotonic seconds."""
+    """The members' client URLs and their availability. `clock` returns monotonic seconds."""
 
     def __init__(self, failure_wait_s: float, clock: Callable[[], float], log: Log) -> None:
         self.urls: list[str] = []
@@ -26,23 +27,23 @@ class Upstreams:
         self._out_until: dict[str, float] = {}
 
     def replace(self, urls: Sequence[str]) -> None:
-        """The members that there are now."""
+        """Replace the list of members."""
         self.urls = list(dict.fromkeys(urls))
         self._out_until = {url: at for url, at in self._out_until.items() if url in self.urls}
 
     def available(self) -> list[str]:
-        """Those that can be tried."""
+        """Return the URLs that have not failed recently."""
         if not self._out_until:
             return list(self.urls)
         now = self._clock()
         return [url for url in self.urls if self._out_until.get(url, now) <= now]
 
     def order_for(self, client: str) -> list[str]:
-        """Those that can be tried, in the order for one client (its address as text)."""
+        """Return the available URLs in the order of preference for a client address."""
         return sorted(self.available(), key=lambda url: _rank(client, url))
 
     def failed(self, url: str, why: str = "") -> None:
-        """A member did not answer: leave it out for a while."""
+        """Mark a member as unavailable for `failure_wait_s`."""
         now = self._clock()
         if url in self.urls and self._out_until.get(url, now) <= now:
             self._out_until[url] = now + self._failure_wait_s

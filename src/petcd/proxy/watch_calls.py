@@ -1,7 +1,7 @@
-"""Watch through a gRPC proxy: the clients that share a stream to a member, and that stream.
+"""The gRPC proxy's Watch service: groups clients onto shared streams to members.
 
-Clients share one if they would be served by the same member and have the same token: members decide
-by it who may see what.
+Clients share a stream if they are routed to the same member and have the same token, because
+members check permissions by the stream's token.
 """
 
 from __future__ import annotations
@@ -31,14 +31,14 @@ _CREDENTIALS = (b"token", b"authorization")
 
 
 class Sharing(NamedTuple):
-    """What clients of one stream have in common."""
+    """The key that decides which clients share a stream."""
 
     member: str
     credentials: tuple[Field, ...]
 
 
 class WatchCalls:
-    """Handler of the Watch service. Made inside a running loop."""
+    """Handles the Watch service. Must be created inside a running event loop."""
 
     def __init__(
         self,
@@ -49,7 +49,7 @@ class WatchCalls:
         fragment_bytes_max: int,
         saw: Callable[[str, int], None],
     ) -> None:
-        """`saw` gets the addresses of clients and the revisions that they are told of."""
+        """`saw` is called with a client's address and each revision sent to that client."""
         self.upstreams = upstreams
         self.connections = connections
         self.rewriting = rewriting
@@ -57,10 +57,10 @@ class WatchCalls:
         self._saw = saw
         self._streams: dict[Sharing, _SharedStream] = {}
         self._joined_events = 0
-        """Of streams that have ended."""
+        """Coalesced responses on streams that have since closed."""
 
     def watch(self, call: Call) -> None:
-        """Watch."""
+        """Attach a new Watch call to its shared stream, opening that stream if necessary."""
         order = self.upstreams.order_for(call.peer)
         metadata = call.metadata()
         credentials = tuple([(name, metadata[name]) for name in _CREDENTIALS if name in metadata])
@@ -75,22 +75,23 @@ class WatchCalls:
         self._joined_events += self._streams.pop(sharing).watches.joined_events
 
     def stop(self) -> None:
-        """End the streams to members."""
+        """Close all streams to members."""
         for stream in list(self._streams.values()):
             stream.close()
 
     def joined_watches(self) -> int:
-        """How many watches of clients need none of their own at a member."""
+        """Return the number of watches on members that coalescing currently saves."""
         return sum([stream.watches.joined() for stream in self._streams.values()])
 
     def joined_events(self) -> int:
-        """How many answers clients got that members did not have to send."""
+        """Return the total number of responses that coalescing saved members from sending."""
         now = sum([stream.watches.joined_events for stream in self._streams.values()])
         return self._joined_events + now
 
 
 class _SharedStream:
-    """One stream to a member and its clients; ends with the last of them."""
+    """One stream to a member, and the clients that share it. It closes when the last client leaves.
+    """
 
     def __init__(self, calls: WatchCalls, sharing: Sharing, on_end: Callable[[], None]) -> None:
         self.watches = SharedWatches(self._send, calls.rewriting)
@@ -119,7 +120,7 @@ class _SharedStream:
         self.watches.received(message)
 
     def add(self, client: WatchClient) -> None:
-        """A client has begun to watch."""
+        """Attach a client to this stream."""
         self._clients[client.call] = client
         client.call.on_cancel = lambda: self._left(client.call)
 
@@ -131,7 +132,7 @@ class _SharedStream:
                 self.close()
 
     def close(self) -> None:
-        """Leave the member."""
+        """Close the stream to the member and drop all clients."""
         self._clients.clear()
         self._stream.close()
         self._on_end()
@@ -153,6 +154,6 @@ class _SharedStream:
                 call.end(UNAVAILABLE, NO_LEADER)
 
     def failed(self, code: int, details: str) -> None:
-        """No member will ever serve them."""
+        """End every client's call with the member's permanent error."""
         for call in list(self._clients):
             call.end(code, details)

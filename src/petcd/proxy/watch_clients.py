@@ -1,8 +1,9 @@
-"""One client's stream of watches through a proxy.
+"""One client's Watch stream on the gRPC proxy.
 
-It answers as a member does: the same ids, the same refusals, nothing of a watch before its
-"created" or after its "canceled". A client that reads too slowly is given nothing more until it has
-taken what waits; then its watches go on where they were.
+The stream behaves like a member's: it assigns the same watch IDs, rejects the same requests, and
+sends nothing for a watch before its "created" response or after its "canceled" response. If a
+client reads too slowly, its watches are paused until the send buffer drains, and then resume from
+where they stopped.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 UNTAKEN_BYTES_MAX = 1 << 20
-"""Of one stream, as at a member."""
+"""The size of a stream's send buffer at which its watches are paused. Members use the same limit.
+"""
 REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 _STATUS_PREFIX = re.compile(r"\Arpc error: code = \w+ desc = ")
 _STALE_CREDENTIALS = (
@@ -42,7 +44,7 @@ def plain_reason(cancel_reason: str) -> str:
 
 
 class ClientWatch:
-    """One of them; see `shared_watches.ClientWatch`."""
+    """One watch on a client's stream. Implements the `shared_watches.ClientWatch` protocol."""
 
     __slots__ = (
         "asked_id",
@@ -69,7 +71,7 @@ class ClientWatch:
         self.asked_id = request.watch_id
         self.watch_id = NO_WATCH_ID
         self.is_cancelled = False
-        """Before it was created."""
+        """Whether the client cancelled the watch before the member created it."""
         self.is_created = False
         self.is_over = False
         self.source: MemberWatch | None = None
@@ -90,7 +92,8 @@ class ClientWatch:
             self.stream.send(piece.encoded(self.watch_id), revision_of(piece.message))
 
     def has_all_until(self, revision: int) -> bool:
-        """Whether it is as far as a member that has sent everything."""
+        """Return whether the watch is up to date, given that the member has sent all events up to
+        `revision`."""
         source = self.source
         return source is not None and source.is_created and self.position <= revision + 1
 
@@ -101,13 +104,13 @@ class ClientWatch:
             # UNAVAILABLE makes the client reconnect, authenticate and resume from its revision.
             self.stream.call.end(UNAVAILABLE, f"httpproxy: cannot resume the watch: {reason}")
             return
-        self.is_over = True  # but its id is taken until the client cancels it, too
+        self.is_over = True  # Its ID stays in use until the client also cancels the watch.
         answer.created, answer.watch_id = False, self.watch_id
         self.stream.send(answer.encode())
 
 
 class WatchClient:
-    """The stream. Watches that were created are known by their ids."""
+    """A client's Watch stream and its watches, by watch ID."""
 
     __slots__ = (
         "_creating",
@@ -127,7 +130,7 @@ class WatchClient:
         fragment_bytes_max: int,
         saw: Callable[[str, int], None],
     ) -> None:
-        """`saw` gets the client's address and the revisions that it is told of."""
+        """`saw` is called with the client's address and each revision sent to the client."""
         self.call = call
         self._saw = saw
         self.fragment_bytes_max = fragment_bytes_max
@@ -140,14 +143,14 @@ class WatchClient:
         call.on_drain = self._drained
 
     def close(self) -> None:
-        """The client is gone, or its stream has ended."""
+        """Remove all watches after the client has disconnected or its stream has ended."""
         for watch in (*self._watches.values(), *self._creating):
             self._shared.remove(watch)
         self._watches.clear()
         self._creating.clear()
         self._shared.forget_question(self._tell_progress)
 
-    # -- what the client asks ----------------------------------------------------------------------
+    # -- requests from the client ------------------------------------------------------------------
 
     def _receive(self, message: bytes) -> None:
         try:
@@ -175,15 +178,15 @@ class WatchClient:
                 creating.is_cancelled |= creating.asked_id == watch_id
 
     def _tell_progress(self, header: ResponseHeader) -> None:
-        """Only if it is so for all watches."""
+        """Send a progress notification, but only if every watch has reached its revision."""
         watches = [watch for watch in self._watches.values() if not watch.is_over]
         if watches and all(watch.has_all_until(header.revision) for watch in watches):
             self.send(WatchResponse(header=header, watch_id=NO_WATCH_ID).encode())
 
-    # -- what becomes of it ------------------------------------------------------------------------
+    # -- results of create requests ----------------------------------------------------------------
 
     def created(self, watch: ClientWatch, answer: WatchResponse) -> bool:
-        """The member has created a watch; False if its id is taken."""
+        """Confirm to the client that a watch was created. Returns False if its ID is in use."""
         if watch.asked_id in self._watches and watch.asked_id:
             self.refused(watch, answer.header, REASON_DUPLICATE_ID)
             return False
@@ -204,7 +207,7 @@ class WatchClient:
         reason: str,
         compact_revision: int = 0,
     ) -> None:
-        """A watch was not created."""
+        """Send the client the response that rejects a watch."""
         self._creating.discard(watch)
         answer = WatchResponse(
             header=header,
@@ -217,16 +220,16 @@ class WatchClient:
         self.send(answer.encode())
 
     def _free_id(self) -> int:
-        """The lowest id that the counter has not passed and nobody has taken."""
+        """Allocate the next watch ID, skipping IDs that the client chose itself."""
         while self._next_id in self._watches:
             self._next_id += 1
         self._next_id += 1
         return self._next_id - 1
 
-    # -- what the client takes ---------------------------------------------------------------------
+    # -- sending -----------------------------------------------------------------------------------
 
     def send(self, message: bytes, revision: int = 0) -> None:
-        """Answer; a client that does not keep up gets no events from now on."""
+        """Send a response, and pause all watches if the send buffer is full."""
         self._saw(self.call.peer, revision)
         self.call.send(message)
         if self.call.queued_bytes >= UNTAKEN_BYTES_MAX:
@@ -238,5 +241,5 @@ class WatchClient:
         if self._is_full:
             self._is_full = False
             for watch in self._watches.values():
-                if not watch.is_over and watch.source is None:  # those made meanwhile go on
+                if not watch.is_over and watch.source is None:  # Newer watches are not paused.
                     self._shared.add(watch)

@@ -1,14 +1,16 @@
-"""Proxy mode put together from the configuration, and when it is what a data directory is for.
+"""Decides whether the process runs as a v2 proxy, and builds that proxy from the configuration.
 
 | in the data directory | `--proxy` | what starts |
 | --- | --- | --- |
 | `member` | any | the member |
 | `proxy` | any | the proxy |
 | neither | `on`, `readonly` | the proxy |
-| neither | `off` | a member; the proxy when discovery says that the cluster is full |
+| neither | `off` | a member, or the proxy if discovery reports that the cluster is full |
 
-The members' peer URLs come from the cluster file; without one from the discovery that is configured
-or from --initial-cluster. Source: etcd's proxy mode.
+The members' peer URLs come from the cluster file. If that file does not exist, they come from the
+configured discovery method or from --initial-cluster.
+
+Source: etcd's proxy mode.
 """
 
 import asyncio
@@ -29,8 +31,10 @@ from petcd.server.start.initial_cluster import parse_initial_cluster
 
 
 def is_proxy(config: ServerConfig) -> bool:
-    """Whether the configuration and what is in the data directory ask for a proxy. Raises
-    ConfigError when the directory holds both."""
+    """Return whether the configuration and the data directory select proxy mode.
+
+    Raises ConfigError if the directory contains both a member's and a proxy's data.
+    """
     has_member = os.path.isdir(os.path.join(config.data_dir, "member"))
     has_proxy = os.path.isdir(os.path.join(config.data_dir, "proxy"))
     if has_member and has_proxy:
@@ -39,7 +43,7 @@ def is_proxy(config: ServerConfig) -> bool:
 
 
 class ProxyServer:
-    """A proxy in this process. `start` once, `stop` once."""
+    """Runs a v2 proxy in this process. Call `start` and `stop` once each."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self.config = config
@@ -49,7 +53,7 @@ class ProxyServer:
         self._proxy: Proxy | None = None
 
     async def start(self) -> None:
-        """Find the cluster and serve. Raises ConfigError and OSError."""
+        """Find the cluster and start serving. Raises ConfigError or OSError."""
         config, log = self.config, self._log
         log.info("v2 API proxy starting")
         sockets = self._sockets.bind(config.listen_client_urls)
@@ -99,7 +103,7 @@ class ProxyServer:
 
 
 def settings_of(config: ServerConfig) -> ProxySettings:
-    """The proxy room's settings."""
+    """Convert the server configuration to the `proxy` package's settings."""
     proxy = config.proxy
     return ProxySettings(
         readonly=proxy.mode == "readonly",
@@ -108,6 +112,6 @@ def settings_of(config: ServerConfig) -> ProxySettings:
         dial_timeout_s=proxy.dial_timeout_ms / 1000,
         write_timeout_s=proxy.write_timeout_ms / 1000,
         read_timeout_s=proxy.read_timeout_ms / 1000,
-        answer_timeout_s=2 * config.request_timeout_s,  # a member gives up after half of it
+        answer_timeout_s=2 * config.request_timeout_s,  # Members time out after half of this.
         limits=transport_limits(config),
     )
