@@ -7,7 +7,7 @@ from petcd.client.codecs import BYTES
 from petcd.client.results import KeyValue
 from petcd.dns_server.answers import Answers
 from petcd.dns_server.directory import Directory
-from petcd.dns_server.mirror import Reading, Source
+from petcd.dns_server.mirror import ChangeTracker, Source
 from petcd.dns_server.records import name_of, of_service, of_skydns
 
 DOMAIN = name_of("services.petcd.local")
@@ -35,6 +35,6 @@ def answers_of(pairs: list[KeyValue]) -> Answers:
     directory, told = Directory(), []
     for source in (SERVICES, SKYDNS):
         own = [each for each in pairs if each.key.startswith(source.prefix)]
-        directory.change(Reading(source, told.append).changes(own), 7)
+        directory.change(ChangeTracker(source, told.append).changes(own), 7)
     assert not told
     return Answers(directory, ZONES, DOMAIN)

@@ -47,7 +47,7 @@ def run(session: Session) -> None:
         raise CommandError(BAD_ARGUMENTS, str(error)) from None
     keys = [key for resource in wanted for key in resource.keys]
     outage = Outage(flags.seconds("lost-after"), report)
-    renderer = Renderer(session.console, wanted, shows_only=flags.boolean("noop"))
+    renderer = Renderer(session.console, wanted, noop=flags.boolean("noop"))
     with _exit_codes(), _open_reader(session, keys, outage) as reader:
         if flags.boolean("onetime") or flags.boolean("noop"):
             if failed := renderer.update(reader.read()):
@@ -133,9 +133,9 @@ RENDER = Command(
     "render [options]",
     run,
     """
-Generates configuration files from keys and templates, and reloads the applications that use them
-whenever the keys change.  Reads the same files as confd: confd.toml, conf.d/*.toml and templates/
-in --confdir.  Flags and ETCDCTL_* variables override confd.toml.""",
+Generates configuration files from keys and templates, and reloads the applications that use
+them whenever the keys change.  Reads the same files as confd: confd.toml, conf.d/*.toml and
+templates/ in --confdir.  Flags and ETCDCTL_* variables override confd.toml.""",
     (
         ("% config render --noop", "print a diff of the pending changes"),
         ("% config render --onetime", "write the files once; exit with 1 on failure"),

@@ -18,7 +18,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from petcd.dns_server.service import NameServer
 
-SKYDNS_ABSENT_S = 30
+SKYDNS_NEGATIVE_TTL_S = 30
 """The negative caching TTL of SkyDNS zones, the same as in CoreDNS."""
 
 
@@ -45,7 +45,7 @@ def run(session: Session) -> None:
     names = [text.strip() for text in flags.strings("skydns-zones") if text.strip()]
     try:
         for text in names:
-            zones |= dict.fromkeys(zones_of(text), SKYDNS_ABSENT_S)
+            zones |= dict.fromkeys(zones_of(text), SKYDNS_NEGATIVE_TTL_S)
         if zones:
             sources.append(Source(path, partial(of_skydns, path)))
         if flags.string("domain"):

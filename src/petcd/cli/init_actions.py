@@ -40,7 +40,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
             return _change_authorities(folder)
         if action == "end-old-ca":
             folder.end_former_authorities()
-            return "removed the old CAs from all files\n" + _news(folder)
+            return "removed the old CAs from all files\n" + _renewal_summary(folder)
         return _add(folder, flags)
 
 
@@ -76,17 +76,19 @@ def _add(folder: Folder, flags: FlagSet) -> str:
 
 def _renew(folder: Folder, *, everything: bool) -> str:
     folder.renew(everything=everything)
-    text = _news(folder) or "no certificate expires soon; add --all to renew them anyway\n"
-    ends = min(entry.ends for entry in folder.entries() if entry.is_authority)
-    if ends < folder.now + folder.lifetime:
-        text += f"a CA expires on {ends:%Y-%m-%d}: rotate it before then with --new-ca\n"
+    text = (
+        _renewal_summary(folder) or "no certificate expires soon; add --all to renew them anyway\n"
+    )
+    expires = min(entry.expires for entry in folder.entries() if entry.is_authority)
+    if expires < folder.now + folder.lifetime:
+        text += f"a CA expires on {expires:%Y-%m-%d}: rotate it before then with --new-ca\n"
     return text
 
 
 def _change_authorities(folder: Folder) -> str:
     folder.change_authorities()
     return (
-        f"{_news(folder)}\n"
+        f"{_renewal_summary(folder)}\n"
         "The new CAs have issued all certificates, and the old CAs are still trusted. Give each\n"
         "client its new certificate and ca.pem, and restart clients that do not reload them.\n"
         "When all members and clients have their new files, finish the rotation with:\n"
@@ -94,7 +96,7 @@ def _change_authorities(folder: Folder) -> str:
     )
 
 
-def _news(folder: Folder) -> str:
+def _renewal_summary(folder: Folder) -> str:
     """List the replaced files, and explain how to copy them to the members."""
     if not folder.written:
         return ""

@@ -20,8 +20,8 @@ def start_lines(folder: Folder, names: Iterable[str]) -> str:
     for name, values in folder.configurations().items():
         if name in names:
             path = os.path.join(_place_of(values), CONFIGURATION)
-            program = program_called("etcd") if member_of(values).is_here else "etcd"
-            where = "" if member_of(values).is_here else f" on {member_of(values).place.host}"
+            program = program_called("etcd") if member_of(values).is_local else "etcd"
+            where = "" if member_of(values).is_local else f" on {member_of(values).place.host}"
             lines.append(f"\nstart {name}{where}:\n{_copy_line(folder, name, values)}")
             lines.append(f"  {program} --config-file {shlex.quote(path)}\n")
     return "".join(lines)
@@ -51,13 +51,15 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
     """Format a table with one row for each certificate."""
     rows = [("FILE", "FOR", "SIGNED BY", "UNTIL", "")]
     for entry in entries:
-        left = (entry.ends - folder.now).days
+        left = (entry.expires - folder.now).days
         state = (
-            "expired" if entry.ends <= folder.now else f"{left} days{', soon' * entry.ends_soon}"
+            "expired"
+            if entry.expires <= folder.now
+            else f"{left} days{', soon' * entry.expires_soon}"
         )
         whom = f"{entry.name} ({', '.join(entry.hosts)})" if entry.hosts else entry.name
         issuer = "itself" if entry.is_authority else entry.authority
-        rows.append((entry.path, whom, issuer, f"{entry.ends:%Y-%m-%d}", state))
+        rows.append((entry.path, whom, issuer, f"{entry.expires:%Y-%m-%d}", state))
     widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
     lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]
     return "\n".join(lines) + "\n"
@@ -85,7 +87,7 @@ def _copy_line(folder: Folder, name: str, values: Settings) -> str:
         return ""
     source, above = shlex.quote(source), shlex.quote(os.path.dirname(place))
     member = member_of(values)
-    if member.is_here:
+    if member.is_local:
         return f"  mkdir -p {above} && cp -r {source} {above}/\n"
     host = member.place.host
     there = f"[{host}]" if ":" in host else host

@@ -43,7 +43,7 @@ from petcd.storage.files import OsFiles, replace_file, sync_directory
 CONFIGURATION = "etcd.yaml"
 UNFINISHED = ".part"
 """The staging directory of `create`. While it exists, the other files may be incomplete."""
-MADE = ("members", "clients", "ca.pem", "peer-ca.key", "ca.key")
+CREATED = ("members", "clients", "ca.pem", "peer-ca.key", "ca.key")
 """In the order in which `create` moves them into place. The last one marks completion."""
 
 
@@ -78,8 +78,8 @@ class Entry(NamedTuple):
     name: str
     hosts: list[str]
     authority: str
-    ends: datetime.datetime
-    ends_soon: bool
+    expires: datetime.datetime
+    expires_soon: bool
 
     @property
     def is_authority(self) -> bool:
@@ -125,7 +125,7 @@ class Folder:
             make_directory(part.path)
             try:
                 part._fill(members, clients, hosts, self.path)
-                for name in MADE:
+                for name in CREATED:
                     os.rename(part._at(name), self._at(name))
                 os.rmdir(part.path)
             except BaseException:
@@ -137,7 +137,7 @@ class Folder:
 
     def _clear(self) -> None:
         """Remove the files of an interrupted `create`."""
-        for name in (*MADE, UNFINISHED):
+        for name in (*CREATED, UNFINISHED):
             OsFiles().remove(self._at(name))
 
     def _fill(
@@ -179,7 +179,7 @@ class Folder:
         clients, peers = (self._authority(role) for role in ROLES)
         everywhere = list(dict.fromkeys([*member.hosts, *LOCAL]))
         # Peers verify a member's source address, which on one machine can be any of LOCAL.
-        hosts = everywhere if member.is_here else member.hosts
+        hosts = everywhere if member.is_local else member.hosts
         server = self._sign(clients, member.name, everywhere, SERVER)
         texts = {
             "ca.pem": clients.trusted(),
@@ -210,10 +210,12 @@ class Folder:
     def renew(self, *, everything: bool) -> None:
         """Renew the certificates that expire soon, or all of them if `everything` is true."""
         for role in ROLES:
-            self._settle(role, self._authority(role), lambda old: everything or self._is_due(old))
+            self._reconcile(
+                role, self._authority(role), lambda old: everything or self._is_due(old)
+            )
 
     def _is_due(self, old: Identity) -> bool:
-        return old.ends_soon(self.now)
+        return old.expires_soon(self.now)
 
     def change_authorities(self) -> None:
         """Start a CA rotation: new CAs reissue all certificates, and the old CAs stay trusted."""
@@ -223,7 +225,7 @@ class Folder:
             if not authority.former:
                 authority = authority.successor(role.title, self.now)
                 self._write(role.key, authority.identity.pem())
-            self._settle(role, authority)
+            self._reconcile(role, authority)
         if in_change and not self.written:
             raise FolderError("a CA rotation is already in progress: finish it with --end-old-ca")
 
@@ -237,10 +239,12 @@ class Folder:
                 if not authority.has_signed(self._identity(path)):
                     raise FolderError(f"{self._at(path)} was issued by the old CA: repeat --new-ca")
         for role, authority in found.items():
-            self._settle(role, authority.alone())
-            self._write(role.key, authority.alone().identity.pem())  # last, as it marks completion
+            self._reconcile(role, authority.without_former())
+            self._write(
+                role.key, authority.without_former().identity.pem()
+            )  # last, as it marks completion
 
-    def _settle(
+    def _reconcile(
         self, role: Role, authority: Authority, is_due: Callable[[Identity], bool] = lambda _: False
     ) -> None:
         """Update a CA's trust bundles first, and then the certificates that it issues."""
@@ -251,7 +255,7 @@ class Folder:
             if is_due(old) or not authority.has_signed(old):
                 new = authority.renew(old, self.lifetime, self.now)
             else:
-                new = old._replace(others=authority.crossings)
+                new = old._replace(others=authority.cross_certificates)
             self._write(path, new.pem())
 
     # -- looking -----------------------------------------------------------------------------------
@@ -264,8 +268,11 @@ class Folder:
 
     def _entry(self, path: str) -> Entry:
         found = self._identity(path)
-        issuer, ends = common_name(found.certificate.issuer), found.certificate.not_valid_after_utc
-        return Entry(path, found.name, found.hosts, issuer, ends, found.ends_soon(self.now))
+        issuer, expires = (
+            common_name(found.certificate.issuer),
+            found.certificate.not_valid_after_utc,
+        )
+        return Entry(path, found.name, found.hosts, issuer, expires, found.expires_soon(self.now))
 
     def a_client(self) -> str:
         """Return the name of an existing client, for use in example commands."""
@@ -341,7 +348,7 @@ def _placed(
 ) -> dict[str, Any]:
     """Build a member's settings, with default directories for a local or a remote host."""
     here = os.path.join(path, "members"), os.path.dirname(path)
-    config_dir, data_dir = here if member.is_here else ("/etc/etcd", "/var/lib/etcd")
+    config_dir, data_dir = here if member.is_local else ("/etc/etcd", "/var/lib/etcd")
     return settings(
         member,
         cluster,

@@ -38,7 +38,7 @@ class Member:
         return self.place.name
 
     @property
-    def is_here(self) -> bool:
+    def is_local(self) -> bool:
         """Whether the member advertises a loopback address."""
         host = self.place.host
         return host == "localhost" or (_is_address(host) and ipaddress.ip_address(host).is_loopback)

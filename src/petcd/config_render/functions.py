@@ -120,7 +120,9 @@ class Keys:
 def _json(kind: type, text: str) -> Any:
     """Parse a JSON object or array. As in Go, all numbers are floats. Raises Fault."""
     try:
-        found = _whole(json.loads(text, parse_int=float, parse_constant=_reject_constant))
+        found = _without_surrogates(
+            json.loads(text, parse_int=float, parse_constant=_reject_constant)
+        )
     except (ValueError, RecursionError) as error:
         raise Fault(f"the value is not valid JSON: {error}") from None
     if found is None:
@@ -138,14 +140,16 @@ def _reject_constant(name: str) -> None:
     raise ValueError(f"{name} is not a JSON number")
 
 
-def _whole(value: Any) -> Any:
+def _without_surrogates(value: Any) -> Any:
     """Replace unpaired surrogates, which UTF-8 cannot encode, with U+FFFD, as Go does."""
     if isinstance(value, str):
         return replace_surrogates(value)
     if isinstance(value, list):
-        return [_whole(each) for each in value]
+        return [_without_surrogates(each) for each in value]
     if isinstance(value, dict):
-        return {_whole(name): _whole(each) for name, each in value.items()}
+        return {
+            _without_surrogates(name): _without_surrogates(each) for name, each in value.items()
+        }
     return value
 
 

@@ -208,7 +208,7 @@ class V3Reader:
         self._watcher = None
 
     def wait(self) -> None:
-        watcher, was_lost = self._watcher or self._begun(), False
+        watcher, was_lost = self._watcher or self._start_watcher(), False
         while True:
             if watcher.opened() is None:
                 self._outage.begin()
@@ -224,15 +224,15 @@ class V3Reader:
                     if update.reason == COMPACTED:
                         return
                     raise WatchCanceled(update.reason)
-            if any(self._is_news(update) for update in updates):
+            if any(self._has_new_change(update) for update in updates):
                 return
 
-    def _is_news(self, update: WatchUpdate) -> bool:
+    def _has_new_change(self, update: WatchUpdate) -> bool:
         """Return whether `update` contains a change newer than the last `read`."""
         pairs = [event.kv for event in update.events or () if event.kv is not None]
         return any(pair.mod_revision > self._revision for pair in pairs)
 
-    def _begun(self) -> Watcher:
+    def _start_watcher(self) -> Watcher:
         self._watcher = Watcher(self._channel, persistent=True)
         for key, end in self._ranges:
             request = WatchCreateRequest(key=key, range_end=end, start_revision=self._revision + 1)

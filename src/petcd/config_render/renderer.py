@@ -67,11 +67,11 @@ def _jinja(source: Source, functions: Mapping[str, Function]) -> str:
 class Renderer:
     """Keeps the destination files of all resources up to date."""
 
-    def __init__(self, output: Output, wanted: Sequence[Resource], *, shows_only: bool) -> None:
+    def __init__(self, output: Output, wanted: Sequence[Resource], *, noop: bool) -> None:
         self._output = output
-        self._shows_only = shows_only
+        self._noop = noop
         self._wanted = wanted
-        self._unloaded: set[str] = set()
+        self._pending_reloads: set[str] = set()
         """The destinations that were replaced but whose `reload_cmd` failed."""
         self._warnings: dict[str, list[str]] = {}
         """The warnings of each resource's last update, which are not repeated."""
@@ -100,7 +100,7 @@ class Renderer:
             roots = ", ".join([root for spellings in resource.keys for root in spellings])
             warn(f"{resource.path}: found no keys at or under {roots}")
         staged = Staged(resource, rendered(resource, values))
-        if self._shows_only:
+        if self._noop:
             difference = staged.difference()
             if staged.is_new and not difference:
                 difference = f"{resource.dest}: mode or owner would change\n"
@@ -108,12 +108,12 @@ class Renderer:
             return
         if staged.is_new and staged.install(warn):
             self._output.line(f"{resource.dest}: written")
-        elif resource.dest not in self._unloaded:
+        elif resource.dest not in self._pending_reloads:
             return
         if resource.reload_cmd:
-            self._unloaded.add(resource.dest)
+            self._pending_reloads.add(resource.dest)
             run(resource.reload_cmd, f"{resource.dest} was written, but reload_cmd failed")
-            self._unloaded.discard(resource.dest)
+            self._pending_reloads.discard(resource.dest)
 
 
 def keep_updated(

@@ -64,9 +64,9 @@ class Staged:
         """Whether the destination is missing, or differs in content, mode or ownership."""
         if self._status is None:
             return True
-        return self._new != self._old or self._rights() != _permissions(self._status)
+        return self._new != self._old or self._wanted_permissions() != _permissions(self._status)
 
-    def _rights(self) -> tuple[int, int, int]:
+    def _wanted_permissions(self) -> tuple[int, int, int]:
         """Return the mode, user ID and group ID that the destination should have."""
         resource, status = self._resource, self._status
         mode = status.st_mode & 0o7777 if status else MODE
@@ -127,7 +127,7 @@ class Staged:
         os.fsync(handle)
 
     def _set_permissions(self, handle: int, warn: Callable[[str], None]) -> None:
-        mode, uid, gid = self._rights()
+        mode, uid, gid = self._wanted_permissions()
         status = os.fstat(handle)
         # The group is set separately: an unprivileged user may change it, but not the owner.
         if gid != status.st_gid and not self._tried(
@@ -185,15 +185,15 @@ def _permissions(status: os.stat_result) -> tuple[int, int, int]:
 def run(command: str, complaint: str) -> None:
     """Run a shell command. If it fails, raise BadResource with `complaint` and its output."""
     try:
-        code, said = _ended(command)
+        code, printed = _run_shell(command)
     except OSError as error:  # no memory for the process, or no disk space for its output
         raise _failed(f"{complaint}: {command}", error) from None
     if code:
         how = f"exit code {code}" if code > 0 else "killed by a signal"
-        raise BadResource(f"{complaint}: {command} ({how})" + (f"\n{said}" if said else ""))
+        raise BadResource(f"{complaint}: {command} ({how})" + (f"\n{printed}" if printed else ""))
 
 
-def _ended(command: str) -> tuple[int, str]:
+def _run_shell(command: str) -> tuple[int, str]:
     """Run a shell command and return its exit code and output. Raises OSError."""
     with tempfile.TemporaryFile() as output:  # a daemon that it starts would keep a pipe open
         done = subprocess.run(
@@ -204,8 +204,8 @@ def _ended(command: str) -> tuple[int, str]:
             check=False,
         )
         output.seek(0)
-        said = output.read(OUTPUT_BYTES_MAX).decode("utf-8", "replace").strip()
-    return done.returncode, said
+        printed = output.read(OUTPUT_BYTES_MAX).decode("utf-8", "replace").strip()
+    return done.returncode, printed
 
 
 def _failed(path: str, error: OSError) -> BadResource:

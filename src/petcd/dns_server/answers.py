@@ -11,7 +11,7 @@
 A name that points to exactly one other name is answered with a CNAME chain and the final records. A
 target outside the zones is not resolved: the answer ends with the CNAME.
 
-`turn` rotates the order of the records, for round-robin load balancing.
+`rotation` rotates the order of the records, for round-robin load balancing.
 """
 
 from __future__ import annotations
@@ -43,14 +43,14 @@ REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86400
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The sections of a DNS response. `is_ours` is true if the response is authoritative."""
+    """The response code, sections and AA flag of a DNS response."""
 
     rcode: Rcode = NOERROR
     records: Sequence[RRset] = ()
     zone: Sequence[RRset] = ()
     """The zone's SOA if there are no records. It sets the TTL for negative caching."""
-    beside: Sequence[RRset] = ()
-    is_ours: bool = True
+    additional: Sequence[RRset] = ()
+    is_authoritative: bool = True
 
 
 @dataclass(slots=True)
@@ -64,12 +64,12 @@ class Values:
         self.values.append(value)
         self.ttl_s = min(self.ttl_s, ttl_s)
 
-    def named(self, name: Name, turn: int = 0) -> list[RRset]:
-        """Return the values as one RRset for `name`, rotated by `turn`, or [] if there are none."""
+    def named(self, name: Name, rotation: int = 0) -> list[RRset]:
+        """Return the rotated values as one RRset for `name`, or [] if there are none."""
         values = self.values
         if not values:
             return []
-        first = turn % len(values)
+        first = rotation % len(values)
         return [dns.rrset.from_rdata_list(name, self.ttl_s, values[first:] + values[:first])]
 
 
@@ -90,25 +90,25 @@ class Answers:
         """A change counter. Cached responses stay valid until it changes."""
         return self._directory.changes
 
-    def answer(self, name: Name, kind: RdataType, *, turn: int, records_max: int) -> Answer:
+    def answer(self, name: Name, kind: RdataType, *, rotation: int, records_max: int) -> Answer:
         """Resolve one query. `records_max` is an upper bound on what fits into the response."""
         zone = self._zone_of(name)
         if zone is None:
             pointers = self._exactly(name, PTR) if kind == PTR else []
-            return Answer(records=pointers) if pointers else Answer(REFUSED, is_ours=False)
-        beside: list[RRset] = []
+            return Answer(records=pointers) if pointers else Answer(REFUSED, is_authoritative=False)
+        additional: list[RRset] = []
         if kind in (A, AAAA, TXT):
-            records = self._followed(self._start(name, kind), name, kind, turn)
+            records = self._followed(self._start(name, kind), name, kind, rotation)
         elif kind in (SRV, MX):
-            records, beside = self._hosts(name, kind, turn, records_max)
+            records, additional = self._hosts(name, kind, rotation, records_max)
         elif kind in (CNAME, PTR):
             records = self._exactly(name, kind)
         elif kind == NS and name == zone:
-            records, beside = self._name_servers(zone)
+            records, additional = self._name_servers(zone)
         else:
             records = self._soa(zone) if kind == SOA and name == zone else []
         if records:
-            return Answer(records=records, beside=beside)
+            return Answer(records=records, additional=additional)
         is_there = name == zone or self._find(name) is not None or self._is_protocol(name)
         return Answer(NOERROR if is_there else NXDOMAIN, zone=self._soa(zone))
 
@@ -156,26 +156,28 @@ class Answers:
 
     # -- what is asked for -------------------------------------------------------------------------
 
-    def _followed(self, found: list[Record], name: Name, kind: RdataType, turn: int) -> list[RRset]:
+    def _followed(
+        self, found: list[Record], name: Name, kind: RdataType, rotation: int
+    ) -> list[RRset]:
         """Return the CNAME chain and the final values for `name`, whose records are `found`."""
-        way: list[RRset] = []
+        chain: list[RRset] = []
         seen = {labels_of(name)}
         while len(known := _of_kind(found, kind)) == 1 and (host := known[0].host) is not None:
-            way.append(dns.rrset.from_rdata(name, known[0].ttl_s, value_of(CNAME, host)))
+            chain.append(dns.rrset.from_rdata(name, known[0].ttl_s, value_of(CNAME, host)))
             if self._zone_of(host) is None:
-                return way
+                return chain
             if labels_of(host) in seen or len(seen) > NAMES_MAX:
                 return []
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
-        values = self._values(found, kind, seen).named(name, turn)
+        values = self._values(found, kind, seen).named(name, rotation)
         if not values:  # choose one external target: a name can have only one CNAME
             outside = [each for each in known if each.host and self._zone_of(each.host) is None]
             if outside:
-                chosen = outside[turn % len(outside)]
+                chosen = outside[rotation % len(outside)]
                 alias = value_of(CNAME, chosen.host)
                 values = [dns.rrset.from_rdata(name, chosen.ttl_s, alias)]
-        return [*way, *values] if values else []
+        return [*chain, *values] if values else []
 
     def _values(self, found: list[Record], kind: RdataType, seen: set[Labels]) -> Values:
         """Collect the values of `found`, and of all in-zone names that they point to."""
@@ -192,7 +194,7 @@ class Answers:
         return values
 
     def _hosts(
-        self, name: Name, kind: RdataType, turn: int, records_max: int
+        self, name: Name, kind: RdataType, rotation: int, records_max: int
     ) -> tuple[list[RRset], list[RRset]]:
         """Return the SRV or MX records of `name`, and the addresses of their targets."""
         found = [each for each in self._find(name) or [] if each.has_address or each.host]
@@ -208,7 +210,7 @@ class Answers:
             else:
                 value = value_of(MX, each.priority, each.target)
             values.add(value, each.ttl_s)
-        return values.named(name, turn), self._addresses(used)
+        return values.named(name, rotation), self._addresses(used)
 
     def _addresses(self, records: Iterable[Record]) -> list[RRset]:
         """Return the addresses of the records' targets, for the additional section."""
@@ -220,13 +222,13 @@ class Answers:
                 known.setdefault(place, Values()).add(record.value, record.ttl_s)
             elif self._zone_of(record.target) is not None:
                 hosts[record.target] = None
-        beside = [each for (name, _), values in known.items() for each in values.named(name)]
+        additional = [each for (name, _), values in known.items() for each in values.named(name)]
         for host in list(hosts)[:NAMES_MAX]:
-            way = self._followed(self._find(host) or [], host, A, 0)
-            beside += way
-            way6 = self._followed(self._find(host) or [], host, AAAA, 0)
-            beside += [each for each in way6 if each not in way]
-        return beside
+            chain = self._followed(self._find(host) or [], host, A, 0)
+            additional += chain
+            chain6 = self._followed(self._find(host) or [], host, AAAA, 0)
+            additional += [each for each in chain6 if each not in chain]
+        return additional
 
     def _exactly(self, name: Name, kind: RdataType) -> list[RRset]:
         values = Values()

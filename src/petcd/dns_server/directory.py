@@ -65,9 +65,9 @@ class Directory:
 
     def _drop(self, record: Record) -> None:
         name = labels_of(record.name)
-        _take_out(self._at, name, record)
+        _remove(self._at, name, record)
         for length in range(1, len(name)):
-            _take_out(self._below, name[length:], record)
+            _remove(self._below, name[length:], record)
 
     def exactly(self, name: Name) -> list[Record]:
         """Return the records of exactly this name, without those under it."""
@@ -102,7 +102,7 @@ class Directory:
         return grouped(_in_order(matching))
 
 
-def _take_out(names: dict[Labels, dict[Record, None]], name: Labels, record: Record) -> None:
+def _remove(names: dict[Labels, dict[Record, None]], name: Labels, record: Record) -> None:
     del names[name][record]
     if not names[name]:
         del names[name]

@@ -1,10 +1,10 @@
 """Watches key prefixes and converts the changed keys to records.
 
-    cache of a prefix ──changed──> records of the changed keys ──> `take`
+    cache of a prefix ──changed──> records of the changed keys ──> `on_change`
 
 Each prefix has its own thread. During a cluster outage the last known records stay in use until
-`Contact` considers them stale. After an outage all keys are read again, because the cluster may
-have been restored to an older state.
+`OutageTracker` considers them stale. After an outage all keys are read again, because the cluster
+may have been restored to an older state.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Source(NamedTuple):
     read: Callable[[KeyValue[Any]], list[Record]]
 
 
-class Reading:
+class ChangeTracker:
     """Tracks the keys of a source between updates. Each invalid value is reported once."""
 
     def __init__(self, source: Source, report: Callable[[str], None]) -> None:
@@ -70,7 +70,7 @@ def _is_same(one: KeyValue[Any] | None, other: KeyValue[Any]) -> bool:
     )
 
 
-class Contact:
+class OutageTracker:
     """Tracks cluster outages. Records become stale after `stale_s` seconds (0: never)."""
 
     def __init__(
@@ -104,7 +104,7 @@ class Contact:
 class Mirror:
     """Watches one source from `start` until `stop`.
 
-    `take` is called from another thread, with the changes and the revision that they lead to.
+    `on_change` is called from another thread, with the changes and the revision that they lead to.
     """
 
     def __init__(
@@ -112,51 +112,51 @@ class Mirror:
         client: Client[Any],
         source: Source,
         *,
-        contact: Contact,
+        outages: OutageTracker,
         report: Callable[[str], None],
-        take: Callable[[Changes, int], object],
+        on_change: Callable[[Changes, int], object],
     ) -> None:
         self._client = client
         self._prefix = source.prefix
-        self._contact = contact
-        self._take = take
-        self._reading = Reading(source, report)
+        self._outages = outages
+        self._on_change = on_change
+        self._tracker = ChangeTracker(source, report)
         self._cache: Cache[Any] = client.cache(prefix=source.prefix)
-        self._is_over = Event()
+        self._stopping = Event()
         self._thread = Thread(target=self._follow, daemon=True)
 
     def start(self) -> None:
-        """Pass all current keys to `take`, then start watching. Raises ClientError."""
+        """Pass all current keys to `on_change`, then start watching. Raises ClientError."""
         with self._cache:
-            self._take_changes()
+            self._publish_changes()
         self._thread.start()
 
     def stop(self) -> None:
         """Wait for the thread to exit. The caller must close the client first."""
-        self._is_over.set()
+        self._stopping.set()
         if self._thread.ident is not None:
             self._thread.join()
 
-    def _take_changes(self) -> None:
-        self._take(self._reading.changes(self._cache.pairs()), self._cache.revision)
+    def _publish_changes(self) -> None:
+        self._on_change(self._tracker.changes(self._cache.pairs()), self._cache.revision)
 
     def _follow(self) -> None:
-        while not self._is_over.is_set():
+        while not self._stopping.is_set():
             try:
                 with self._cache:
-                    self._contact.found(self._prefix)
-                    self._follow_on()
+                    self._outages.found(self._prefix)
+                    self._apply_changes()
             except ClientClosed:
                 return
             except ClientError as error:
-                self._contact.lost(self._prefix, str(error))
-                self._is_over.wait(RETRY_S)
+                self._outages.lost(self._prefix, str(error))
+                self._stopping.wait(RETRY_S)
 
-    def _follow_on(self) -> None:
+    def _apply_changes(self) -> None:
         """Apply changes until the revision goes back, as after a restore. Raises ClientError."""
         while True:
             changes = self._cache.changes
-            self._take_changes()
+            self._publish_changes()
             while not self._cache.changed(changes, CHECK_S):
                 page = self._client.range(prefix=self._prefix, limit=1, keys_only=True)
                 if page.revision < self._cache.revision:

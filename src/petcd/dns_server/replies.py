@@ -40,19 +40,19 @@ RECORD_BYTES: Final = 16
 """The size of the shortest record, an A record."""
 ORDERS: Final = 12
 """The number of cached record orders. With 2, 3, 4 or 6 addresses, each is first equally often."""
-KEPT_BYTES_MAX: Final = 8 * 2**20
+CACHE_BYTES_MAX: Final = 8 * 2**20
 """The cache size limit, for queries and responses together. Exceeding it clears the cache."""
-KEPT_BYTES: Final = 500
+CACHE_ENTRY_BYTES: Final = 500
 """Python's estimated memory overhead for each cached response."""
 
 
-class Kept:
+class CachedResponses:
     """The cached responses to one query, by rotation."""
 
-    __slots__ = ("replies", "turn")
+    __slots__ = ("replies", "rotation")
 
-    def __init__(self, turn: int) -> None:
-        self.turn = turn
+    def __init__(self, rotation: int) -> None:
+        self.rotation = rotation
         self.replies: dict[int, bytes] = {}
 
 
@@ -68,70 +68,72 @@ class Replies:
         self._answers = answers
         self._is_stale = is_stale
         self._report = report
-        self._kept: dict[tuple[bytes, bool], Kept] = {}
-        self._kept_at = self._kept_bytes = 0
+        self._cache_by_query: dict[tuple[bytes, bool], CachedResponses] = {}
+        self._cached_at = self._cache_bytes = 0
 
     def reply(self, question: bytes, *, is_udp: bool) -> bytes | None:
         """Return the response to a query, or None if no response should be sent."""
         if len(question) < HEADER_BYTES or question[2] & (QR >> 8):
             return None
         if self._is_stale():
-            return self._made(question, 0, is_udp=is_udp)
-        if self._kept_at != self._answers.changes or self._kept_bytes > KEPT_BYTES_MAX:
-            self._kept.clear()
-            self._kept_at, self._kept_bytes = self._answers.changes, 0
+            return self._build(question, 0, is_udp=is_udp)
+        if self._cached_at != self._answers.changes or self._cache_bytes > CACHE_BYTES_MAX:
+            self._cache_by_query.clear()
+            self._cached_at, self._cache_bytes = self._answers.changes, 0
         key = question[2:], is_udp
-        kept = self._kept.get(key)
-        if kept is None:
-            kept = self._kept[key] = Kept(randrange(ORDERS))
-        kept.turn = (kept.turn + 1) % ORDERS
-        reply = kept.replies.get(kept.turn)
+        cached = self._cache_by_query.get(key)
+        if cached is None:
+            cached = self._cache_by_query[key] = CachedResponses(randrange(ORDERS))
+        cached.rotation = (cached.rotation + 1) % ORDERS
+        reply = cached.replies.get(cached.rotation)
         if reply is None:
-            reply = kept.replies[kept.turn] = self._made(question, kept.turn, is_udp=is_udp)
-            self._kept_bytes += KEPT_BYTES + len(question) + len(reply)
+            reply = cached.replies[cached.rotation] = self._build(
+                question, cached.rotation, is_udp=is_udp
+            )
+            self._cache_bytes += CACHE_ENTRY_BYTES + len(question) + len(reply)
         return question[:2] + reply[2:]
 
-    def _made(self, question: bytes, turn: int, *, is_udp: bool) -> bytes:
+    def _build(self, question: bytes, rotation: int, *, is_udp: bool) -> bytes:
         if len(question) > UDP_BYTES_MAX:  # slow to parse, and no real query is this long
             return _failed(question, FORMERR)
         try:
-            asked = dns.message.from_wire(question)
+            query = dns.message.from_wire(question)
         except Exception:  # on malformed input, dnspython also raises built-in exceptions
             return _failed(question, FORMERR)
         size = TCP_BYTES_MAX
         if is_udp:
-            size = min(max(asked.payload, UDP_BYTES), UDP_BYTES_MAX)
+            size = min(max(query.payload, UDP_BYTES), UDP_BYTES_MAX)
         try:
-            reply = self._reply(asked, turn, size // RECORD_BYTES)
+            reply = self._reply(query, rotation, size // RECORD_BYTES)
             return reply.to_wire(max_size=size, prefer_truncation=True, want_shuffle=False)
         except Exception as error:  # one failed query must not stop the server
-            what = " ".join(str(each) for each in asked.question)
+            what = " ".join(str(each) for each in query.question)
             self._report(f"failed to answer {what!r}: {type(error).__name__}: {error}")
             return _failed(question, SERVFAIL)
 
-    def _reply(self, asked: Message, turn: int, records_max: int) -> Message:
-        reply = dns.message.make_response(asked, our_payload=UDP_BYTES_MAX)
-        if asked.edns > 0:
+    def _reply(self, query: Message, rotation: int, records_max: int) -> Message:
+        reply = dns.message.make_response(query, our_payload=UDP_BYTES_MAX)
+        if query.edns > 0:
             reply.set_rcode(BADVERS)
-        elif asked.opcode() != QUERY:
+        elif query.opcode() != QUERY:
             reply.set_rcode(NOTIMP)
-        elif len(asked.question) != 1:
+        elif len(query.question) != 1:
             reply.set_rcode(FORMERR)
-        elif asked.question[0].rdclass not in (IN, ANY):
+        elif query.question[0].rdclass not in (IN, ANY):
             reply.set_rcode(REFUSED)
         elif self._is_stale():
             reply.set_rcode(SERVFAIL)
         else:
-            question = asked.question[0]
+            question = query.question[0]
             answer = self._answers.answer(
-                question.name, question.rdtype, turn=turn, records_max=records_max
+                question.name, question.rdtype, rotation=rotation, records_max=records_max
             )
             reply.set_rcode(answer.rcode)
-            if answer.is_ours:
+            if answer.is_authoritative:
                 reply.flags |= AA
             reply.answer.extend(answer.records)
             reply.authority.extend(answer.zone)
-            reply.additional.extend(answer.beside)
+            reply.additional.extend(answer.additional)
         return reply
 
 

@@ -13,7 +13,7 @@ from petcd.client.srv import join_host_port
 from petcd.dns_server.answers import Answers
 from petcd.dns_server.directory import Directory
 from petcd.dns_server.listeners import Listeners
-from petcd.dns_server.mirror import Contact, Mirror, Source
+from petcd.dns_server.mirror import Mirror, OutageTracker, Source
 from petcd.dns_server.replies import Replies
 
 
@@ -39,9 +39,9 @@ class NameServer:
         self._sources = sources
         self._report = report
         self._directory = Directory()
-        self._contact = Contact(stale_s, report)
+        self._outages = OutageTracker(stale_s, report)
         answers = Answers(self._directory, zones, domain)
-        replies = Replies(answers, self._contact.is_stale, report)
+        replies = Replies(answers, self._outages.is_stale, report)
         self._listeners = Listeners(*address, replies.reply)
         self._mirrors: list[Mirror] = []
 
@@ -57,9 +57,9 @@ class NameServer:
             mirror = Mirror(
                 self._client,
                 source,
-                contact=self._contact,
+                outages=self._outages,
                 report=self._report,
-                take=lambda *news: loop.call_soon_threadsafe(directory.change, *news),
+                on_change=lambda *update: loop.call_soon_threadsafe(directory.change, *update),
             )
             self._mirrors.append(mirror)
             await asyncio.to_thread(mirror.start)

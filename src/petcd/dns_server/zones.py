@@ -1,6 +1,6 @@
 """Parses the zones that the server is authoritative for: domain names and CIDR networks.
 
-As in CoreDNS, a network stands for its reverse zone: 10.0.0.0/24 is 0.0.10.in-addr.arpa. A reverse
+As in CoreDNS, a network denotes its reverse zone: 10.0.0.0/24 is 0.0.10.in-addr.arpa. A reverse
 label covers 8 bits of an IPv4 address or 4 bits of an IPv6 address, so any other prefix length
 needs several zones: 10.0.0.0/23 is 0.0.10.in-addr.arpa and 1.0.10.in-addr.arpa.
 """

@@ -31,7 +31,7 @@ CLIENT = (ExtendedKeyUsageOID.CLIENT_AUTH,)
 PEER = (*SERVER, *CLIENT)
 
 AUTHORITY_LIFETIME = datetime.timedelta(days=3650)
-CLOCKS_DIFFER_BY = datetime.timedelta(hours=1)
+CLOCK_SKEW = datetime.timedelta(hours=1)
 """Certificates are backdated by this much, in case another machine's clock is slow."""
 
 _KEY = re.compile(
@@ -95,7 +95,7 @@ class Identity(NamedTuple):
         """The length of the certificate's validity period."""
         return self.certificate.not_valid_after_utc - self.certificate.not_valid_before_utc
 
-    def ends_soon(self, now: datetime.datetime) -> bool:
+    def expires_soon(self, now: datetime.datetime) -> bool:
         """Return whether less than a third of the validity period remains."""
         return self.certificate.not_valid_after_utc - now < self.lifetime / 3
 
@@ -106,7 +106,7 @@ class Authority:
     def __init__(self, identity: Identity) -> None:
         self.identity = identity
         own, others = identity.certificate, identity.others
-        self.crossings = tuple(each for each in others if each.subject == own.subject)
+        self.cross_certificates = tuple(each for each in others if each.subject == own.subject)
         self.former = tuple(each for each in others if each.subject != own.subject)
 
     @staticmethod
@@ -129,10 +129,10 @@ class Authority:
         builder = _authority_builder(certificate.subject, key.public_key(), now, end)
         builder = builder.serial_number(x509.random_serial_number()).issuer_name(own.subject)
         builder = builder.add_extension(_key_of(own), critical=False)
-        crossing = builder.sign(self.identity.key, hashes.SHA256())
-        return Authority(Identity(key, certificate, (crossing, own)))
+        cross_certificate = builder.sign(self.identity.key, hashes.SHA256())
+        return Authority(Identity(key, certificate, (cross_certificate, own)))
 
-    def alone(self) -> "Authority":
+    def without_former(self) -> "Authority":
         """Return this CA without the cross-signed and old CA certificates."""
         return Authority(self.identity._replace(others=()))
 
@@ -152,7 +152,7 @@ class Authority:
         """Issue a new key and a certificate that expires no later than the CA. Raises Unusable."""
         own = self.identity.certificate
         key = ec.generate_private_key(ec.SECP256R1())
-        begin = max(now - CLOCKS_DIFFER_BY, own.not_valid_before_utc)
+        begin = max(now - CLOCK_SKEW, own.not_valid_before_utc)
         end = min(begin + lifetime, own.not_valid_after_utc)
         if end <= now:
             name = common_name(own.subject)
@@ -166,7 +166,9 @@ class Authority:
         builder = builder.add_extension(_key_of(own), critical=False)
         if hosts:
             builder = builder.add_extension(alternative_names(hosts), critical=False)
-        return Identity(key, builder.sign(self.identity.key, hashes.SHA256()), self.crossings)
+        return Identity(
+            key, builder.sign(self.identity.key, hashes.SHA256()), self.cross_certificates
+        )
 
     def has_signed(self, identity: Identity) -> bool:
         """Return whether this CA issued the identity's certificate."""
@@ -215,7 +217,7 @@ def _authority_builder(
     begin: datetime.datetime,
     end: datetime.datetime,
 ) -> x509.CertificateBuilder:
-    builder = _builder(subject, key, begin - CLOCKS_DIFFER_BY, end)
+    builder = _builder(subject, key, begin - CLOCK_SKEW, end)
     is_authority = x509.BasicConstraints(ca=True, path_length=None)
     builder = builder.add_extension(is_authority, critical=True)
     return builder.add_extension(_key_usage(signs_certificates=True), critical=True)

@@ -14,8 +14,8 @@ import pytest
 import petcd
 from petcd.cli.ctl.console import Console
 from petcd.cli.keys.program import run
-from petcd.cli.recipes.checks import command_check, http_check, in_time, tcp_check
-from petcd.cli.recipes.register import reporting, wanted, weight_problem
+from petcd.cli.recipes.checks import command_check, http_check, tcp_check, with_timeout
+from petcd.cli.recipes.register import parse_service, reporting, weight_problem
 from petcd.cli.recipes.service_file import read_services
 
 
@@ -62,18 +62,18 @@ def test_a_port_is_well_while_somebody_listens() -> None:
 
 
 @pytest.mark.parametrize(
-    ("path", "is_well"), [("/health", True), ("/health?für=a b", True), ("/no-such-page", False)]
+    ("path", "is_healthy"), [("/health", True), ("/health?für=a b", True), ("/no-such-page", False)]
 )
 def test_a_page_is_well_when_its_code_says_so(
-    petcd_server: petcd.Server, path: str, is_well: bool
+    petcd_server: petcd.Server, path: str, is_healthy: bool
 ) -> None:
-    assert http_check(f"{petcd_server.endpoint}{path}")() is is_well
+    assert http_check(f"{petcd_server.endpoint}{path}")() is is_healthy
 
 
 def test_a_check_has_one_limit_for_all_that_it_does(monkeypatch) -> None:
     monkeypatch.setattr("petcd.cli.recipes.checks.TIMEOUT_S", 0.01)
     ended, asked = Event(), []
-    check = in_time(lambda: asked.append(1) or ended.wait())
+    check = with_timeout(lambda: asked.append(1) or ended.wait())
     for _ in range(2):
         with pytest.raises(TimeoutError, match="timed out"):
             check()
@@ -84,7 +84,7 @@ def test_a_check_has_one_limit_for_all_that_it_does(monkeypatch) -> None:
 def test_changes_are_told_once() -> None:
     told: list[str] = []
     answers = iter([True, False, False, True])
-    service = wanted({"name": "web", "address": "a:80", "command": "true"})
+    service = parse_service({"name": "web", "address": "a:80", "command": "true"})
     check = reporting(service._replace(check=lambda: next(answers)), told.append)
     assert check is not None
     assert [check() for _ in range(4)] == [True, False, False, True]
@@ -127,7 +127,7 @@ def metadata_of(folder: Path, text: str) -> dict[str, object]:
     file = folder / "services.yaml"
     file.write_text(f"- name: web\n  address: a:80\n  metadata: {{{text}}}\n")
     (fields,) = read_services(str(file))
-    return wanted(fields).metadata
+    return parse_service(fields).metadata
 
 
 @pytest.mark.parametrize(

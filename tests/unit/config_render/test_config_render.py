@@ -51,7 +51,7 @@ def test_a_reload_that_failed_is_tried_again_with_the_next_change(site: Site) ->
     site.resource(reload_cmd=f'"test -e {site.folder}/up && echo x >> {site.folder}/reloads"')
     console = Console(io.BytesIO(), io.BytesIO(), io.BytesIO())
     wanted = resources(str(site.folder), "", print)
-    renderer = renderer_module.Renderer(console, wanted, shows_only=False)
+    renderer = renderer_module.Renderer(console, wanted, noop=False)
     values = {f"/web/{name}": value for name, value in KEYS.items()}
     assert renderer.update(values) == 1
     (site.folder / "up").touch()

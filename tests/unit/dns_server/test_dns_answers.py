@@ -9,14 +9,16 @@ from dns_keys import SERVICES, SKYDNS, answers_of, pair, registered, skydns
 from petcd.client.results import KeyValue
 from petcd.dns_server.answers import Answer, Answers
 from petcd.dns_server.directory import Directory
-from petcd.dns_server.mirror import Reading
+from petcd.dns_server.mirror import ChangeTracker
 from petcd.dns_server.records import BadRecord, name_of
 from petcd.dns_server.zones import zones_of
 
 
-def ask(pairs: list[KeyValue], name: str, kind: str, turn: int = 0) -> Answer:
+def ask(pairs: list[KeyValue], name: str, kind: str, rotation: int = 0) -> Answer:
     question = dns.message.make_query(name, kind).question[0]
-    return answers_of(pairs).answer(question.name, question.rdtype, turn=turn, records_max=100)
+    return answers_of(pairs).answer(
+        question.name, question.rdtype, rotation=rotation, records_max=100
+    )
 
 
 def lines(rrsets) -> list[str]:
@@ -67,9 +69,9 @@ def test_a_service_does_not_answer_for_those_below_it() -> None:
 
 
 def test_an_answer_with_ports_brings_the_addresses() -> None:
-    beside = lines(ask(WEB, "web.services.petcd.local", "SRV").beside)
-    assert beside[0] == "10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"
-    assert beside[2] == "fd00--8.web.services.petcd.local. 5 AAAA fd00::8"
+    additional = lines(ask(WEB, "web.services.petcd.local", "SRV").additional)
+    assert additional[0] == "10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"
+    assert additional[2] == "fd00--8.web.services.petcd.local. 5 AAAA fd00::8"
 
 
 @pytest.mark.parametrize(
@@ -88,7 +90,9 @@ def test_addresses_are_read_as_people_register_them(address: str, wanted: str) -
 
 
 def test_addresses_take_turns() -> None:
-    answers = [ask(WEB, "web.services.petcd.local", "A", turn).records[0] for turn in range(4)]
+    answers = [
+        ask(WEB, "web.services.petcd.local", "A", rotation).records[0] for rotation in range(4)
+    ]
     first = [each[0].to_text() for each in answers]
     assert first == ["10.0.0.7", "10.0.0.8", "10.0.0.7", "10.0.0.8"]
 
@@ -121,7 +125,7 @@ def test_names_in_other_zones_are_refused() -> None:
         ("9.9.9.10.in-addr.arpa", "PTR"),
     ):
         answer = ask(WEB, name, kind)
-        assert (answer.rcode.name, answer.is_ours, answer.zone) == ("REFUSED", False, ())
+        assert (answer.rcode.name, answer.is_authoritative, answer.zone) == ("REFUSED", False, ())
 
 
 # -- SkyDNS' layout --------------------------------------------------------------------------------
@@ -163,7 +167,9 @@ def test_a_name_leads_to_another_and_its_address() -> None:
         "b.skydns.local. 300 CNAME c.skydns.local.",
         "c.skydns.local. 300 A 1.2.3.4",
     ]
-    assert lines(ask(keys, "a.skydns.local", "SRV").beside)[-1] == "c.skydns.local. 300 A 1.2.3.4"
+    assert (
+        lines(ask(keys, "a.skydns.local", "SRV").additional)[-1] == "c.skydns.local. 300 A 1.2.3.4"
+    )
 
 
 def test_names_in_a_circle_have_no_address() -> None:
@@ -214,10 +220,10 @@ def test_a_lease_shortens_the_time_that_answers_are_kept() -> None:
 
 def test_the_root_may_be_a_zone() -> None:
     directory = Directory()
-    directory.change(Reading(SKYDNS, print).changes(ZONE), 1)
+    directory.change(ChangeTracker(SKYDNS, print).changes(ZONE), 1)
     answers = Answers(directory, {dns.name.root: 30}, dns.name.empty)
     question = dns.message.make_query("nobody.example.org", "A").question[0]
-    answer = answers.answer(question.name, question.rdtype, turn=0, records_max=100)
+    answer = answers.answer(question.name, question.rdtype, rotation=0, records_max=100)
     assert lines(answer.zone) == [". 30 SOA ns.dns. hostmaster. 1 7200 1800 86400 30"]
 
 
@@ -240,12 +246,12 @@ def test_what_cannot_be_read_is_left_out_and_reported_once() -> None:
         "/skydns/f": b'{"text": "' + b"0" * 70_000 + b'"}',
         "/skydns/": b"{}",
     }
-    reading = Reading(SKYDNS, told.append)
+    reading = ChangeTracker(SKYDNS, told.append)
     for _ in range(2):  # as after a time without a cluster
         changes = reading.changes([pair(key, value) for key, value in bad.items()])
         assert not any(records for _, records in changes)
     assert len(told) == len(bad)
-    services = Reading(SERVICES, told.append)
+    services = ChangeTracker(SERVICES, told.append)
     keys = [pair("services/a", b"[" * 100_000), registered("a", "unix:/a"), registered("a", "a:b")]
     keys.append(registered("b", "a:" + "9" * 5000))  # more digits than Python reads
     keys[:0] = [registered("x.web", "10.0.0.6:80"), registered("a", ":80")]
@@ -254,7 +260,7 @@ def test_what_cannot_be_read_is_left_out_and_reported_once() -> None:
 
 
 def test_answers_follow_the_keys() -> None:
-    directory, reading = Directory(), Reading(SERVICES, print)
+    directory, reading = Directory(), ChangeTracker(SERVICES, print)
     name = name_of("web.services.petcd.local")
     for keys in (WEB, WEB[:1], WEB[1:], []):
         directory.change(reading.changes(keys), 1)
@@ -271,7 +277,7 @@ def test_an_address_with_several_ports_is_named_once() -> None:
     ]
     answer = ask(ports, "web.services.petcd.local", "SRV")
     assert len(answer.records[0]) == 2
-    assert lines(answer.beside) == ["10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"]
+    assert lines(answer.additional) == ["10-0-0-7.web.services.petcd.local. 5 A 10.0.0.7"]
 
 
 @pytest.mark.parametrize(

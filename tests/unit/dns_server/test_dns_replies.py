@@ -17,7 +17,7 @@ from dns_keys import SERVICES, answers_of, registered
 from petcd.cli.keys import program
 from petcd.client.errors import ClientClosed
 from petcd.dns_server.listeners import Listeners
-from petcd.dns_server.mirror import Contact, Mirror
+from petcd.dns_server.mirror import Mirror, OutageTracker
 from petcd.dns_server.replies import ORDERS, UDP_BYTES_MAX, Replies
 from petcd.transport.event_loop import new_event_loop
 
@@ -107,16 +107,16 @@ def test_whatever_comes_is_answered_or_left(replies: Replies) -> None:
 
 def test_without_a_cluster_the_last_answers_are_good_for_some_time() -> None:
     now, told = [0.0], []
-    contact = Contact(60, told.append, lambda: now[0])
-    replies = Replies(answers_of(FEW), contact.is_stale, told.append)
+    outages = OutageTracker(60, told.append, lambda: now[0])
+    replies = Replies(answers_of(FEW), outages.is_stale, told.append)
     query = dns.message.make_query(NAME, "A")
     codes = []
     for step in ("", "lost a", "lost b", "found a", "later", "found b"):
         what, _, prefix = step.partition(" ")
         if what == "lost":
-            contact.lost(prefix, "nobody is there")
+            outages.lost(prefix, "nobody is there")
         elif what == "found":
-            contact.found(prefix)
+            outages.found(prefix)
         now[0] += 60 if what == "later" else 1
         codes.append(dns.rcode.to_text(asked(replies, query).rcode()))
     assert codes == ["NOERROR"] * 4 + ["SERVFAIL", "NOERROR"]
@@ -164,9 +164,9 @@ def test_keys_are_read_again_when_a_backup_has_taken_their_place() -> None:
     mirror = Mirror(
         store,
         SERVICES,
-        contact=Contact(0, told.append),
+        outages=OutageTracker(0, told.append),
         report=told.append,
-        take=lambda changes, revision: taken.append((len(changes), revision)),
+        on_change=lambda changes, revision: taken.append((len(changes), revision)),
     )
     mirror.start()
     store.is_over.wait(10)

@@ -23,7 +23,7 @@ TIMEOUT_S = 3.0
 Check = Callable[[], bool]
 
 
-def in_time(check: Check) -> Check:
+def with_timeout(check: Check) -> Check:
     """Wrap a check with an overall timeout.
 
     Socket timeouts apply to each operation, so a response that arrives byte by byte could take any
@@ -70,7 +70,7 @@ def http_check(url: str) -> Check:
         finally:
             connection.close()
 
-    return in_time(check)
+    return with_timeout(check)
 
 
 def tcp_check(address: str) -> Check:
@@ -86,7 +86,7 @@ def tcp_check(address: str) -> Check:
         socket.create_connection((host, int(port)), TIMEOUT_S).close()
         return True
 
-    return in_time(check)
+    return with_timeout(check)
 
 
 def command_check(text: str) -> Check:

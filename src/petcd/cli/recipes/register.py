@@ -24,7 +24,7 @@ from petcd.saved_text import from_os
 FIELDS = {"name", "address", "metadata", *CHECKS}
 
 
-class Wanted(NamedTuple):
+class ServiceSpec(NamedTuple):
     """A service to register."""
 
     name: str
@@ -33,7 +33,7 @@ class Wanted(NamedTuple):
     check: Check | None
 
 
-def wanted(fields: object) -> Wanted:
+def parse_service(fields: object) -> ServiceSpec:
     """Validate the fields of one service, from flags or from a file. Raises ValueError."""
     if not isinstance(fields, Mapping):
         raise ValueError("a service must be a mapping with a name and an address")
@@ -56,7 +56,7 @@ def wanted(fields: object) -> Wanted:
     checks = [make(fields[kind]) for kind, make in CHECKS.items() if fields.get(kind)]
     if len(checks) > 1:
         raise ValueError("a service can have only one check: http, tcp or command")
-    return Wanted(fields["name"], fields["address"], metadata, checks[0] if checks else None)
+    return ServiceSpec(fields["name"], fields["address"], metadata, checks[0] if checks else None)
 
 
 def _number(text: str) -> float | str:
@@ -79,7 +79,7 @@ def weight_problem(metadata: Mapping[str, Any]) -> str:
     return f"weight {shown} is not valid for load balancing; write a number such as 3 or 0.5"
 
 
-def services_of(session: Session) -> list[Wanted]:
+def services_of(session: Session) -> list[ServiceSpec]:
     """Return the services that the command line or `--file` describes. Raises CommandError."""
     flags, args = session.flags, [from_os(arg) for arg in session.args]
     path = flags.string("file")
@@ -94,12 +94,14 @@ def services_of(session: Session) -> list[Wanted]:
         if not path:
             own = {kind: from_os(flags.string(kind)) for kind in CHECKS}
             metadata = json.loads(from_os(flags.string("metadata")) or "{}")
-            return [wanted({"name": args[0], "address": args[1], "metadata": metadata, **own})]
+            return [
+                parse_service({"name": args[0], "address": args[1], "metadata": metadata, **own})
+            ]
         where = f"{path}: "
         found = []
         for number, fields in enumerate(read_services(path), 1):
             where = f"{path}: service {number}: "
-            found.append(wanted(fields))
+            found.append(parse_service(fields))
             if found[-1][:2] in [one[:2] for one in found[:-1]]:
                 raise ValueError("an earlier service has the same name and address")
         return found
@@ -110,33 +112,33 @@ def services_of(session: Session) -> list[Wanted]:
         raise CommandError(BAD_ARGUMENTS, f"{where}{text}") from None
 
 
-def reporting(service: Wanted, tell: Callable[[str], None]) -> Check | None:
+def reporting(service: ServiceSpec, report: Callable[[str], None]) -> Check | None:
     """Wrap the service's health check so that each change of its result is reported."""
     check, last = service.check, [True]
     if check is None:
         return None
 
-    def asked() -> bool:
+    def checked() -> bool:
         reason = "its health check failed"
         try:
-            is_well = check()
+            is_healthy = check()
         except Exception as error:  # any failure means that the service is unhealthy
-            is_well, reason = False, str(error) or type(error).__name__
-        if is_well != last[0]:
-            state = "is healthy again" if is_well else f"is deregistered: {reason}"
-            tell(f"{service.name} at {service.address} {state}")
-        last[0] = is_well
-        return is_well
+            is_healthy, reason = False, str(error) or type(error).__name__
+        if is_healthy != last[0]:
+            state = "is healthy again" if is_healthy else f"is deregistered: {reason}"
+            report(f"{service.name} at {service.address} {state}")
+        last[0] = is_healthy
+        return is_healthy
 
-    return asked
+    return checked
 
 
 def run(session: Session) -> None:
     services, ttl, every = services_of(session), seconds(session, "ttl"), seconds(session, "every")
-    prefix, tell = from_os(session.flags.string("prefix")), session.console.error_line
+    prefix, report = from_os(session.flags.string("prefix")), session.console.error_line
     for one in services:
         if problem := weight_problem(one.metadata):
-            tell(f"Warning: {one.name} at {one.address}: {problem}")
+            report(f"Warning: {one.name} at {one.address}: {problem}")
     # Probe only this service's keys: the user may have no permission for the other services.
     with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
@@ -149,7 +151,7 @@ def run(session: Session) -> None:
                 one.address,
                 ttl=ttl,
                 metadata=one.metadata,
-                check=reporting(one, tell),
+                check=reporting(one, report),
                 every=every,
             )
             registered.enter_context(registration)
