@@ -1,7 +1,7 @@
-"""The rooms of src/petcd and who may import whom, checked by walking the syntax trees.
+"""Checks which packages of src/petcd may import which, by walking their syntax trees.
 
-Imports go downwards only (the table below), the pure rooms touch no clock, chance, socket, file or
-thread, and nothing shipped knows the tests, the bench or the simulator. A failure names both sides.
+Imports must follow the layer table below. Pure packages use no clock, randomness, socket, file or
+thread, and no shipped code imports the tests, the benchmarks or the simulator.
 """
 
 import ast
@@ -15,7 +15,7 @@ import pytest
 ROOT = Path(__file__).resolve().parents[2]
 SRC = ROOT / "src"
 
-# room -> what it may import of ours, as dotted prefixes below petcd (besides itself)
+# package -> what it may import of ours, as dotted prefixes below petcd (besides itself)
 LAYERS: dict[str, tuple[str, ...]] = {
     "version": (),
     "go_text": (),
@@ -71,7 +71,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
         *("dns_server", "config_render", "cluster_files"),
     ),
 }
-# folders of a room -> what they may import of that room besides themselves
+# folders of a package -> what they may import of that package besides themselves
 INNER_LAYERS: dict[str, tuple[str, ...]] = {
     "server.config": (),
     "server.start": ("server.config", "server.log", "server.passwords"),
@@ -82,7 +82,7 @@ INNER_LAYERS: dict[str, tuple[str, ...]] = {
     "server.metrics": ("server.engine",),
 }
 # the `etcd` command is the server's front; `etcdctl` starts fast because it is not
-BESIDES: dict[str, tuple[str, ...]] = {
+EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
     # restoring makes a member's data directory
     "petcd.cli.ctl.member_replace": ("storage",),
     "petcd.cli.ctl.snapshot": ("server.config", "server.start.restore", "storage"),
@@ -121,22 +121,22 @@ BESIDES: dict[str, tuple[str, ...]] = {
     "petcd.cli.etcd_help": ("server.config",),
 }
 
-PURE_ROOMS = (
+PURE_PACKAGES = (
     *("buckets", "wire", "raft", "mvcc", "lease", "auth", "cluster", "member"),
     "go_template",
 )
 
 EFFECT_MODULES = {
-    *("time", "datetime", "random", "secrets", "uuid"),  # clock and chance
+    *("time", "datetime", "random", "secrets", "uuid"),  # clock and randomness
     *("socket", "select", "selectors", "ssl", "http", "urllib"),  # network
     *("os", "io", "pathlib", "shutil", "tempfile", "mmap", "fcntl", "logging"),  # files
-    *("threading", "concurrent", "multiprocessing", "subprocess", "signal"),  # others who run
+    *("threading", "concurrent", "multiprocessing", "subprocess", "signal"),  # concurrency
     *("asyncio", "sched", "queue"),
 }
 EFFECT_BUILTINS = {"open", "input", "print", "exec", "eval", "__import__"}
 
-# packages from outside that a room may import; the others come from pyproject.toml only
-OUTSIDE_OF_PURE_ROOMS: dict[str, set[str]] = {"mvcc": {"sortedcontainers", "google_crc32c"}}
+# third-party packages that our packages may import; the others come from pyproject.toml only
+OUTSIDE_OF_PURE_PACKAGES: dict[str, set[str]] = {"mvcc": {"sortedcontainers", "google_crc32c"}}
 OUTSIDE = {
     *("uvloop", "lmdb", "google_crc32c", "sortedcontainers", "yaml", "dns"),
     *("bcrypt", "cryptography", "OpenSSL", "jwt"),
@@ -178,8 +178,8 @@ def is_within(name: str, prefix: str) -> bool:
     return name == prefix or name.startswith(prefix + ".")
 
 
-def complaint_within_a_room(module: str, below: str) -> str | None:
-    """Why a folder of a room may not import `below`, of the same room, or None when it may."""
+def complaint_within_a_package(module: str, below: str) -> str | None:
+    """Explain why a subpackage may not import its sibling `below`. Return None if it may."""
     folder = ".".join(module.split(".")[1:3])
     if folder not in INNER_LAYERS or below.split(".")[0] != folder.split(".")[0]:
         return None
@@ -191,31 +191,33 @@ def complaint_within_a_room(module: str, below: str) -> str | None:
 
 def complaint_about(module: str, target: str) -> str | None:
     """Why `module` may not import `target`, or None when it may."""
-    room = module.split(".")[1] if "." in module else ""
+    package = module.split(".")[1] if "." in module else ""
     top = target.split(".")[0]
     if top in NOT_SHIPPED:
         return f"{module} imports {target}, which is not shipped"
     if top == "petcd":
         below = target.removeprefix("petcd").removeprefix(".")
-        allowed = (room, *LAYERS.get(room, ()), *BESIDES.get(module, ()))
-        if room and not any(is_within(below, prefix) for prefix in allowed):
-            return f"{module} imports {target}; {room} may import only {', '.join(allowed)}"
-        return complaint_within_a_room(module, below)
+        allowed = (package, *LAYERS.get(package, ()), *EXTRA_IMPORTS.get(module, ()))
+        if package and not any(is_within(below, prefix) for prefix in allowed):
+            return f"{module} imports {target}; {package} may import only {', '.join(allowed)}"
+        return complaint_within_a_package(module, below)
     if top in sys.stdlib_module_names:
-        if room in PURE_ROOMS and top in EFFECT_MODULES:
-            return f"{module} imports {target}; {room} is pure: have it passed in"
+        if package in PURE_PACKAGES and top in EFFECT_MODULES:
+            return f"{module} imports {target}; {package} is pure: have it passed in"
         return None
     if top in OUTSIDE_OF_SERVERS.get(module, ()):
         return None
-    if top not in (OUTSIDE_OF_PURE_ROOMS.get(room, set()) if room in PURE_ROOMS else OUTSIDE):
-        return f"{module} imports {target}, which {room} may not depend on"
+    if top not in (
+        OUTSIDE_OF_PURE_PACKAGES.get(package, set()) if package in PURE_PACKAGES else OUTSIDE
+    ):
+        return f"{module} imports {target}, which {package} may not depend on"
     return None
 
 
 def complaints(source: str, module: str, is_package: bool = False) -> list[str]:
     tree = ast.parse(source)
     found = [complaint_about(module, name) for name in imported_names(tree, module, is_package)]
-    if module.split(".")[1:2] and module.split(".")[1] in PURE_ROOMS:
+    if module.split(".")[1:2] and module.split(".")[1] in PURE_PACKAGES:
         found += [
             f"{module}:{node.lineno} calls {node.func.id}()"
             for node in ast.walk(tree)
@@ -230,7 +232,7 @@ def shipped_files() -> list[Path]:
     return sorted((SRC / "petcd").rglob("*.py"))
 
 
-def test_imports_go_downwards_and_pure_rooms_stay_pure() -> None:
+def test_imports_go_downwards_and_pure_packages_stay_pure() -> None:
     found = [
         line
         for path in shipped_files()
@@ -239,13 +241,13 @@ def test_imports_go_downwards_and_pure_rooms_stay_pure() -> None:
     assert not found, "\n" + "\n".join(found)
 
 
-def test_every_room_has_its_row_in_the_table() -> None:
-    package = SRC / "petcd"
-    rooms = {path.name for path in package.iterdir() if path.is_dir() and any(path.glob("*.py"))}
-    assert rooms <= set(LAYERS), f"no row for {sorted(rooms - set(LAYERS))}"
+def test_every_package_has_its_row_in_the_table() -> None:
+    top = SRC / "petcd"
+    packages = {path.name for path in top.iterdir() if path.is_dir() and any(path.glob("*.py"))}
+    assert packages <= set(LAYERS), f"no row for {sorted(packages - set(LAYERS))}"
 
 
-def test_the_architecture_page_has_every_room() -> None:
+def test_the_architecture_page_has_every_package() -> None:
     page = ARCHITECTURE.read_text()
     missing = {
         path.name
@@ -255,13 +257,13 @@ def test_the_architecture_page_has_every_room() -> None:
     assert not missing, f"docs/reference/architecture.md has no row for {sorted(missing)}"
 
 
-def test_rooms_that_the_architecture_page_names_have_a_row_there() -> None:
+def test_packages_that_the_architecture_page_names_have_a_row_there() -> None:
     rows = re.findall(r"^\| (`.*`) \| .* \|(.*)\|$", ARCHITECTURE.read_text(), re.MULTILINE)
-    rooms, named = (
+    packages, named = (
         {name for cell in column for name in re.findall(r"`(\w+)`", cell)}
         for column in zip(*rows, strict=True)
     )
-    missing = (named & LAYERS.keys()) - rooms
+    missing = (named & LAYERS.keys()) - packages
     assert not missing, f"docs/reference/architecture.md has no row for {sorted(missing)}"
 
 
@@ -337,5 +339,5 @@ def test_a_forbidden_import_is_caught_and_named(module: str, source: str, named:
         ("petcd.server.main", "import asyncio\nimport uvloop\nfrom petcd.api.v3 import kv"),
     ],
 )
-def test_a_lawful_import_passes(module: str, source: str) -> None:
+def test_an_allowed_import_passes(module: str, source: str) -> None:
     assert complaints(source, module) == []
