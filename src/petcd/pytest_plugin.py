@@ -1,16 +1,19 @@
-"""Fixtures for tests of programs that use etcd; see docs/python/testing.md.
+"""pytest fixtures for testing applications that use etcd.
 
-    petcd_server     a server as good as new, for any client
-    petcd_cluster    the same with three members
-    petcd_client     a `petcd.Client` of the one that the test has
+| Fixture | Provides |
+| --- | --- |
+| `petcd_server` | An empty single-member `petcd.Server`, for use with any etcd client |
+| `petcd_cluster` | An empty three-member `petcd.Server` |
+| `petcd_client` | A `petcd.Client` connected to the test's server or cluster |
 
-    @pytest.mark.petcd(tls=True, users={"root": "secret"})      options of `petcd.Server`
-    pytest --petcd-server=/path/to/etcd                         the real etcd in its place
+The marker `@pytest.mark.petcd(tls=True, users={"root": "secret"})` passes options to
+`petcd.Server`. `pytest --petcd-server=/path/to/etcd` runs the tests against an etcd binary instead.
 
-Servers are started when a test first wants them and shared by all that want the same options; each
-test finds them cleared. Each worker of pytest-xdist has its own. PYTEST_DONT_REWRITE
+A server starts when a test first needs it. Tests with the same options share the server, which is
+cleared before each test. Each pytest-xdist worker has its own servers.
 
-This module is loaded with every run of pytest where petcd is installed: it imports nothing else.
+pytest loads this module in every run where petcd is installed, so it imports the rest of petcd
+lazily. PYTEST_DONT_REWRITE
 """
 
 from __future__ import annotations
@@ -28,8 +31,11 @@ _MARK = "petcd(**options): options of petcd.Server for the server of this test"
 
 
 def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginManager) -> None:
-    """Also keeps pytest from rewriting the asserts of the whole package, as it does for plugins:
-    that would load the server slowly."""
+    """Add `--petcd-server`, and disable assertion rewriting for the `petcd` package.
+
+    pytest rewrites the assertions in a plugin's whole package, which would make the server slow to
+    import.
+    """
     parser.getgroup("petcd").addoption(
         "--petcd-server",
         metavar="PATH",
@@ -39,23 +45,23 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     marked = getattr(hook, "_must_rewrite", None)
     if isinstance(marked, set) and "petcd" in marked:
         marked.discard("petcd")
-        hook.mark_rewrite()  # forget what was decided before
+        hook.mark_rewrite()  # Clear the hook's cache of earlier decisions.
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """The marker is known."""
+    """Register the `petcd` marker."""
     config.addinivalue_line("markers", _MARK)
 
 
 class _Servers:
-    """Those that run, by their options."""
+    """The running servers, keyed by their options."""
 
     def __init__(self, program: str | None) -> None:
         self._program = program
         self._running: dict[str, Server] = {}
 
     def get(self, options: dict[str, Any]) -> Server:
-        """One that is as good as new."""
+        """Return an empty server with these options, reusing a running one if possible."""
         from petcd.embedded.errors import ServerError
 
         name = repr(sorted(options.items()))
@@ -63,7 +69,7 @@ class _Servers:
         if found is not None:
             try:
                 found.clear()
-            except ServerError:  # a test has closed or broken it
+            except ServerError:  # An earlier test closed or broke the server.
                 found.close()
             else:
                 return found
@@ -81,7 +87,7 @@ class _Servers:
         return cast(Server, EtcdProgram(self._program, server._options, pytest.skip))
 
     def close(self) -> None:
-        """All of them."""
+        """Stop all servers."""
         for server in self._running.values():
             server.close()
 
@@ -94,7 +100,7 @@ def _petcd_servers(pytestconfig: pytest.Config) -> Iterator[_Servers]:
 
 
 def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
-    """Those of all markers, the closest last."""
+    """Merge the options of all `petcd` markers. The marker closest to the test wins."""
     found: dict[str, Any] = {}
     for mark in reversed(list(request.node.iter_markers("petcd"))):
         found |= mark.kwargs
@@ -103,19 +109,46 @@ def _options(request: pytest.FixtureRequest) -> dict[str, Any]:
 
 @pytest.fixture
 def petcd_server(request: pytest.FixtureRequest, _petcd_servers: _Servers) -> Server:
-    """An etcd server without keys, leases or users: `.endpoint`, `.port`, `.clock.advance(30)`."""
+    """Provide a running single-member `petcd.Server` with no keys, leases or users.
+
+    Connect any etcd client to its `endpoint` or `port`. To set options, use
+    `@pytest.mark.petcd(...)`.
+
+    Example:
+        ```python
+        def test_a_session_expires(petcd_server, petcd_client):
+            petcd_client.put("session", "ann", lease=petcd_client.lease(30, renew=False))
+            petcd_server.clock.advance(31)
+            assert petcd_client.get("session") is None
+        ```
+    """
     return _petcd_servers.get(_options(request))
 
 
 @pytest.fixture
 def petcd_cluster(request: pytest.FixtureRequest, _petcd_servers: _Servers) -> Server:
-    """Three members: `.endpoints`, `.leader()`, `.kill("m1")`, `.partition("m2")`, `.heal()`."""
+    """Provide a running, empty three-member `petcd.Server`, for tests that inject faults.
+
+    The members are named `m1`, `m2` and `m3`. To set options, use `@pytest.mark.petcd(...)`.
+
+    Example:
+        ```python
+        def test_reads_survive_a_failover(petcd_cluster, petcd_client):
+            petcd_client.put("color", "blue")
+            petcd_cluster.kill(petcd_cluster.leader())
+            assert petcd_client["color"] == "blue"
+        ```
+    """
     return _petcd_servers.get({"members": 3, **_options(request)})
 
 
 @pytest.fixture
 def petcd_client(request: pytest.FixtureRequest) -> Iterator[Client[str]]:
-    """A `petcd.Client` of `petcd_cluster`, if the test has that, else of `petcd_server`."""
+    """Provide a `petcd.Client` that is closed after the test.
+
+    The client connects to `petcd_cluster` if the test uses that fixture, and otherwise to
+    `petcd_server`. If the server has users, the client logs in as `root`.
+    """
     name = "petcd_cluster" if "petcd_cluster" in request.fixturenames else "petcd_server"
     with request.getfixturevalue(name).client() as client:
         yield client

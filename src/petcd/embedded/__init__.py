@@ -1,10 +1,12 @@
-"""etcd inside a program: `petcd.Server`, for tests and for tools that bring their own store.
+"""`petcd.Server`: an in-process etcd server, for tests and for tools that bundle their own store.
 
-    server         the blocking face: a thread whose loop has
-    async_server   the members on a loop, and all that can be done to them
-    member         one member: its place and its runs, each a `petcd.server` as a guest
-    site           ports, certificate and folders
-    proposals      what clears the server, through the log
+    server         the blocking API, which runs an event loop in a thread
+    async_server   the members on an event loop, with fault injection
+    member         one member's lifecycle across restarts
+    site           ports, certificate and directories
+    proposals      clears the server and sets up users through the Raft log
+    program        runs an external etcd binary with the same API
 
-It is the server of the `etcd` command. What differs is around it: see `guest`.
+Members run the same code as the `etcd` command. Only their host environment differs, which `guest`
+implements.
 """

@@ -1,7 +1,6 @@
-"""An embedded server on the running loop: `async with petcd.Server() as server`.
+"""An embedded server on the running event loop: `async with petcd.Server() as server`.
 
-The blocking `petcd.Server` is a thread whose loop has one of these on it; what the methods do, cost
-and raise is said there.
+The blocking `petcd.Server` runs an `AsyncServer` in a thread, and documents its behavior in full.
 """
 
 import asyncio
@@ -27,25 +26,43 @@ from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.transport.tls.contexts import TlsError
 
-# How long members may take to agree on something: many elections.
+# Time limit for the members to elect a leader or expire leases. It allows for many elections.
 AGREEMENT_S = 10.0
 POLL_INTERVAL_S = 0.001
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
 
 
 class AsyncClock:
-    """The time of an embedded server."""
+    """The clock of an `AsyncServer`, available as `server.clock`."""
 
     def __init__(self, server: "AsyncServer") -> None:
         self._server = server
 
     async def advance(self, seconds: float) -> None:
-        """See `petcd.embedded.server.Clock`."""
+        """Move the server's time forward, and wait until due leases, v2 keys and tokens expire.
+
+        Args:
+            seconds: How far to advance the clock.
+
+        Raises:
+            ServerError: `seconds` is negative, or the cluster has no quorum.
+        """
         await self._server._advance(seconds)
 
 
 class AsyncServer:
-    """See the module's text."""
+    """The server that `async with petcd.Server()` returns.
+
+    It has the methods of `petcd.Server` as coroutines, and raises `ServerError` in the same cases.
+    Properties and `client()` are not awaited.
+
+    Example:
+        ```python
+        async with petcd.Server() as server, server.client() as client:
+            await client.put("color", "blue")
+            await server.restart()
+        ```
+    """
 
     def __init__(self, options: Options) -> None:
         self.clock = AsyncClock(self)
@@ -57,10 +74,10 @@ class AsyncServer:
         self._hashes: dict[str, bytes] = {}
         self._unusable = "has not started: use it in a `with`, or start() it"
 
-    # -- start and end ------------------------------------------------------------------------
+    # -- starting and stopping ---------------------------------------------------------------------
 
     async def start(self) -> None:
-        """See `Server.start`."""
+        """Start all members and wait until they serve clients. A server can start only once."""
         if self._site is not None:
             raise ServerError("a server starts once: make a new one")
         try:
@@ -87,7 +104,7 @@ class AsyncServer:
         await self._set_up_users()
 
     async def _begin(self, members: Iterable[Member]) -> None:
-        """Start members, and wait for all that find a majority. Raises ServerError."""
+        """Start `members`, then wait for all that can reach a quorum. Raises ServerError."""
         for member in members:
             member.begin()
         starts = [
@@ -107,11 +124,12 @@ class AsyncServer:
     async def _set_up_users(self) -> None:
         if self._hashes:
             engine = await self._engine()
-            if not engine.member.applier.users.enabled:  # else the data has them
+            # Otherwise the data directory already has the users.
+            if not engine.member.applier.users.enabled:
                 await proposals.set_up(engine, self._hashes)
 
     async def close(self) -> None:
-        """See `Server.close`."""
+        """Stop all members, and release their ports and files."""
         self._unusable = "is closed: make a new one"
         members, self._members = self._members, {}
         in_memory = not self._options.data_dir
@@ -135,56 +153,56 @@ class AsyncServer:
     ) -> None:
         await self.close()
 
-    # -- where it is --------------------------------------------------------------------------
+    # -- addresses ---------------------------------------------------------------------------------
 
     @property
     def endpoint(self) -> str:
-        """See `Server.endpoint`."""
+        """The first member's client URL."""
         return self.endpoints[0]
 
     @property
     def endpoints(self) -> list[str]:
-        """See `Server.endpoints`."""
+        """The client URLs of all members."""
         return [member.config.listen_client_urls[0] for member in self._named(())]
 
     @property
     def port(self) -> int:
-        """See `Server.port`."""
+        """The first member's client port on 127.0.0.1."""
         return int(self.endpoint.rpartition(":")[2])
 
     @property
     def ca(self) -> str:
-        """See `Server.ca`."""
+        """The path of the certificate that clients must trust, or `""` without TLS."""
         self._named(())
         assert self._site is not None
         return self._site.ca
 
     def client(self) -> AsyncClient[str]:
-        """See `Server.client`."""
+        """Create an `AsyncClient` for all members, logged in as `root` if the server has users."""
         user, password = self._options.root
         tls = Tls(ca=self.ca) if self.ca else None
         return AsyncClient(self.endpoints, user=user, password=password, tls=tls)
 
     @property
     def members(self) -> list[str]:
-        """See `Server.members`."""
+        """The names of all members, in the same order as `endpoints`."""
         return [member.name for member in self._named(())]
 
     async def leader(self) -> str:
-        """See `Server.leader`."""
+        """Return the leader's name, waiting for an election if necessary."""
         return (await self._leader())[0]
 
     async def _engine(self) -> Engine:
-        """What runs the leader."""
+        """Return the leader's engine."""
         return (await self._leader())[1]
 
     def check_open(self) -> None:
-        """Raises ServerError unless it runs."""
+        """Raise `ServerError` unless the server has started and is not closed."""
         if self._unusable:
             raise ServerError(f"the server {self._unusable}")
 
     def _named(self, names: Iterable[str]) -> list[Member]:
-        """The members of these names, or all. Raises ServerError."""
+        """Return the named members, or all members if `names` is empty. Raises ServerError."""
         self.check_open()
         found = [self._members.get(name) for name in names] or list(self._members.values())
         if None in found:
@@ -193,7 +211,7 @@ class AsyncServer:
         return [member for member in found if member is not None]
 
     def _has_quorum(self, member: Member) -> bool:
-        """Whether it runs, or starts, and reaches most members that do."""
+        """Return whether `member` is running or starting, and can reach a running majority."""
         reached = [
             other
             for other in self._members.values()
@@ -202,7 +220,7 @@ class AsyncServer:
         return member.is_alive and 2 * len(reached) > len(self._members)
 
     async def _leader(self) -> tuple[str, Engine]:
-        """The member that leads a majority, once there is one. Raises ServerError."""
+        """Wait for a leader that can reach a quorum, and return it. Raises ServerError."""
         loop = asyncio.get_running_loop()
         until_s = loop.time() + AGREEMENT_S
         while True:
@@ -219,56 +237,82 @@ class AsyncServer:
     # -- faults -------------------------------------------------------------------------------
 
     async def kill(self, *members: str) -> None:
-        """See `Server.kill`."""
+        """Stop members abruptly, like `kill -9`.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+        """
         await asyncio.gather(*[member.kill() for member in self._named(members)])
 
     async def restart(self, *members: str) -> None:
-        """See `Server.restart`."""
+        """Start members again with their existing data and ports, killing them first if needed.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+        """
         named = self._named(members)
         await asyncio.gather(*[member.kill() for member in named])
         await self._begin(named)
 
     async def pause(self, *members: str) -> None:
-        """See `Server.pause`."""
+        """Freeze members, like `kill -STOP`.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+        """
         for member in self._named(members):
             member.pause()
 
     async def resume(self, *members: str) -> None:
-        """See `Server.resume`."""
+        """Resume paused members.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+        """
         for member in self._named(members):
             member.resume()
 
     async def partition(self, *members: str) -> None:
-        """See `Server.partition`."""
+        """Partition members from the rest of the cluster, until `heal` is called.
+
+        Args:
+            *members: The names of the members on one side of the partition.
+        """
         self._links.isolate({member.id for member in self._named(members)})
 
     async def heal(self) -> None:
-        """See `Server.heal`."""
+        """Remove all partitions."""
         self._links.heal()
 
     async def slow_disk(self, seconds: float, *members: str) -> None:
-        """See `Server.slow_disk`."""
+        """Simulate a slow disk by delaying each WAL sync.
+
+        Args:
+            seconds: The delay to add to each sync. 0 removes the delay.
+            *members: Member names. With no names, all members are affected.
+        """
         for member in self._named(members):
             member.slow_disk(seconds)
 
     # -- contents and time --------------------------------------------------------------------
 
     async def compact(self) -> int:
-        """See `Server.compact`."""
+        """Compact all history, and return the current revision."""
         engine = await self._engine()
         revision = engine.member.store.revision
         await proposals.compact(engine, revision)
         return revision
 
     async def clear(self) -> None:
-        """See `Server.clear`."""
+        """Remove all injected faults and all data, then recreate the configured users."""
         members = self._named(())
         self._links.heal()
         for member in members:
             member.resume()
             member.slow_disk(0.0)
         gone = [member for member in members if not member.is_alive]
-        await asyncio.gather(*[member.kill() for member in gone])  # some ended by themselves
+        # Clean up members that exited on their own.
+        await asyncio.gather(*[member.kill() for member in gone])
         await self._begin(gone)
         engine = await self._engine()
         if len(engine.member.membership.members()) != len(members):
@@ -290,4 +334,4 @@ class AsyncServer:
             if loop.time() > until_s:
                 raise ServerError("what is over stays: most members must reach each other")
             await asyncio.sleep(POLL_INTERVAL_S)
-            timers.skip(0.0)  # only so many leases end at a time
+            timers.skip(0.0)  # Each pass expires only a limited number of leases.

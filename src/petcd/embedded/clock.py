@@ -1,4 +1,4 @@
-"""The time that has passed for an embedded server, beyond what really has."""
+"""The wall clock of an embedded server, which tests can advance."""
 
 import time
 
@@ -6,19 +6,19 @@ NS_PER_S = 1_000_000_000
 
 
 class WallClock:
-    """What users call the time: tests may turn it ahead, and it goes on from there."""
+    """Real time plus an offset. The clock keeps running after it is advanced."""
 
     def __init__(self) -> None:
         self._ahead_ns = 0
 
     def advance(self, span_s: float) -> None:
-        """So much passes at once."""
+        """Add `span_s` seconds to the offset."""
         self._ahead_ns += int(span_s * NS_PER_S)
 
     def reset(self) -> None:
-        """Show what the time really is."""
+        """Return to real time."""
         self._ahead_ns = 0
 
     def now_ns(self) -> int:
-        """Nanoseconds since 1970."""
+        """Return the Unix time in nanoseconds, including the offset."""
         return time.time_ns() + self._ahead_ns

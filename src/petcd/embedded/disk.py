@@ -1,7 +1,7 @@
-"""What an embedded member keeps: in memory or in a directory, on a disk that may be slow.
+"""Storage for embedded members: in memory or in a directory, with an optional sync delay.
 
-MemoryDisk   outlives the member's runs, as files do
-Pace         how long the syncs of the log take, whatever keeps it
+A `MemoryDisk` survives a member's restarts, as files would. A `SyncDelay` slows down WAL syncs for
+either kind of storage.
 """
 
 import random
@@ -26,7 +26,7 @@ ResultT = TypeVar("ResultT")
 
 
 class MemoryDisk:
-    """The rows and the log of one member."""
+    """The in-memory backend and WAL of one member."""
 
     def __init__(self) -> None:
         self.store = MemoryStore()
@@ -34,9 +34,10 @@ class MemoryDisk:
 
 
 class DataInMemory:
-    """See `petcd.server.surroundings.Data`: opens a `MemoryDisk`."""
+    """Implements the server's `Data` protocol on a `MemoryDisk`."""
 
-    snap_path = ""  # snapshots of other members are handed over, see `links`
+    # There are no snapshot files: `links` passes snapshots between members in memory.
+    snap_path = ""
 
     def __init__(self, config: ServerConfig, disk: MemoryDisk) -> None:
         self._config = config
@@ -45,7 +46,7 @@ class DataInMemory:
     async def open(
         self, tls: PeerTls, progress: Callable[[int], None]
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
-        """See `Data`."""
+        """Bootstrap a new member on the first start, or recover from the WAL on a restart."""
         config, disk = self._config, self._disk
         opening = Opening(config, random.randrange, progress)
         wal = disk.wal
@@ -65,41 +66,41 @@ class DataInMemory:
         return config, opened, ()
 
     def close(self) -> None:
-        """Nobody else can have it."""
+        """Do nothing: there is no directory lock to release."""
 
 
 class SameThread:
-    """A worker for what must not be touched by two threads: it does everything at once."""
+    """A `Worker` that runs jobs inline, for state that is not thread-safe."""
 
     def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
-        """See `petcd.server.loop_and_clocks.Worker`."""
+        """Run `work` immediately and return a completed future."""
         future: Future[ResultT] = Future()
         try:
             future.set_result(work(*args))
-        except Exception as error:  # is for whoever asks the future
+        except Exception as error:  # The caller gets the exception from the future.
             future.set_exception(error)
         return future
 
 
 class SyncDelay:
-    """`sync_s`: what a sync takes on top of what it takes anyway."""
+    """An extra delay of `sync_s` seconds for each WAL sync."""
 
     def __init__(self, sync_s: float = 0.0) -> None:
         self.sync_s = sync_s
         self._ended = threading.Event()
 
     def wait(self) -> None:
-        """A sync is under way."""
+        """Block for the delay, or until `end` is called."""
         if self.sync_s > 0:
             self._ended.wait(self.sync_s)
 
     def end(self) -> None:
-        """The member ends: nobody waits any more."""
+        """Cancel current and future waits, because the member is stopping."""
         self._ended.set()
 
 
 class DelayedData:
-    """Data whose log syncs at a `Pace`."""
+    """Wraps a `Data` so that its WAL syncs are delayed."""
 
     def __init__(self, data: Data, delay: SyncDelay) -> None:
         self._data = data
@@ -107,23 +108,23 @@ class DelayedData:
 
     @property
     def snap_path(self) -> str:
-        """See `Data`."""
+        """The snapshot directory of the wrapped `Data`."""
         return self._data.snap_path
 
     async def open(
         self, tls: PeerTls, progress: Callable[[int], None]
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
-        """See `Data`."""
+        """Open the wrapped `Data`, and wrap its WAL in a `DelayedWal`."""
         config, opened, hosts = await self._data.open(tls, progress)
         return config, replace(opened, wal=DelayedWal(opened.wal, self._delay)), hosts
 
     def close(self) -> None:
-        """See `Data`."""
+        """Close the wrapped `Data`."""
         self._data.close()
 
 
 class DelayedWal:
-    """See `petcd.server.start.opening.WriteAheadLog`."""
+    """Wraps a `WriteAheadLog` and delays each sync."""
 
     def __init__(self, wal: WriteAheadLog, delay: SyncDelay) -> None:
         self._wal = wal
@@ -136,10 +137,10 @@ class DelayedWal:
 
     @property
     def bytes_written(self) -> int:
-        """See `WriteAheadLog`."""
+        """The number of bytes written to the wrapped WAL."""
         return self._wal.bytes_written
 
     def sync(self) -> None:
-        """At its pace."""
+        """Wait for the delay, then sync."""
         self._delay.wait()
         self._wal.sync()

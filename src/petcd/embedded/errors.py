@@ -1,5 +1,5 @@
-"""What goes wrong with an embedded server itself; clients have errors of their own."""
+"""The error type of the embedded server. Client errors are in `petcd.client.errors`."""
 
 
 class ServerError(Exception):
-    """An embedded server cannot do what was asked for; the message says why, and what helps."""
+    """`petcd.Server` could not start or perform an operation. The message gives the reason."""

@@ -1,7 +1,8 @@
-"""A member as a guest in somebody's program: see `petcd.server.surroundings`.
+"""The host environment of a member that runs inside another application.
 
-The program's signals, limits, garbage collector and interpreter stay as they are. What the member
-has to tell goes to the logger `petcd`, which says nothing unless the program wants to hear it.
+The member leaves the application's signal handlers, resource limits, garbage collector and
+interpreter settings unchanged. It logs to the `petcd` logger, which is silent unless the
+application configures logging.
 """
 
 import logging
@@ -30,7 +31,7 @@ _LOG.addHandler(logging.NullHandler())
 
 
 class HostLog(Logger):
-    """Lines for the program's own logging."""
+    """Forwards a member's log lines to the standard `logging` module."""
 
     def __init__(self, member: str) -> None:
         super().__init__(level="debug", style="json", outputs=())
@@ -44,7 +45,7 @@ class HostLog(Logger):
 
 
 class PausableLoop(EndingLoop):
-    """The host's loop, as a member sees it that may be paused."""
+    """Wraps the host's event loop so that one member's callbacks can be paused."""
 
     __slots__ = ("_held",)
 
@@ -53,12 +54,12 @@ class PausableLoop(EndingLoop):
         self._held: list[tuple[Callable[..., object], tuple[Any, ...]]] | None = None
 
     def pause(self) -> None:
-        """Nothing is called until `resume`."""
+        """Hold back all callbacks until `resume`."""
         if self._held is None:
             self._held = []
 
     def resume(self) -> None:
-        """What was due meanwhile is called now, in its order."""
+        """Schedule the held callbacks in their original order."""
         held, self._held = self._held or [], None
         for callback, args in held:
             self.call_soon(callback, *args)
@@ -71,9 +72,9 @@ class PausableLoop(EndingLoop):
 
 
 class Guest:
-    """The surroundings of one run of a member. `died` is called when it cannot go on."""
+    """The host environment for one run of a member. `died` is called on a fatal error."""
 
-    processors = 1.0  # the program needs the others
+    processors = 1.0  # Leave the other CPUs to the application.
     outlive = True
 
     def __init__(
@@ -93,20 +94,20 @@ class Guest:
         self._died = died
 
     def connections_max(self) -> int:
-        """See `Surroundings`: the limit of open files is the program's."""
+        """Return the default connection limit. The open-file limit belongs to the application."""
         return TransportLimits().max_connections
 
     def loop(self, loop: Loop) -> EndingLoop:
-        """See `Surroundings`."""
+        """Wrap the host's event loop so that the member can be paused."""
         self.member_loop = PausableLoop(loop)
         return self.member_loop
 
     def backend_worker(self, threads: Worker) -> Worker:
-        """See `Surroundings`."""
+        """Return the worker for backend jobs. The in-memory backend must stay on one thread."""
         return SameThread() if self._in_memory else threads
 
     def network(self, port: PeerPort) -> tuple[Network, PeerCalls]:
-        """See `Surroundings`."""
+        """Route the member's peer traffic through a `Link`, so that tests can partition it."""
         member_id = port.network.context.identity.member_id
         self._links.ports[member_id] = port
         link = Link(
@@ -119,10 +120,10 @@ class Guest:
         return link, link
 
     def loaded(self) -> None:
-        """See `Surroundings`: nothing is tuned."""
+        """Do nothing after loading: an embedded member does not tune the host process."""
 
     def die(self, error: BaseException) -> None:
-        """See `Surroundings`."""
+        """Stop the member's callbacks and report the error, instead of exiting the process."""
         if self.member_loop is not None:
             self.member_loop.end()
         self._died(error)

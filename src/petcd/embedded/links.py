@@ -1,12 +1,11 @@
-"""The ways between the members of an embedded cluster, which tests may cut.
+"""The peer network of an embedded cluster, which tests can partition.
 
-    engine --> Link --> PeerNetwork --> sockets of 127.0.0.1 --> the other member
+    engine --> Link --> PeerNetwork --> sockets on 127.0.0.1 --> the other member
                 |
-             dropped, when its receiver is on another island
+             dropped if the receiver is in another partition
 
-Members on one island reach each other. Both ends of every way are in this process, so it is enough
-to cut the sending one. A member in memory has no file to send as a snapshot: its rows are handed
-over.
+Both ends of every connection are in this process, so dropping messages at the sender is enough. An
+in-memory member has no snapshot file to send, so its snapshot is passed directly to the receiver.
 """
 
 from collections.abc import Callable, Sequence
@@ -19,28 +18,28 @@ from petcd.server.peer_port import PeerPort
 
 
 class Links:
-    """Who reaches whom, by member id."""
+    """Tracks which members can reach each other, by member ID."""
 
     def __init__(self) -> None:
-        self.ports: dict[int, PeerPort] = {}  # of the members that run
-        self._partitions: dict[int, int] = {}  # all others are on the mainland, 0
+        self.ports: dict[int, PeerPort] = {}  # Only running members.
+        self._partitions: dict[int, int] = {}  # Members not listed are in partition 0.
         self._silent: set[int] = set()
 
     def isolate(self, ids: set[int]) -> None:
-        """Put these members onto an island of their own."""
+        """Move these members to a new partition."""
         partition = max(self._partitions.values(), default=0) + 1
         self._partitions |= dict.fromkeys(ids, partition)
 
     def heal(self) -> None:
-        """There are no islands."""
+        """Remove all partitions."""
         self._partitions.clear()
 
     def silence(self, member_id: int, silent: bool) -> None:
-        """A paused member neither hears nor says anything."""
+        """Block or unblock all traffic to and from a member, as for a pause."""
         (self._silent.add if silent else self._silent.discard)(member_id)
 
     def connect(self, one: int, other: int) -> bool:
-        """Whether these two reach each other."""
+        """Return whether two members can reach each other."""
         partitions = self._partitions
         return not {one, other} & self._silent and partitions.get(one, 0) == partitions.get(
             other, 0
@@ -48,7 +47,7 @@ class Links:
 
 
 class Link:
-    """One member's: see `petcd.server.network`, both protocols."""
+    """One member's `Network` and `PeerCalls`, filtered by the current partitions."""
 
     def __init__(
         self, *, links: Links, port: PeerPort, member_id: int, loop: Loop, in_memory: bool
@@ -64,12 +63,12 @@ class Link:
         self.remove = port.network.remove
 
     def send(self, messages: Sequence[Message]) -> None:
-        """See `Network`."""
+        """Send the Raft messages whose receivers are reachable, and drop the rest."""
         connect, own = self._links.connect, self._id
         self._network.send([message for message in messages if connect(own, message.to)])
 
     def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
-        """See `Network`."""
+        """Send a snapshot, or report failure if the receiver is unreachable."""
         receiver = self._links.ports.get(message.to)
         if not self._links.connect(self._id, message.to):
             self._report_snapshot(message.to, False)
@@ -85,7 +84,7 @@ class Link:
         self._loop.call_soon(_events(self._port).snapshot_sent, receiver_id, arrived)
 
     def active_since_s(self, member_id: int) -> float | None:
-        """See `Network`."""
+        """Return since when the peer has been connected, or None if it is unreachable."""
         is_cut = not self._links.connect(self._id, member_id)
         return None if is_cut else self._network.active_since_s(member_id)
 
@@ -97,7 +96,7 @@ class Link:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """See `PeerCalls`."""
+        """Send a request to a peer. If the peer is unreachable, call `done` with status 0."""
         if self._links.connect(self._id, member_id):
             self._port.ask(member_id, target, body, timeout_s, done)
         else:

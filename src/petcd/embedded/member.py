@@ -1,8 +1,8 @@
-"""One member of an embedded server: its place, which stays, and its runs.
+"""The lifecycle of one embedded member, whose identity, ports and data survive restarts.
 
-start --> running --stop--> stopped: everything is durable
-             |  ^
-           kill  start      connections break; the disk keeps what was written, the port is held
+start --> running --stop--> stopped: all data is durable
+            |  ^
+          kill  start       connections break; written data and the port are kept
 """
 
 import asyncio
@@ -18,19 +18,19 @@ from petcd.server.log import Logger, reason
 from petcd.server.server import Server
 from petcd.server.start.initial_cluster import founding_members, identity_of
 
-# For what a removed member has to tell the others: some heartbeats.
+# Time for a removed member to send its last messages: a few heartbeat intervals.
 LAST_MESSAGES_S = 0.2
 
 
 class Member:
-    """See the module's text."""
+    """Starts, stops, pauses and kills one member."""
 
     def __init__(
         self, *, config: ServerConfig, links: Links, clock: WallClock, in_memory: bool
     ) -> None:
         self.config = config
         self.id = identity_of(config, founding_members(config)).NodeID
-        self.failure = ""  # why it ended by itself
+        self.failure = ""  # Why the member exited on its own, if it did.
         self.paused = False
         self._links = links
         self._clock = clock
@@ -41,33 +41,34 @@ class Member:
         self._server: Server | None = None
         self._guest: Guest | None = None
         self._log: Logger | None = None
-        self._shutdown: asyncio.Task[None] | None = None  # of a run that ended by itself
+        # Cleans up after a member that exited on its own.
+        self._shutdown: asyncio.Task[None] | None = None
 
     @property
     def name(self) -> str:
-        """As in the list of members."""
+        """The member's name, as shown in the member list."""
         return self.config.name
 
     @property
     def is_alive(self) -> bool:
-        """Whether it runs, or is about to."""
+        """Whether the member is running or starting, and is not paused."""
         start = self._start
         is_lost = start is not None and start.done() and not self._has_started
         return start is not None and not is_lost and not self.paused and not self.failure
 
     @property
     def engine(self) -> Engine | None:
-        """What runs it."""
+        """The member's engine, or None if the member is not running."""
         return None if self._server is None or self.failure else self._server.engine
 
     def begin(self) -> None:
-        """Start, unless it runs; `started` waits for it."""
+        """Start the member in the background, unless it is running. `started` waits for it."""
         if self._start is None:
             self._has_started = False
             self._start = asyncio.get_running_loop().create_task(self._run())
 
     async def started(self) -> None:
-        """Until clients are served. Raises what the server's start raises."""
+        """Wait until the member serves clients. Raises the error if the start failed."""
         assert self._start is not None, self.name
         await asyncio.shield(self._start)
 
@@ -91,11 +92,11 @@ class Member:
         self.slow_disk(self._delay.sync_s)
 
     async def stop(self) -> None:
-        """End in order, with all others: calls are answered, everything is durable."""
+        """Shut down gracefully with the rest of the cluster: finish requests and sync all data."""
         await self._end(abruptly=False)
 
     async def kill(self) -> None:
-        """End at once: connections break."""
+        """Stop immediately, breaking all connections."""
         await self._end(abruptly=True)
 
     async def _end(self, *, abruptly: bool) -> None:
@@ -108,9 +109,9 @@ class Member:
         start.cancel()
         await asyncio.wait([start])
         if not start.cancelled():
-            start.exception()  # `started` has told
+            start.exception()  # Mark the exception as retrieved; `started` has reported it.
         server, self._server = self._server, None
-        if server is None:  # it was cancelled before it began
+        if server is None:  # The start was cancelled before the server was created.
             return
         self._links.ports.pop(self.id, None)
         self._delay.end()
@@ -125,7 +126,7 @@ class Member:
         self.failure, self._shutdown = "", None
 
     def pause(self) -> None:
-        """Do nothing and answer nobody, as a process that is stopped."""
+        """Stop all processing and responses, like a process that received SIGSTOP."""
         guest, server = self._guest, self._server
         if self.is_alive and guest is not None and guest.member_loop and server is not None:
             self.paused = True
@@ -134,7 +135,7 @@ class Member:
             server.hold()
 
     def resume(self) -> None:
-        """Go on."""
+        """Continue after `pause`."""
         guest, server = self._guest, self._server
         if self.paused and guest is not None and guest.member_loop and server is not None:
             self.paused = False
@@ -143,13 +144,13 @@ class Member:
             server.go_on()
 
     def slow_disk(self, sync_s: float) -> None:
-        """From now on each sync of the log takes so much longer."""
+        """Add `sync_s` seconds to each WAL sync from now on."""
         self._delay.sync_s = sync_s
         if self.engine is not None:
             self.engine.runtime.effects.expect_syncs(sync_s)
 
     def skip(self, span_s: float) -> None:
-        """So much time passes at once; for a paused member when it goes on."""
+        """Advance the member's timers by `span_s` seconds. A paused member does so on resume."""
         guest, engine = self._guest, self.engine
         if engine is not None and guest is not None and guest.member_loop is not None:
             if self.paused:
@@ -161,12 +162,12 @@ class Member:
         self._end_itself(f"cannot go on: {reason(error)}", 0.0)
 
     def _removed(self, removed: "asyncio.Future[None]") -> None:
-        """The cluster has removed this member: it ends when its last messages have left."""
+        """Shut down after removal from the cluster, allowing time to send the last messages."""
         if self._start is not None:
             self._end_itself("was removed from the cluster", LAST_MESSAGES_S)
 
     def _end_itself(self, why: str, grace_s: float) -> None:
-        """As a process would; it is `failure` that tells why."""
+        """Stop the member where a standalone server would exit, and record why in `failure`."""
         server, log = self._server, self._log
         if self._shutdown is None and server is not None and log is not None:
             self.failure = why
@@ -180,7 +181,7 @@ async def _kill_after(server: Server, grace_s: float) -> None:
 
 
 def _log_of(config: ServerConfig) -> Logger:
-    """The host's, unless the settings name files."""
+    """Return a logger that forwards to `logging`, unless `log_outputs` is configured."""
     if config.log_outputs == ("default",):
         return HostLog(config.name)
     return Logger(

@@ -1,4 +1,4 @@
-"""What an embedded server is asked for, checked and turned into etcd's settings."""
+"""Validates the arguments of `petcd.Server` and converts them to etcd flags."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -10,12 +10,12 @@ from petcd.server.config.settings import ServerConfig, load_config
 
 Setting = str | int | float | bool | Sequence[str]
 
-# Members elect in a fifth of a second: nobody wants to wait in a test. Their messages take no time,
-# and whatever holds one of them up holds up all.
+# A 200 ms election timeout keeps tests fast. It is safe because the members have no network
+# latency, and share one event loop, so any stall affects all of them equally.
 _CLUSTER = {"heartbeat_interval": 20, "election_timeout": 200}
-# The least that bcrypt does: nobody guesses passwords here.
+# bcrypt's minimum cost. Test passwords need no protection against brute force.
 _ALL = {"bcrypt_cost": 4}
-# Settings that the server chooses, and what to use in their place.
+# Settings that the embedded server controls, each with the argument to use instead.
 _CHOSEN = {
     "name": "members",
     "listen_client_urls": "port",
@@ -36,7 +36,7 @@ _CHOSEN = {
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """`data_dir` "" keeps everything in memory; `config` is what all members share."""
+    """Validated options. An empty `data_dir` means in memory; `config` is shared by all members."""
 
     members: int
     port: int
@@ -45,11 +45,11 @@ class Options:
     users: Mapping[str, str]
     config: ServerConfig
     arguments: Sequence[str]
-    """The settings as `etcd` takes them."""
+    """The settings as `etcd` command-line flags."""
 
     @property
     def root(self) -> tuple[str, str]:
-        """Name and password of the user who may do everything; empty where nobody logs in."""
+        """The root user's name and password, or empty strings if authentication is disabled."""
         return ("root", self.users["root"]) if self.users else ("", "")
 
 
@@ -62,7 +62,7 @@ def options(
     users: Mapping[str, str] | None,
     settings: Mapping[str, Setting],
 ) -> Options:
-    """Check them. Raises ServerError."""
+    """Validate the arguments of `petcd.Server`. Raises ServerError."""
     if members < 1:
         raise ServerError(f"a server has 1 member or more, not {members}")
     if not 0 <= port <= 65535:

@@ -1,4 +1,4 @@
-"""Ports of 127.0.0.1 that stay a member's while it does not run."""
+"""Reserves ports on 127.0.0.1, so that a member keeps its port while it is stopped."""
 
 import socket
 import sys
@@ -9,10 +9,11 @@ HOST = "127.0.0.1"
 
 
 class Port:
-    """A port, the given one or a free one; raises OSError when it is taken.
+    """A reserved port: the given number, or a free port for 0. Raises OSError if it is in use.
 
-    On Linux a second socket may be bound beside one that does not listen, so the port is held until
-    `close`. Elsewhere it is let go at once: the system gives free ports out in turn.
+    Linux lets a second socket bind to a port whose first socket is not listening, so the port stays
+    reserved until `close`. On other systems the port is released immediately, relying on the system
+    to hand out free ports in sequence.
     """
 
     def __init__(self, number: int = 0) -> None:
@@ -22,11 +23,11 @@ class Port:
             self.close()
 
     def url(self, scheme: str = "http") -> str:
-        """How members and clients call it."""
+        """Return the port's URL."""
         return f"{scheme}://{HOST}:{self.number}"
 
     def close(self) -> None:
-        """Others may have it."""
+        """Release the port."""
         if self._socket is not None:
             self._socket.close()
             self._socket = None

@@ -1,7 +1,7 @@
-"""An `etcd` program with the methods of `petcd.Server`, for `pytest --petcd-server=/path/to/etcd`.
+"""Runs an etcd binary behind the `petcd.Server` API, for `pytest --petcd-server=/path/to/etcd`.
 
-What an embedded server does from inside is done from outside here: with processes, signals, and
-requests like those of any client. What cannot be done so goes to `refuse`, which raises.
+Operations are implemented with processes, signals and ordinary client requests. An operation that
+cannot be implemented that way calls `refuse`, which raises (the plugin passes `pytest.skip`).
 """
 
 import contextlib
@@ -29,27 +29,27 @@ from petcd.server.config.settings import ServerConfig
 
 START_S = 30.0
 POLL_INTERVAL_S = 0.005
-# As long a test may wait for time to pass; more than that is refused.
+# `advance` really sleeps, so longer durations are unsupported.
 WAIT_S_MAX = 10.0
 
 Refuse = Callable[[str], NoReturn]
 
 
 class ProgramClock:
-    """See `petcd.embedded.server.Clock`."""
+    """The clock of an external etcd, which can advance only in real time."""
 
     def __init__(self, refuse: Refuse) -> None:
         self._refuse = refuse
 
     def advance(self, seconds: float) -> None:
-        """Waits, unless that takes long."""
+        """Sleep for `seconds`, or call `refuse` if that exceeds `WAIT_S_MAX`."""
         if seconds > WAIT_S_MAX:
             self._refuse(f"an etcd program cannot be told that {seconds} s have passed")
         time.sleep(seconds)
 
 
 class Process:
-    """One member."""
+    """The etcd process of one member."""
 
     def __init__(self, program: str, config: ServerConfig, arguments: Iterable[str]) -> None:
         self.config = config
@@ -69,7 +69,7 @@ class Process:
             self._command += ["--cert-file", tls.cert_file, "--key-file", tls.key_file]
 
     def start(self) -> None:
-        """Without waiting for it to serve."""
+        """Start the process without waiting for it to serve clients."""
         environment = {k: v for k, v in os.environ.items() if not k.startswith("ETCD_")}
         with open(self._log, "ab") as log:
             self._process = subprocess.Popen(
@@ -77,7 +77,7 @@ class Process:
             )
 
     def kill(self) -> None:
-        """Nothing happens when it does not run."""
+        """Kill the process and wait for it. Does nothing if it is not running."""
         if self._process is not None:
             self._process.kill()
             self._process.wait()
@@ -85,20 +85,20 @@ class Process:
 
     @property
     def is_running(self) -> bool:
-        """Whether it was started, and has not ended."""
+        """Whether the process has been started and has not exited."""
         return self._process is not None and self._process.poll() is None
 
     def wipe(self) -> None:
-        """Nothing is left of its data."""
+        """Delete the member's data directory."""
         shutil.rmtree(self.config.data_dir, ignore_errors=True)
 
     def send(self, number: signal.Signals) -> None:
-        """To a process that runs."""
+        """Send a signal to the process, if it has been started."""
         if self._process is not None:
             self._process.send_signal(number)
 
     def check(self) -> None:
-        """Raises ServerError when it has ended by itself."""
+        """Raise ServerError with the last log line if the process has exited on its own."""
         if self._process is not None and self._process.poll() is not None:
             with open(self._log, encoding="utf-8", errors="replace") as log:
                 last = [line for line in log if line.strip()][-1:]
@@ -106,7 +106,7 @@ class Process:
 
 
 class EtcdProgram:
-    """See the module's text; for the methods see `petcd.Server`."""
+    """A cluster of external etcd processes with the methods of `petcd.Server`."""
 
     def __init__(self, program: str, options: Options, refuse: Refuse) -> None:
         self.clock = ProgramClock(refuse)
@@ -120,10 +120,10 @@ class EtcdProgram:
             for config in self._site.configs
         }
 
-    # -- start and end ------------------------------------------------------------------------
+    # -- starting and stopping ---------------------------------------------------------------------
 
     def start(self) -> Self:
-        """See `Server.start`."""
+        """Start all members, wait until they serve clients, and create the configured users."""
         try:
             self.restart()
             self._set_up_users()
@@ -133,48 +133,48 @@ class EtcdProgram:
         return self
 
     def close(self) -> None:
-        """See `Server.close`."""
+        """Kill all members and delete their data."""
         self._is_closed = True
         for process in self._processes.values():
             process.kill()
         self._site.close()
         self._folder.cleanup()
 
-    # -- where it is --------------------------------------------------------------------------
+    # -- addresses ---------------------------------------------------------------------------------
 
     @property
     def endpoints(self) -> list[str]:
-        """See `Server.endpoints`."""
+        """The client URLs of all members."""
         return [config.listen_client_urls[0] for config in self._site.configs]
 
     @property
     def endpoint(self) -> str:
-        """See `Server.endpoint`."""
+        """The first member's client URL."""
         return self.endpoints[0]
 
     @property
     def port(self) -> int:
-        """See `Server.port`."""
+        """The first member's client port on 127.0.0.1."""
         return int(self.endpoint.rpartition(":")[2])
 
     @property
     def ca(self) -> str:
-        """See `Server.ca`."""
+        """The path of the certificate that clients must trust, or `""` without TLS."""
         return self._site.ca
 
     @property
     def members(self) -> list[str]:
-        """See `Server.members`."""
+        """The names of all members, in the same order as `endpoints`."""
         return list(self._processes)
 
     def client(self) -> Client[str]:
-        """See `Server.client`."""
+        """Create a client for all members, logged in as `root` if the server has users."""
         user, password = self._options.root
         tls = Tls(ca=self.ca) if self.ca else None
         return Client(self.endpoints, user=user, password=password, tls=tls)
 
     def leader(self) -> str:
-        """See `Server.leader`."""
+        """Poll the members until one reports that it is the leader, and return its name."""
         names = dict(zip(self.endpoints, self.members, strict=True))
         until_s = time.monotonic() + START_S
         with self.client() as client:
@@ -190,12 +190,12 @@ class EtcdProgram:
     # -- faults -------------------------------------------------------------------------------
 
     def kill(self, *members: str) -> None:
-        """See `Server.kill`."""
+        """Kill the named members, or all members, with SIGKILL."""
         for process in self._named(members):
             process.kill()
 
     def restart(self, *members: str) -> None:
-        """See `Server.restart`."""
+        """Restart the named members, or all members. Wait for them if a quorum is running."""
         named = self._named(members)
         for process in named:
             process.kill()
@@ -206,7 +206,7 @@ class EtcdProgram:
                 self._wait_for(process)
 
     def _wait_for(self, process: Process) -> None:
-        """Until it serves clients."""
+        """Wait until the member reports a leader."""
         until_s = time.monotonic() + START_S
         with self.client() as client:
             while time.monotonic() < until_s:
@@ -219,24 +219,24 @@ class EtcdProgram:
         raise ServerError(f"{process.config.name} does not serve within {START_S:.0f} s")
 
     def pause(self, *members: str) -> None:
-        """See `Server.pause`."""
+        """Send SIGSTOP to the named members, or to all members."""
         for process in self._named(members):
             process.send(signal.SIGSTOP)
 
     def resume(self, *members: str) -> None:
-        """See `Server.resume`."""
+        """Send SIGCONT to the named members, or to all members."""
         for process in self._named(members):
             process.send(signal.SIGCONT)
 
     def partition(self, *members: str) -> None:
-        """Refused."""
+        """Call `refuse`: external processes cannot be partitioned."""
         self._refuse("members of an etcd program cannot be cut off")
 
     def heal(self) -> None:
-        """Nothing was cut."""
+        """Do nothing, because there are never any partitions."""
 
     def slow_disk(self, seconds: float, *members: str) -> None:
-        """Refused."""
+        """Call `refuse`: the disk of an external process cannot be slowed down."""
         self._refuse("the disk of an etcd program cannot be slowed down")
 
     def _named(self, names: tuple[str, ...]) -> list[Process]:
@@ -250,13 +250,16 @@ class EtcdProgram:
     # -- contents -----------------------------------------------------------------------------
 
     def compact(self) -> int:
-        """See `Server.compact`."""
+        """Compact all history, and return the current revision."""
         with self.client() as client:
             return _compact(client)
 
     def clear(self) -> None:
-        """See `Server.clear`. It takes some milliseconds, or a new start where the test has left
-        users that this does not know."""
+        """Remove all faults and data, normally in a few milliseconds.
+
+        If a test has left authentication enabled with unknown credentials, the members are wiped
+        and restarted instead.
+        """
         self.resume()
         gone = [name for name, process in self._processes.items() if not process.is_running]
         if gone:
@@ -287,7 +290,7 @@ class EtcdProgram:
         _compact(client)
 
     def _empty_v2(self) -> None:
-        """It has keys of its own in etcd."""
+        """Delete the v2 keys, which etcd stores separately from the v3 keys."""
         if "--enable-v2=true" not in self._options.arguments:
             return
         context = ssl.create_default_context(cafile=self.ca) if self.ca else None
@@ -316,6 +319,6 @@ class EtcdProgram:
 
 def _compact(client: Client[str]) -> int:
     revision = client.maintenance.status().revision
-    with contextlib.suppress(ClientError):  # it was done before
+    with contextlib.suppress(ClientError):  # The revision is already compacted.
         client.compact(revision)
     return revision

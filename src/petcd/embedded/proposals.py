@@ -1,11 +1,11 @@
-"""What an embedded server has its leader put into the log, in root's name.
+"""Administrative changes that an embedded server proposes through its leader, as root.
 
-    empty     all that clients can leave behind: keys of both APIs, leases, users, roles, alarms
-    set_up    users, with authentication turned on
-    compact   the history up to now
+    empty     deletes all v2 and v3 keys, leases, users, roles and alarms
+    set_up    creates users and enables authentication
+    compact   discards history
 
-It goes through the log like the requests of clients, so every member does the same, and watchers
-see the keys go.
+The changes go through the Raft log like client requests, so every member applies them and watchers
+receive the delete events.
 """
 
 import asyncio
@@ -39,15 +39,15 @@ from petcd.wire.kv import CompactionRequest, DeleteRangeRequest
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 
-# Clients of a test that has ended may still write while its keys go.
+# Clients of a finished test may still be writing while the server is cleared.
 _TRIES = 5
-_ALL = b"\0"  # as the first key: from there on; as the end of a range: without end
+_ALL = b"\0"  # As both key and range end, this selects all keys.
 
 Request = tuple[int, Message]
 
 
 async def empty(engine: Engine) -> None:
-    """Take away everything, and its history. Raises ServerError."""
+    """Delete all data and compact its history. Raises ServerError."""
     for _ in range(_TRIES):
         requests = leftovers(engine)
         if not requests:
@@ -58,7 +58,7 @@ async def empty(engine: Engine) -> None:
 
 
 def leftovers(engine: Engine) -> list[Request]:
-    """What takes away all that is there now; nothing on a new server."""
+    """Return the requests that delete all current data. The list is empty for a new server."""
     applier, alarms = engine.member.applier, engine.member.alarms
     users, nodes = applier.users, applier.v2.expiries
     requests: list[Request] = []
@@ -71,7 +71,7 @@ def leftovers(engine: Engine) -> list[Request]:
         requests.append((ALARM, off))
     if len(engine.member.store):
         requests.append((DELETE_RANGE, DeleteRangeRequest(key=_ALL, range_end=_ALL)))
-    # Those of API 2's nodes end with their keys.
+    # Skip the leases of v2 keys, which are removed together with their keys.
     leases = [lease_id for lease_id in engine.member.lessor.leases() if lease_id not in nodes]
     requests += [(LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id)) for lease_id in leases]
     requests += [(USER_DELETE, AuthUserDeleteRequest(name=name)) for name in users.user_names()]
@@ -80,7 +80,7 @@ def leftovers(engine: Engine) -> list[Request]:
 
 
 async def set_up(engine: Engine, hashes: Mapping[str, bytes]) -> None:
-    """Users with the hashes of their passwords; root gets its role. Raises ServerError."""
+    """Create users from password hashes, grant root its role, enable auth. Raises ServerError."""
     requests: list[Request] = [(ROLE_ADD, AuthRoleAddRequest(name="root"))]
     for name, hashed in hashes.items():
         text = base64.b64encode(hashed).decode()
@@ -91,7 +91,7 @@ async def set_up(engine: Engine, hashes: Mapping[str, bytes]) -> None:
 
 
 async def compact(engine: Engine, revision: int) -> None:
-    """Drop the history in front of a revision, unless it is gone already. Raises ServerError."""
+    """Compact the history before `revision`, unless it is already compacted. Raises ServerError."""
     if revision > engine.member.store.compact_revision:
         _raise_first(await _propose(engine, [(COMPACTION, CompactionRequest(revision=revision))]))
 
@@ -102,7 +102,7 @@ def _raise_first(errors: list[str]) -> None:
 
 
 async def _propose(engine: Engine, requests: Sequence[Request]) -> list[str]:
-    """All in one batch; what was refused once they are applied."""
+    """Propose the requests in one batch, wait until they are applied, and return their errors."""
     runtime, loop = engine.runtime, asyncio.get_running_loop()
     who = engine.member.applier.users.as_root()
     applied: list[asyncio.Future[object]] = []

@@ -1,4 +1,4 @@
-"""`petcd.Server`: etcd in a thread of this process."""
+"""`petcd.Server`: an etcd server that runs in a thread of this process."""
 
 import asyncio
 import os
@@ -20,39 +20,60 @@ ResultT = TypeVar("ResultT")
 
 
 class Clock:
-    """The time of an embedded server, `server.clock`."""
+    """The clock of an embedded server, available as `server.clock`."""
 
     def __init__(self, server: "Server") -> None:
         self._server = server
 
     def advance(self, seconds: float) -> None:
-        """Let so much time pass at once; returns when everything that is over has ended.
+        """Move the server's time forward, and wait until everything that is due has expired.
 
-        Leases end with their keys, also those that a client renews, as if the machine had slept.
-        So do nodes of API 2 with a time to live, and the tokens of users; automatic compaction
-        takes its turn. Elections, timeouts and connections go on by the real time. Raises
-        `ServerError` when most members cannot reach each other.
+        Leases expire and their keys are deleted, even if a client is renewing them, as if the
+        machine had been suspended. v2 keys with a TTL and auth tokens expire too, and automatic
+        compaction runs if it is due. Elections, timeouts and connections keep using real time.
+
+        Args:
+            seconds: How far to advance the clock.
+
+        Raises:
+            ServerError: `seconds` is negative, or the cluster has no quorum.
         """
         self._server._wait_for(self._server._members_on_loop.clock.advance(seconds))
 
 
 class Server:
-    """etcd in this process, for tests: `with petcd.Server() as server:`.
+    """An in-process etcd server or cluster, for tests.
 
-    It is the server of the `etcd` command, on a free port of 127.0.0.1, for any client and both
-    APIs. It starts in some milliseconds, and several may run beside each other. `async with` puts
-    it on the running loop, without a thread; its methods are then to be awaited.
+    The server runs the same code as the `etcd` command, listens on 127.0.0.1, and works with any
+    etcd client and with the v2 and v3 APIs. It starts in milliseconds, and several servers can run
+    at once.
 
-    members: how many form the cluster, `m1`, `m2` and so on.
-    port: of the first member; a free one by default.
-    data_dir: a directory to keep the data in, which is there again next time. By default all is in
-        memory, and ends with the server.
-    tls: clients must use TLS, and trust the certificate `server.ca`, which is made for this server.
-    users: passwords by name, root's among them; everybody must log in then. Others than root have
-        no rights until you grant them roles.
-    settings: the flags of `etcd`, with underscores: `quota_backend_bytes=1 << 20`.
+    `with` runs the server in a background thread. `async with` runs it on the current event loop
+    and returns an `AsyncServer`, whose methods are coroutines.
 
-    Raises `ServerError` for settings that cannot be used.
+    Args:
+        members: The number of members. The members of a cluster are named `m1`, `m2` and so on.
+        port: The first member's client port. 0 picks a free port.
+        data_dir: A directory in which the data persists between runs. By default, the data is kept
+            in memory and is lost when the server closes.
+        tls: Require TLS, with a generated self-signed certificate. Clients must trust `server.ca`.
+        users: Passwords by user name, including `root`. Setting this enables authentication. Users
+            other than `root` have no permissions until you grant them roles.
+        **settings: `etcd` flags with underscores, such as `quota_backend_bytes=1 << 20`.
+
+    Attributes:
+        clock (Clock): Advances the server's time, to expire leases without waiting.
+
+    Raises:
+        ServerError: An argument or setting is invalid.
+
+    Example:
+        ```python
+        with petcd.Server(members=3) as server, server.client() as client:
+            client.put("color", "blue")
+            server.kill(server.leader())
+            print(client["color"])
+        ```
     """
 
     def __init__(
@@ -79,12 +100,19 @@ class Server:
         self._thread: threading.Thread | None = None
         self._process_id = 0
 
-    # -- start and end ------------------------------------------------------------------------
+    # -- starting and stopping ---------------------------------------------------------------------
 
     def start(self) -> Self:
-        """Start, and return when clients are served; `close` it in the end. `with` does both.
+        """Start the server and wait until it serves clients.
 
-        Raises `ServerError` when a port or the data cannot be used.
+        Call `close` when you are done, or use a `with` block, which does both.
+
+        Returns:
+            This server.
+
+        Raises:
+            ServerError: The port or data directory is unusable, the server was started before, or
+                gevent has patched `threading`.
         """
         if self._thread is not None:
             raise ServerError("a server starts once: make a new one")
@@ -92,7 +120,7 @@ class Server:
         self._process_id = os.getpid()
         self._loop = new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, name="petcd.Server")
-        self._thread.daemon = True  # a forgotten server keeps no process
+        self._thread.daemon = True  # A server that is never closed must not keep the process alive.
         self._thread.start()
         try:
             self._wait_for(self._members_on_loop.start())
@@ -102,7 +130,7 @@ class Server:
         return self
 
     def close(self) -> None:
-        """Stop serving, and give thread, ports and files back. A second call does nothing."""
+        """Stop the server and release its thread, ports and files. Further calls do nothing."""
         loop, self._loop = self._loop, None
         if loop is None or self._thread is None or self._process_id != os.getpid():
             return
@@ -136,116 +164,170 @@ class Server:
         await self._members_on_loop.__aexit__(kind, error, trace)
 
     def _wait_for(self, work: Coroutine[Any, Any, ResultT]) -> ResultT:
-        """Have something done on the loop."""
+        """Run a coroutine on the server's event loop and return its result."""
         if self._loop is None:
             work.close()
             self._members_on_loop.check_open()
             raise ServerError("the server runs on a loop of yours: use what `async with` gives")
-        if self._process_id != os.getpid():  # the thread is not there
+        if self._process_id != os.getpid():  # The server's thread does not exist in a forked child.
             work.close()
             raise ServerError("the server runs in the process that has forked this one")
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
-    # -- where it is --------------------------------------------------------------------------
+    # -- addresses ---------------------------------------------------------------------------------
 
     @property
     def endpoint(self) -> str:
-        """URL of the first member, for clients: `http://127.0.0.1:40123`."""
+        """The first member's client URL, such as `http://127.0.0.1:40123`."""
         return self._members_on_loop.endpoint
 
     @property
     def endpoints(self) -> list[str]:
-        """URLs of all members."""
+        """The client URLs of all members."""
         return self._members_on_loop.endpoints
 
     @property
     def port(self) -> int:
-        """The first member's, for clients that want host and port; the host is 127.0.0.1."""
+        """The first member's client port. The host is always 127.0.0.1."""
         return self._members_on_loop.port
 
     @property
     def ca(self) -> str:
-        """File of the certificate that clients have to trust; empty without `tls`."""
+        """The path of the certificate that clients must trust, or `""` without `tls`."""
         return self._members_on_loop.ca
 
     def client(self) -> Client[str]:
-        """A new client of all members, which is to be closed; root, where users must log in."""
+        """Create a client that is configured for this server.
+
+        Returns:
+            A client for all members, which the caller must close. If the server has `users`, the
+            client logs in as `root`.
+        """
         user, password = self._options.root
         tls = Tls(ca=self.ca) if self.ca else None
         return Client(self.endpoints, user=user, password=password, tls=tls)
 
     @property
     def members(self) -> list[str]:
-        """Names of all members, in the order of `endpoints`."""
+        """The names of all members, in the same order as `endpoints`."""
         return self._members_on_loop.members
 
     def leader(self) -> str:
-        """Name of the member that leads; waits for an election.
+        """Return the leader's name, waiting for an election if necessary.
 
-        Raises `ServerError` when most members do not run or cannot reach each other.
+        Raises:
+            ServerError: No majority of members is running and connected.
         """
         return self._wait_for(self._members_on_loop.leader())
 
     # -- faults -------------------------------------------------------------------------------
 
     def kill(self, *members: str) -> None:
-        """End these members, or all, as `kill -9` does: connections break, and others are refused.
+        """Stop members abruptly, like `kill -9`.
 
-        What was acknowledged is there again after `restart`.
+        Open connections break, and new connections are refused. Acknowledged writes are still there
+        after `restart`.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+
+        Raises:
+            ServerError: A name is unknown, or the server is not running.
         """
         self._wait_for(self._members_on_loop.kill(*members))
 
     def restart(self, *members: str) -> None:
-        """Start these members, or all, where they were; those that still run are killed first.
+        """Start members again with their existing data and ports, killing them first if needed.
 
-        Returns when they serve clients, or at once when too few members run for that.
+        The call returns when the members serve clients, or immediately if there is no quorum.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+
+        Raises:
+            ServerError: A name is unknown, the server is not running, or a member cannot start.
         """
         self._wait_for(self._members_on_loop.restart(*members))
 
     def pause(self, *members: str) -> None:
-        """Have these members, or all, do nothing, as `kill -STOP` does: clients are still connected
-        and get no answer."""
+        """Freeze members, like `kill -STOP`. Clients stay connected but get no responses.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+
+        Raises:
+            ServerError: A name is unknown, or the server is not running.
+        """
         self._wait_for(self._members_on_loop.pause(*members))
 
     def resume(self, *members: str) -> None:
-        """Let paused members go on; they answer what has come meanwhile."""
+        """Resume paused members, which then handle the requests that arrived in the meantime.
+
+        Args:
+            *members: Member names. With no names, all members are affected.
+
+        Raises:
+            ServerError: A name is unknown, or the server is not running.
+        """
         self._wait_for(self._members_on_loop.resume(*members))
 
     def partition(self, *members: str) -> None:
-        """Cut these members off from the others. They reach each other, and clients reach all."""
+        """Partition members from the rest of the cluster, until `heal` is called.
+
+        The partitioned members still reach each other, and clients still reach all members.
+
+        Args:
+            *members: The names of the members on one side of the partition.
+
+        Raises:
+            ServerError: A name is unknown, or the server is not running.
+        """
         self._wait_for(self._members_on_loop.partition(*members))
 
     def heal(self) -> None:
-        """Let all members reach each other again."""
+        """Remove all partitions, so that all members reach each other again."""
         self._wait_for(self._members_on_loop.heal())
 
     def slow_disk(self, seconds: float, *members: str) -> None:
-        """Make each sync of the log, and so each write, take so much longer; 0 ends it.
+        """Simulate a slow disk by delaying each WAL sync, and therefore each write.
 
-        For these members, or for all.
+        Args:
+            seconds: The delay to add to each sync. 0 removes the delay.
+            *members: Member names. With no names, all members are affected.
+
+        Raises:
+            ServerError: A name is unknown, or the server is not running.
         """
         self._wait_for(self._members_on_loop.slow_disk(seconds, *members))
 
     # -- contents -----------------------------------------------------------------------------
 
     def compact(self) -> int:
-        """Drop the history now: watches and reads of earlier revisions fail. Returns the revision
-        that is the oldest from now on."""
+        """Compact all history, so that watches and reads at earlier revisions fail.
+
+        Returns:
+            The current revision, which is now the oldest available revision.
+
+        Raises:
+            ServerError: The cluster has no quorum.
+        """
         return self._wait_for(self._members_on_loop.compact())
 
     def clear(self) -> None:
-        """Make it as good as new, in about a millisecond.
+        """Reset the server for the next test, in about a millisecond.
 
-        Faults end, and what clients have left goes: keys of both APIs, leases, users, roles and
-        alarms. The users that the server was made with are there again. The revision goes on, and
-        what was before is compacted; watches of earlier tests see their keys go. Raises
-        `ServerError` when clients have added or removed members.
+        This removes all injected faults and deletes all v2 and v3 keys, leases, users, roles and
+        alarms. The users passed to the constructor are recreated. The revision keeps increasing,
+        and the earlier history is compacted. Watches that are still open receive the delete events.
+
+        Raises:
+            ServerError: Clients have added or removed members, or keep writing during the reset.
         """
         self._wait_for(self._members_on_loop.clear())
 
 
 def _reject_gevent() -> None:
-    """Where gevent has replaced threads, none would run beside the program."""
+    """Raise ServerError if gevent has patched threading: the server needs a real thread."""
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("threading"):
         raise ServerError(

@@ -1,8 +1,8 @@
-"""Where an embedded server is: its ports, certificate and folders, and a configuration for each
-member.
+"""Allocates an embedded server's ports, certificate and directories, and configures each member.
 
-    data_dir               of one member: as `etcd --data-dir` has it, which may go on with it
-    data_dir/m1, m2, m3    of several, and `ports`: where the members know each other
+data_dir               for one member: a normal data directory, usable by `etcd --data-dir`
+data_dir/m1, m2, m3    for a cluster: one data directory per member
+data_dir/ports         for a cluster: the peer ports, which must not change between runs
 """
 
 import os
@@ -21,10 +21,10 @@ _PORTS = "ports"
 
 
 class Site:
-    """`close` gives ports and temporary files back. Raises OSError, TlsError, ServerError."""
+    """Holds ports and temporary files until `close`. Raises OSError, TlsError or ServerError."""
 
     def __init__(self, options: Options, *, for_processes: bool = False) -> None:
-        """`for_processes`: all members listen to others, also one that is alone."""
+        """With `for_processes`, even a single member gets a peer port, as an etcd binary needs."""
         self.ca = ""
         self._options = options
         self._ports: list[Port] = []
@@ -43,7 +43,7 @@ class Site:
             raise
 
     def _single(self) -> ServerConfig:
-        """It listens to no others, and is called as `etcd` calls a member by default."""
+        """Configure a single member with etcd's default name and no peer listener."""
         return self._serving(
             replace(self._shared, data_dir=self._options.data_dir, listen_peer_urls=()),
             self._options.port,
@@ -74,12 +74,12 @@ class Site:
         ]
 
     def _serving(self, config: ServerConfig, number: int) -> ServerConfig:
-        """With a port for clients."""
+        """Add a client URL on port `number` (0 for a free port) to `config`."""
         urls = (self._hold(number).url("https" if config.client_tls.cert_file else "http"),)
         return replace(config, listen_client_urls=urls, advertise_client_urls=urls)
 
     def _former_ports(self) -> list[int]:
-        """Where members that ran before know each other."""
+        """Return the peer ports saved by an earlier run, or an empty list."""
         try:
             with open(os.path.join(self._options.data_dir, _PORTS), encoding="ascii") as file:
                 found = [int(line) for line in file]
@@ -100,7 +100,7 @@ class Site:
         return self._ports[-1]
 
     def close(self) -> None:
-        """A second call does nothing."""
+        """Release the ports and delete the temporary files. Further calls do nothing."""
         for port in self._ports:
             port.close()
         self._ports.clear()
