@@ -1,1 +1,1 @@
-"""Drop-ins for clients that are no longer kept: `import petcd.compat.etcd3 as etcd3`."""
+"""Drop-in replacements for unmaintained etcd clients: `import petcd.compat.etcd3 as etcd3`."""

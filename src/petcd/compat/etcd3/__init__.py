@@ -1,16 +1,17 @@
-"""The interface of python-etcd3 0.12 on petcd's client.
+"""A drop-in replacement for python-etcd3 0.12, built on petcd's client.
 
-```
-import petcd.compat.etcd3 as etcd3
+Example:
+    ```python
+    import petcd.compat.etcd3 as etcd3
 
-etcd = etcd3.client()
-etcd.put("key", "value")
-value, metadata = etcd.get("key")
-```
+    with etcd3.client("localhost", 2379) as etcd:
+        etcd.put("key", "value")
+        value, metadata = etcd.get("key")
+    ```
 
-Names, parameters, results, exceptions and keys of locks are python-etcd3's, so programs of both can
-share a cluster. Better than there: watches, locks and tokens outlive lost connections, `get_range`
-heeds `limit` and `revision`, and neither grpcio nor protobuf is needed.
+Names, parameters, results, exceptions and lock keys match python-etcd3, so applications that use
+either library can share a cluster. Unlike in python-etcd3, watches, locks and tokens survive lost
+connections, `get_range` honors `limit` and `revision`, and neither grpcio nor protobuf is required.
 """
 
 from petcd.compat.etcd3 import etcdrpc

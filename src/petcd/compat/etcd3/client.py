@@ -48,7 +48,16 @@ Cancel = Callable[[], None]
 
 
 class KVMetadata:
-    """What comes with a value."""
+    """The metadata that is returned with a value.
+
+    Attributes:
+        key (bytes): The key.
+        create_revision (int): The revision at which the key was created.
+        mod_revision (int): The revision of the key's last modification.
+        version (int): The number of writes since the key was created.
+        lease_id (int): The ID of the key's lease, or 0 if it has none.
+        response_header (ResponseHeader): The response's header, with the store's revision.
+    """
 
     def __init__(self, keyvalue: kv.KeyValue, header: ResponseHeader | None) -> None:
         self.key = keyvalue.key
@@ -63,7 +72,15 @@ Pair = tuple[bytes, KVMetadata]
 
 
 class Status:
-    """State of a member; `leader` is None while there is none."""
+    """The status of one member.
+
+    Attributes:
+        version (str): The etcd version that the member reports.
+        db_size (int): The size of the database in bytes.
+        leader (Member | None): The leader, or `None` if there is no leader.
+        raft_index (int): The index of the last committed Raft entry.
+        raft_term (int): The current Raft term.
+    """
 
     def __init__(self, response: maintenance.StatusResponse, leader: Member | None) -> None:
         self.version = response.version
@@ -74,9 +91,30 @@ class Status:
 
 
 class Etcd3Client:
-    """A client. `timeout` is in seconds for each call, None for ever; where no member can be
-    reached calls fail all the same. `endpoints`, which python-etcd3 has not, names several members
-    in place of `host` and `port`; `grpc_options` are ignored.
+    """A blocking client with the interface of python-etcd3.
+
+    Keys and values are passed as `str` or `bytes`, and returned as `bytes`. A failed request raises
+    a subclass of `Etcd3Exception`. Used as a context manager, the client is closed on exit.
+
+    Args:
+        host: The server's host name or IP address.
+        port: The server's client port.
+        ca_cert: Path of the CA certificate. Setting it enables TLS.
+        cert_key: Path of the client's private key, for mutual TLS.
+        cert_cert: Path of the client certificate, for mutual TLS.
+        timeout: Time limit for each request, in seconds. With `None` there is no limit, but a
+            request still fails if no member can be reached.
+        user: User name, if authentication is enabled.
+        password: The user's password.
+        grpc_options: Ignored. Accepted for compatibility.
+        endpoints: Several members to fail over between, instead of `host` and `port`. This is an
+            extension to python-etcd3.
+
+    Attributes:
+        transactions (Transactions): Builds the comparisons and operations for `transaction`.
+
+    Raises:
+        ValueError: The arguments are inconsistent, or a TLS file is unusable.
     """
 
     def __init__(
@@ -93,7 +131,6 @@ class Etcd3Client:
         *,
         endpoints: str | Sequence[str] | None = None,
     ) -> None:
-        """Raises ValueError for what does not fit together and for files that cannot be used."""
         if (user is None) != (password is None):
             raise ValueError("user and password are given together or not at all")
         if (cert_key is None) != (cert_cert is None) or (cert_cert and not ca_cert):
@@ -115,7 +152,7 @@ class Etcd3Client:
         self._watcher = Watcher(self._transport.watches, timeout)
 
     def close(self) -> None:
-        """End all watches and connections."""
+        """Cancel all watches and close all connections."""
         self._transport.close()
 
     def __enter__(self) -> Self:
@@ -174,40 +211,111 @@ class Etcd3Client:
     def get_response(
         self, key: Text, serializable: bool = False, revision: int | None = None
     ) -> kv.RangeResponse:
-        """The whole answer for a key."""
+        """Read one key and return the full response.
+
+        Args:
+            key: The key to read.
+            serializable: Allow a possibly stale read from the member's local state.
+            revision: Read the store as of this revision. `None` reads the latest revision.
+
+        Returns:
+            The server's `RangeResponse`.
+        """
         return self._range(key, serializable=serializable, revision=revision)
 
     def get(self, key: Text, **kwargs: Any) -> Pair | tuple[None, None]:
-        """Value and metadata of a key, `(None, None)` where there is none."""
+        """Read one key.
+
+        Args:
+            key: The key to read.
+            **kwargs: `serializable` and `revision`, as for `get_response`.
+
+        Returns:
+            `(value, metadata)`, or `(None, None)` if the key does not exist.
+        """
         response = self.get_response(key, **kwargs)
         return _pair(response, response.kvs[0]) if response.kvs else (None, None)
 
     def get_prefix_response(self, key_prefix: Text, **kwargs: Any) -> kv.RangeResponse:
-        """The whole answer for the keys with a prefix."""
+        """Read the keys with a prefix and return the full response.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            **kwargs: The range options that `get_prefix` lists.
+
+        Returns:
+            The server's `RangeResponse`.
+        """
         if "key" in kwargs or "range_end" in kwargs:
             raise TypeError("Don't use key or range_end with prefix")
         return self._range(*_with_prefix(key_prefix), **kwargs)
 
     def get_prefix(self, key_prefix: Text, **kwargs: Any) -> Iterator[Pair]:
-        """Values and metadata of the keys with a prefix."""
+        """Read the keys with a prefix.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            **kwargs: Range options: `limit`, `revision`, `sort_order` (`"ascend"` or `"descend"`),
+                `sort_target` (`"key"`, `"version"`, `"create"`, `"mod"` or `"value"`),
+                `serializable`, `keys_only`, `count_only`, `min_mod_revision`, `max_mod_revision`,
+                `min_create_revision` and `max_create_revision`.
+
+        Returns:
+            An iterator of `(value, metadata)` tuples.
+
+        Raises:
+            ValueError: `sort_order` or `sort_target` is unknown.
+        """
         return _pairs(self.get_prefix_response(key_prefix, **kwargs))
 
     def get_range_response(
         self, range_start: Text, range_end: Text, **kwargs: Any
     ) -> kv.RangeResponse:
-        """The whole answer for keys from one up to, but not including, another."""
+        """Read a range of keys and return the full response.
+
+        Args:
+            range_start: The first key of the range (inclusive).
+            range_end: The end of the range (exclusive).
+            **kwargs: The range options that `get_prefix` lists.
+
+        Returns:
+            The server's `RangeResponse`.
+        """
         return self._range(range_start, range_end, **kwargs)
 
     def get_range(self, range_start: Text, range_end: Text, **kwargs: Any) -> Iterator[Pair]:
-        """Values and metadata of keys from one up to, but not including, another."""
+        """Read a range of keys.
+
+        Args:
+            range_start: The first key of the range (inclusive).
+            range_end: The end of the range (exclusive).
+            **kwargs: The range options that `get_prefix` lists.
+
+        Returns:
+            An iterator of `(value, metadata)` tuples.
+        """
         return _pairs(self.get_range_response(range_start, range_end, **kwargs))
 
     def get_all_response(self, **kwargs: Any) -> kv.RangeResponse:
-        """The whole answer for all keys."""
+        """Read all keys and return the full response.
+
+        Args:
+            **kwargs: The range options that `get_prefix` lists.
+
+        Returns:
+            The server's `RangeResponse`.
+        """
         return self._range(b"\0", b"\0", **kwargs)
 
     def get_all(self, **kwargs: Any) -> Iterator[Pair]:
-        """Values and metadata of all keys."""
+        """Read all keys.
+
+        Args:
+            **kwargs: The range options that `get_prefix` lists.
+
+        Returns:
+            An iterator of `(value, metadata)` tuples.
+        """
         return _pairs(self.get_all_response(**kwargs))
 
     # -- writing -----------------------------------------------------------------------------------
@@ -215,29 +323,73 @@ class Etcd3Client:
     def put(
         self, key: Text, value: Text, lease: HasId | int | None = None, prev_kv: bool = False
     ) -> kv.PutResponse:
-        """Set a key."""
+        """Write a key.
+
+        Args:
+            key: The key to write.
+            value: The value.
+            lease: A lease or lease ID to attach the key to.
+            prev_kv: Include the previous key-value pair in the response.
+
+        Returns:
+            The server's `PutResponse`.
+        """
         request = Put(key, value, lease, prev_kv).request()
         return self._transport.call(methods.PUT, request, kv.PutResponse)
 
     def put_if_not_exists(self, key: Text, value: Text, lease: HasId | int | None = None) -> bool:
-        """Set a key where there is none; whether that was so."""
+        """Atomically write a key only if it does not exist.
+
+        Args:
+            key: The key to create.
+            value: The value.
+            lease: A lease or lease ID to attach the key to.
+
+        Returns:
+            `True` if the key was created, `False` if it already existed.
+        """
         absent = self.transactions.create(key) == 0
         return self.transaction([absent], [Put(key, value, lease)], [])[0]
 
     def replace(self, key: Text, initial_value: Text, new_value: Text) -> bool:
-        """Set a key that has a certain value; whether that was so."""
+        """Compare-and-swap: write a key only if it has the expected value.
+
+        Args:
+            key: The key to write.
+            initial_value: The expected current value.
+            new_value: The value to write.
+
+        Returns:
+            `True` if the key was written.
+        """
         same = self.transactions.value(key) == initial_value
         return self.transaction([same], [Put(key, new_value)], [])[0]
 
     def delete(
         self, key: Text, prev_kv: bool = False, return_response: bool = False
     ) -> bool | kv.DeleteRangeResponse:
-        """Delete a key; whether there was one, or the whole answer."""
+        """Delete one key.
+
+        Args:
+            key: The key to delete.
+            prev_kv: Include the deleted key-value pair in the response.
+            return_response: Return the response instead of a boolean.
+
+        Returns:
+            Whether the key existed or, with `return_response`, the server's `DeleteRangeResponse`.
+        """
         response = self._delete(Delete(key, prev_kv=prev_kv))
         return response if return_response else response.deleted >= 1
 
     def delete_prefix(self, prefix: Text) -> kv.DeleteRangeResponse:
-        """Delete the keys with a prefix."""
+        """Delete the keys with a prefix.
+
+        Args:
+            prefix: The prefix of the keys.
+
+        Returns:
+            The server's `DeleteRangeResponse`.
+        """
         return self._delete(Delete(*_with_prefix(prefix)))
 
     def _delete(self, wanted: Delete) -> kv.DeleteRangeResponse:
@@ -249,8 +401,26 @@ class Etcd3Client:
         success: Sequence[Operation] | None = None,
         failure: Sequence[Operation] | None = None,
     ) -> tuple[bool, list[Any]]:
-        """Whether all comparisons held, and what the operations returned: for `get` a list of
-        values with metadata."""
+        """Atomically evaluate comparisons and run one of two lists of operations.
+
+        Args:
+            compare: Comparisons, built with `self.transactions`.
+            success: The operations to run if all comparisons hold.
+            failure: The operations to run if any comparison fails.
+
+        Returns:
+            Whether all comparisons held, and a list with one result per operation: a list of
+            `(value, metadata)` tuples for a get, and a `ResponseOp` for any other operation.
+
+        Example:
+            ```python
+            succeeded, responses = etcd.transaction(
+                compare=[etcd.transactions.value("stock") == "3"],
+                success=[etcd.transactions.put("stock", "2")],
+                failure=[etcd.transactions.get("stock")],
+            )
+            ```
+        """
         request = Txn(list(compare), list(success or ()), list(failure or ())).request()
         response = self._transport.call(methods.TXN, request, kv.TxnResponse)
         results: list[Any] = []
@@ -265,48 +435,134 @@ class Etcd3Client:
         return response.succeeded, results
 
     def compact(self, revision: int, physical: bool = False) -> None:
-        """Forget history before a revision; `physical` waits until it is off the disk."""
+        """Discard all key history before `revision`.
+
+        Args:
+            revision: The oldest revision to keep.
+            physical: Wait until the contacted member has removed the history from its database.
+        """
         request = kv.CompactionRequest(revision=revision, physical=physical)
         self._transport.call(methods.COMPACT, request, kv.CompactionResponse)
 
     # -- watching ----------------------------------------------------------------------------------
 
     def add_watch_callback(self, key: Text, callback: Callback, **kwargs: Any) -> int:
-        """Call a function with each `WatchResponse` for a key, in a thread. Returns the number for
-        `cancel_watch`. Raises WatchTimedOut when it does not begin within the client's timeout."""
+        """Watch a key and pass each response to a callback, in a background thread.
+
+        Args:
+            key: The key to watch.
+            callback: Called with each `WatchResponse`, and with the exception if the watch fails.
+            **kwargs: The watch options that `watch` lists.
+
+        Returns:
+            The watch ID, for `cancel_watch`.
+
+        Raises:
+            WatchTimedOut: The watch was not created within the client's timeout.
+        """
         return self._watcher.call_back(key, callback, **kwargs)
 
     def add_watch_prefix_callback(self, key_prefix: Text, callback: Callback, **kwargs: Any) -> int:
-        """The same for the keys with a prefix."""
+        """Watch the keys with a prefix and pass each response to a callback, in a background
+        thread.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            callback: Called with each `WatchResponse`, and with the exception if the watch fails.
+            **kwargs: The watch options that `watch` lists, except `range_end`.
+
+        Returns:
+            The watch ID, for `cancel_watch`.
+
+        Raises:
+            WatchTimedOut: The watch was not created within the client's timeout.
+        """
         key, end = _with_prefix(key_prefix)
         return self.add_watch_callback(key, callback, range_end=end, **kwargs)
 
     def watch_response(self, key: Text, **kwargs: Any) -> tuple[Iterator[WatchResponse], Cancel]:
-        """An iterator of `WatchResponse` for a key, and the function that ends it."""
+        """Watch a key and iterate over whole responses.
+
+        Args:
+            key: The key to watch.
+            **kwargs: The watch options that `watch` lists.
+
+        Returns:
+            An iterator of `WatchResponse`, and a function that cancels the watch.
+        """
         number, active = self._watcher.begin(key, **kwargs)
         return iter(active), lambda: self.cancel_watch(number)
 
     def watch(self, key: Text, **kwargs: Any) -> tuple[Iterator[Event], Cancel]:
-        """An iterator of events of a key, and the function that ends it."""
+        """Watch a key. The watch resumes automatically after a lost connection.
+
+        Args:
+            key: The key to watch.
+            **kwargs: Watch options: `range_end`, `start_revision`, `filters` (a list of
+                `etcdrpc.FilterType` values), `prev_kv`, and `progress_notify`, which has no effect.
+
+        Returns:
+            An iterator of `PutEvent` and `DeleteEvent`, and a function that cancels the watch.
+
+        Raises:
+            WatchTimedOut: The watch was not created within the client's timeout.
+            RevisionCompactedError: While iterating, if the required history has been compacted.
+
+        Example:
+            ```python
+            events, cancel = etcd.watch("color")
+            etcd.put("color", "blue")
+            print(next(events).value)
+            cancel()
+            ```
+        """
         responses, cancel = self.watch_response(key, **kwargs)
         return (event for response in responses for event in response.events), cancel
 
     def watch_prefix_response(
         self, key_prefix: Text, **kwargs: Any
     ) -> tuple[Iterator[WatchResponse], Cancel]:
-        """`watch_response` for the keys with a prefix."""
+        """Watch the keys with a prefix and iterate over whole responses.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            **kwargs: The watch options that `watch` lists, except `range_end`.
+
+        Returns:
+            An iterator of `WatchResponse`, and a function that cancels the watch.
+        """
         key, end = _with_prefix(key_prefix)
         return self.watch_response(key, range_end=end, **kwargs)
 
     def watch_prefix(self, key_prefix: Text, **kwargs: Any) -> tuple[Iterator[Event], Cancel]:
-        """`watch` for the keys with a prefix."""
+        """Watch the keys with a prefix.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            **kwargs: The watch options that `watch` lists, except `range_end`.
+
+        Returns:
+            An iterator of `PutEvent` and `DeleteEvent`, and a function that cancels the watch.
+        """
         key, end = _with_prefix(key_prefix)
         return self.watch(key, range_end=end, **kwargs)
 
     def watch_once_response(
         self, key: Text, timeout: float | None = None, **kwargs: Any
     ) -> WatchResponse:
-        """The next response for a key. Raises WatchTimedOut when none comes within `timeout`."""
+        """Wait for the next change to a key and return the whole response.
+
+        Args:
+            key: The key to watch.
+            timeout: Seconds to wait. `None` waits forever.
+            **kwargs: The watch options that `watch` lists.
+
+        Returns:
+            The first `WatchResponse`.
+
+        Raises:
+            WatchTimedOut: No event arrived in time.
+        """
         number, active = self._watcher.begin(key, **kwargs)
         try:
             with WatchTimeout(active.watch, timeout):
@@ -317,41 +573,100 @@ class Etcd3Client:
             self.cancel_watch(number)
 
     def watch_once(self, key: Text, timeout: float | None = None, **kwargs: Any) -> Event:
-        """The next event of a key. Raises WatchTimedOut when none comes within `timeout`."""
+        """Wait for the next change to a key.
+
+        Args:
+            key: The key to watch.
+            timeout: Seconds to wait. `None` waits forever.
+            **kwargs: The watch options that `watch` lists.
+
+        Returns:
+            The first event.
+
+        Raises:
+            WatchTimedOut: No event arrived in time.
+        """
         return self.watch_once_response(key, timeout, **kwargs).events[0]
 
     def watch_prefix_once_response(
         self, key_prefix: Text, timeout: float | None = None, **kwargs: Any
     ) -> WatchResponse:
-        """`watch_once_response` for the keys with a prefix."""
+        """Wait for the next change to any key with a prefix and return the whole response.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            timeout: Seconds to wait. `None` waits forever.
+            **kwargs: The watch options that `watch` lists, except `range_end`.
+
+        Returns:
+            The first `WatchResponse`.
+
+        Raises:
+            WatchTimedOut: No event arrived in time.
+        """
         key, end = _with_prefix(key_prefix)
         return self.watch_once_response(key, timeout, range_end=end, **kwargs)
 
     def watch_prefix_once(
         self, key_prefix: Text, timeout: float | None = None, **kwargs: Any
     ) -> Event:
-        """`watch_once` for the keys with a prefix."""
+        """Wait for the next change to any key with a prefix.
+
+        Args:
+            key_prefix: The prefix of the keys.
+            timeout: Seconds to wait. `None` waits forever.
+            **kwargs: The watch options that `watch` lists, except `range_end`.
+
+        Returns:
+            The first event.
+
+        Raises:
+            WatchTimedOut: No event arrived in time.
+        """
         return self.watch_prefix_once_response(key_prefix, timeout, **kwargs).events[0]
 
     def cancel_watch(self, watch_id: int) -> None:
-        """End a watch."""
+        """Cancel a watch. Does nothing if the watch was already cancelled.
+
+        Args:
+            watch_id: The ID that `add_watch_callback` or `add_watch_prefix_callback` returned.
+        """
         self._watcher.cancel(watch_id)
 
     # -- leases and locks --------------------------------------------------------------------------
 
     def lease(self, ttl: int, lease_id: int | None = None) -> Lease:
-        """A new lease, which ends after `ttl` seconds unless it is refreshed."""
+        """Grant a lease. The lease is not renewed automatically: call its `refresh` method.
+
+        Args:
+            ttl: Time to live in seconds.
+            lease_id: The ID to request. With `None`, the server chooses the ID.
+
+        Returns:
+            The new lease.
+        """
         request = leases.LeaseGrantRequest(TTL=ttl, ID=lease_id or 0)
         response = self._transport.call(methods.LEASE_GRANT, request, leases.LeaseGrantResponse)
         return Lease(response.ID, response.TTL, etcd_client=self)
 
     def revoke_lease(self, lease_id: int) -> None:
-        """End a lease; its keys go."""
+        """Revoke a lease and delete the keys attached to it.
+
+        Args:
+            lease_id: The lease ID.
+        """
         request = leases.LeaseRevokeRequest(ID=lease_id)
         self._transport.call(methods.LEASE_REVOKE, request, leases.LeaseRevokeResponse)
 
     def refresh_lease(self, lease_id: int) -> Iterator[leases.LeaseKeepAliveResponse]:
-        """Start the time of a lease afresh. A lease that has ended answers with a TTL of 0."""
+        """Renew a lease once. The request is sent only when you iterate over the result.
+
+        Args:
+            lease_id: The lease ID.
+
+        Yields:
+            One `LeaseKeepAliveResponse`. Its `TTL` is 0 if the lease has expired.
+        """
         now = self._transport.calls.channel.io.now()
         until = None if self.timeout is None else now + self.timeout
         with translating():
@@ -361,21 +676,36 @@ class Etcd3Client:
                 yield leases.LeaseKeepAliveResponse(ID=lease_id)
 
     def get_lease_info(self, lease_id: int) -> leases.LeaseTimeToLiveResponse:
-        """Time and keys of a lease."""
+        """Get a lease's remaining time to live and its keys.
+
+        Args:
+            lease_id: The lease ID.
+
+        Returns:
+            The server's `LeaseTimeToLiveResponse`. Its `TTL` is -1 if the lease has expired.
+        """
         request = leases.LeaseTimeToLiveRequest(ID=lease_id, keys=True)
         return self._transport.call(
             methods.LEASE_TIME_TO_LIVE, request, leases.LeaseTimeToLiveResponse
         )
 
     def lock(self, name: str, ttl: int = 60) -> Lock:
-        """A lock, to be acquired or used with `with`."""
+        """Create a distributed lock that is compatible with python-etcd3's locks.
+
+        Args:
+            name: The lock's name. Its key is `/locks/` followed by the name.
+            ttl: Seconds after which the acquired lock expires, unless it is refreshed.
+
+        Returns:
+            A lock that has not been acquired yet.
+        """
         return Lock(name, ttl=ttl, etcd_client=self)
 
     # -- the cluster -------------------------------------------------------------------------------
 
     @property
     def members(self) -> Iterator[Member]:
-        """All members."""
+        """An iterator over the members of the cluster. Each access makes a request."""
         response = self._transport.call(
             methods.MEMBER_LIST,
             cluster.MemberListRequest(),
@@ -387,23 +717,39 @@ class Etcd3Client:
         return Member(known.ID, known.name, known.peerURLs, known.clientURLs, etcd_client=self)
 
     def add_member(self, urls: Sequence[str]) -> Member:
-        """Add a member that the others find at these URLs."""
+        """Add a member to the cluster.
+
+        Args:
+            urls: The new member's peer URLs.
+
+        Returns:
+            The new member, with its assigned ID.
+        """
         request = cluster.MemberAddRequest(peerURLs=list(urls))
         response = self._transport.call(methods.MEMBER_ADD, request, cluster.MemberAddResponse)
         return self._member(response.member or cluster.Member())
 
     def remove_member(self, member_id: int) -> None:
-        """Remove a member."""
+        """Remove a member from the cluster.
+
+        Args:
+            member_id: The ID of the member.
+        """
         request = cluster.MemberRemoveRequest(ID=member_id)
         self._transport.call(methods.MEMBER_REMOVE, request, cluster.MemberRemoveResponse)
 
     def update_member(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """Say at which URLs the others find a member from now on."""
+        """Replace a member's peer URLs.
+
+        Args:
+            member_id: The ID of the member.
+            peer_urls: The new peer URLs.
+        """
         request = cluster.MemberUpdateRequest(ID=member_id, peerURLs=list(peer_urls))
         self._transport.call(methods.MEMBER_UPDATE, request, cluster.MemberUpdateResponse)
 
     def status(self) -> Status:
-        """State of the member that answers."""
+        """Return the status of the member that the client is connected to."""
         response = self._transport.call(
             methods.STATUS, maintenance.StatusRequest(), maintenance.StatusResponse
         )
@@ -411,13 +757,14 @@ class Etcd3Client:
         return Status(response, leaders[0] if leaders else None)
 
     def defragment(self) -> None:
-        """Give free space of the member that answers back to its disk."""
+        """Defragment the database of the member that the client is connected to."""
         self._transport.call(
             methods.DEFRAGMENT, maintenance.DefragmentRequest(), maintenance.DefragmentResponse
         )
 
     def hash(self) -> int:
-        """A number that stands for all data of the member that answers."""
+        """Return a hash of the keys and their history on the member that the client is connected
+        to."""
         request = maintenance.HashKVRequest()
         response = self._transport.call(methods.HASH_KV, request, maintenance.HashKVResponse)
         return response.hash
@@ -432,19 +779,48 @@ class Etcd3Client:
         return [Alarm(each.alarm, each.memberID) for each in response.alarms]
 
     def create_alarm(self, member_id: int = 0) -> list[Alarm]:
-        """Raise the alarm for want of space, 0: of all members."""
+        """Raise a `NOSPACE` alarm, which makes the cluster reject writes.
+
+        Args:
+            member_id: The ID of the member that the alarm is about. 0 means the whole cluster.
+
+        Returns:
+            The alarms that were raised.
+        """
         return self._alarms(maintenance.AlarmAction.ACTIVATE, member_id, "no space")
 
     def list_alarms(self, member_id: int = 0, alarm_type: str = "none") -> Iterator[Alarm]:
-        """The alarms that there are."""
+        """List the active alarms.
+
+        Args:
+            member_id: The member ID to send in the request. 0 means all members.
+            alarm_type: `"no space"` for `NOSPACE` alarms only, or `"none"` for all alarms.
+
+        Returns:
+            An iterator over the alarms.
+
+        Raises:
+            ValueError: `alarm_type` is unknown.
+        """
         return iter(self._alarms(maintenance.AlarmAction.GET, member_id, alarm_type))
 
     def disarm_alarm(self, member_id: int = 0) -> list[Alarm]:
-        """Take the alarm for want of space back."""
+        """Clear a `NOSPACE` alarm.
+
+        Args:
+            member_id: The member ID that the alarm was raised with.
+
+        Returns:
+            The alarms that were cleared.
+        """
         return self._alarms(maintenance.AlarmAction.DEACTIVATE, member_id, "no space")
 
     def snapshot(self, file_obj: BinaryIO) -> None:
-        """Write a member's whole database to a file."""
+        """Save a snapshot of the database of the member that the client is connected to.
+
+        Args:
+            file_obj: A file that is open for writing in binary mode.
+        """
         with translating():
             stream = self._transport.calls.channel.stream(methods.SNAPSHOT)
             try:
@@ -468,7 +844,28 @@ def client(
     *,
     endpoints: str | Sequence[str] | None = None,
 ) -> Etcd3Client:
-    """An `Etcd3Client`."""
+    """Create an `Etcd3Client`. It connects on the first request.
+
+    Args:
+        host: The server's host name or IP address.
+        port: The server's client port.
+        ca_cert: Path of the CA certificate. Setting it enables TLS.
+        cert_key: Path of the client's private key, for mutual TLS.
+        cert_cert: Path of the client certificate, for mutual TLS.
+        timeout: Time limit for each request, in seconds. With `None` there is no limit, but a
+            request still fails if no member can be reached.
+        user: User name, if authentication is enabled.
+        password: The user's password.
+        grpc_options: Ignored. Accepted for compatibility.
+        endpoints: Several members to fail over between, instead of `host` and `port`. This is an
+            extension to python-etcd3.
+
+    Returns:
+        The new client.
+
+    Raises:
+        ValueError: The arguments are inconsistent, or a TLS file is unusable.
+    """
     return Etcd3Client(
         host,
         port,
@@ -484,7 +881,7 @@ def client(
 
 
 def _with_prefix(prefix: Text) -> tuple[bytes, bytes]:
-    """The range of the keys that begin so."""
+    """Return the key and range end that select all keys with a prefix."""
     key = to_bytes(prefix)
     return key or b"\0", prefix_end(key)
 

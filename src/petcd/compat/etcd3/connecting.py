@@ -1,7 +1,7 @@
-"""How the drop-in reaches the cluster: petcd's channel, which gives up when nobody is there.
+"""Connects the drop-in to the cluster through a channel that fails fast.
 
-Programs written for python-etcd3 expect `ConnectionFailedError` from a call when no member can be
-reached, and many have no timeout; petcd's own client would wait for a member to come back.
+Applications written for python-etcd3 expect `ConnectionFailedError` if no member can be reached,
+and many set no timeout. petcd's own client would wait for a member to come back instead.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from petcd.wire.codec import Message
 
 M = TypeVar("M", bound=Message)
 CONNECT_S = 20.0
-"""As long as grpc tries to connect."""
+"""Time limit for connecting, as in grpcio."""
 KEEPALIVE_S = 10.0
 
 
 class FailFastIo(Io):
-    """Fails a call whose members cannot be connected."""
+    """An `Io` that fails the request, instead of redialing, if no member can be reached."""
 
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
     ) -> Connection:
-        """Raises Unavailable; DialTimeout when the call's own time is up."""
+        """Connect once. Raises Unavailable, or DialTimeout if the request's own deadline passed."""
         connect_deadline = self.now() + CONNECT_S
         try:
             until_s = connect_deadline if until is None else min(until, connect_deadline)
@@ -49,7 +49,7 @@ class FailFastIo(Io):
 
 
 class Transport:
-    """Calls and watches of one client. Raises ValueError for what cannot be used."""
+    """The channels for one client's requests and watches. Raises ValueError for bad settings."""
 
     def __init__(
         self,
@@ -80,14 +80,14 @@ class Transport:
         self.watches = Watches(self._watch_channel)
 
     def call(self, path: bytes, request: Message, response: type[M]) -> M:
-        """A member's answer, or its refusal while there is no leader. Raises Etcd3Exception."""
+        """Send a request, even to a member without a leader. Raises Etcd3Exception."""
         what = path.rpartition(b"/")[2].decode()
         call = Call(path, request.encode(), response.decode, what=what, leaderless=True)
         with translating():
             return self.calls.send(call)
 
     def close(self) -> None:
-        """End everything."""
+        """Cancel all watches and close both channels."""
         self.watches.close()
         self._watch_channel.close()
         self.calls.channel.close()
@@ -95,7 +95,7 @@ class Transport:
 
 @contextmanager
 def translating() -> Iterator[None]:
-    """Raise what python-etcd3 raises."""
+    """Convert any ClientError raised in the block to the matching python-etcd3 exception."""
     try:
         yield
     except e.ClientError as error:

@@ -1,4 +1,4 @@
-"""The messages that calls return and watches take, under the names of python-etcd3's `etcdrpc`."""
+"""Response messages and enums, under the names that python-etcd3's `etcdrpc` module uses."""
 
 from petcd.wire.cluster import Member, MemberListResponse
 from petcd.wire.header import ResponseHeader

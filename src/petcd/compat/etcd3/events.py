@@ -1,4 +1,4 @@
-"""What watches deliver."""
+"""The events and responses that watches deliver."""
 
 from __future__ import annotations
 
@@ -9,8 +9,19 @@ from petcd.wire.header import ResponseHeader
 
 
 class Event:
-    """A change. Beside `key`, `value`, `version`, `create_revision`, `mod_revision` and `lease` it
-    has the same of before under `prev_value` ..., if the watch has `prev_kv=True`."""
+    """A change to a key.
+
+    If the watch has `prev_kv=True`, each attribute also exists with the prefix `prev_`, such as
+    `prev_value`, for the key before the change.
+
+    Attributes:
+        key (bytes): The key that changed.
+        value (bytes): The new value. Empty for a delete.
+        version (int): The number of writes since the key was created.
+        create_revision (int): The revision at which the key was created.
+        mod_revision (int): The revision of this change.
+        lease (int): The ID of the key's lease, or 0 if it has none.
+    """
 
     def __init__(self, event: wire.Event) -> None:
         self._kv = event.kv or wire.KeyValue()
@@ -29,20 +40,25 @@ class Event:
 
 
 class PutEvent(Event):
-    """A key was set."""
+    """A key was written."""
 
 
 class DeleteEvent(Event):
-    """A key was deleted, or its lease ended."""
+    """A key was deleted, or its lease expired."""
 
 
 def new_event(event: wire.Event) -> Event:
-    """The event of a message."""
+    """Convert a wire event to a `PutEvent` or `DeleteEvent`."""
     return DeleteEvent(event) if event.type == wire.EventType.DELETE else PutEvent(event)
 
 
 class WatchResponse:
-    """Events that came together. Of the `header` only `revision` is known."""
+    """A batch of events that arrived together.
+
+    Attributes:
+        header (ResponseHeader): A header in which only `revision` is set.
+        events (list[Event]): The events, in order.
+    """
 
     def __init__(self, header: ResponseHeader, events: list[Event]) -> None:
         self.header = header
@@ -50,7 +66,7 @@ class WatchResponse:
 
 
 def responses(messages: list[wire.Event]) -> list[WatchResponse]:
-    """What came at a time, as one response."""
+    """Wrap a batch of wire events in one response, or in none if the batch is empty."""
     if not messages:
         return []
     events = [new_event(message) for message in messages]

@@ -1,4 +1,4 @@
-"""What python-etcd3 raises, and how petcd's exceptions become it."""
+"""The exceptions of python-etcd3, and the mapping from petcd's exceptions to them."""
 
 from __future__ import annotations
 
@@ -8,37 +8,41 @@ from petcd.client import errors as e
 
 
 class Etcd3Exception(Exception):
-    """Everything that goes wrong with a call."""
+    """The base class of all errors from `Etcd3Client` requests."""
 
 
 class WatchTimedOut(Etcd3Exception):
-    """Nothing happened in time."""
+    """A watch was not created, or received no event, within its timeout."""
 
 
 class InternalServerError(Etcd3Exception):
-    """One side broke the protocol."""
+    """The client or the server violated the protocol, or had an internal error."""
 
 
 class ConnectionFailedError(Etcd3Exception):
-    """No member could be reached, or the connection was lost during the call."""
+    """No member could be reached, or the connection was lost during the request."""
 
     def __str__(self) -> str:
         return "etcd connection failed"
 
 
 class ConnectionTimeoutError(Etcd3Exception):
-    """No answer came in time."""
+    """The request timed out."""
 
     def __str__(self) -> str:
         return "etcd connection timeout"
 
 
 class PreconditionFailedError(Etcd3Exception):
-    """Not in this state of the cluster."""
+    """The cluster's current state does not allow this operation."""
 
 
 class RevisionCompactedError(Etcd3Exception):
-    """A watch wants history that is gone up to `compacted_revision`."""
+    """A watch needs history that has been compacted.
+
+    Attributes:
+        compacted_revision (int): The oldest revision still available.
+    """
 
     def __init__(self, compacted_revision: int) -> None:
         self.compacted_revision = compacted_revision
@@ -46,7 +50,7 @@ class RevisionCompactedError(Etcd3Exception):
 
 
 class StatusCode(IntEnum):
-    """Statuses of gRPC, with the names that grpcio gives them."""
+    """The gRPC status codes, named as in grpcio."""
 
     CANCELLED = 1
     UNKNOWN = 2
@@ -67,19 +71,19 @@ class StatusCode(IntEnum):
 
 
 class RpcError(Etcd3Exception):
-    """Any other refusal, for which python-etcd3 raises grpcio's exception of that name."""
+    """Any other server error. Replaces `grpc.RpcError`, which python-etcd3 lets propagate."""
 
     def __init__(self, error: e.ClientError) -> None:
         super().__init__(str(error))
         self._error = error
 
     def code(self) -> StatusCode:
-        """The status of gRPC."""
+        """Return the gRPC status code."""
         known = self._error.code in StatusCode._value2member_map_
         return StatusCode(self._error.code) if known else StatusCode.UNKNOWN
 
     def details(self) -> str:
-        """The server's text."""
+        """Return the server's error message."""
         return self._error.message
 
 
@@ -92,7 +96,7 @@ _BY_CODE: dict[int, type[Etcd3Exception]] = {
 
 
 def translated(error: e.ClientError) -> Etcd3Exception:
-    """What python-etcd3 raises where petcd raises `error`, which stays its `__cause__`."""
+    """Return the python-etcd3 exception that corresponds to `error`."""
     if isinstance(error, e.Compacted) and error.revision:
         return RevisionCompactedError(error.revision)
     made = _BY_CODE.get(error.code)

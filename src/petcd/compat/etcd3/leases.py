@@ -1,4 +1,4 @@
-"""A lease, which lives as long as the program calls `refresh`."""
+"""The drop-in's lease, which the application must renew itself."""
 
 from __future__ import annotations
 
@@ -19,7 +19,12 @@ class LeaseClient(Protocol):
 
 
 class Lease:
-    """`id` is its number, `ttl` the seconds that it lives after a `refresh`."""
+    """A lease returned by `Etcd3Client.lease`. It expires unless you call `refresh` regularly.
+
+    Attributes:
+        id (int): The lease ID.
+        ttl (int): The granted time to live, in seconds.
+    """
 
     def __init__(self, lease_id: int, ttl: int, etcd_client: LeaseClient) -> None:
         self.id = lease_id
@@ -27,24 +32,28 @@ class Lease:
         self.etcd_client = etcd_client
 
     def revoke(self) -> None:
-        """End it; its keys go."""
+        """Revoke the lease and delete the keys attached to it."""
         self.etcd_client.revoke_lease(self.id)
 
     def refresh(self) -> list[LeaseKeepAliveResponse]:
-        """Start its time afresh."""
+        """Renew the lease once, resetting its TTL.
+
+        Returns:
+            A list with one `LeaseKeepAliveResponse`. Its `TTL` is 0 if the lease has expired.
+        """
         return list(self.etcd_client.refresh_lease(self.id))
 
     @property
     def remaining_ttl(self) -> int:
-        """Seconds that are left, -1 when it has ended."""
+        """Seconds until the lease expires, or -1 if it has expired. Each access makes a request."""
         return self.etcd_client.get_lease_info(self.id).TTL
 
     @property
     def granted_ttl(self) -> int:
-        """Seconds that it was granted."""
+        """The time to live that the server granted, in seconds. Each access makes a request."""
         return self.etcd_client.get_lease_info(self.id).grantedTTL
 
     @property
     def keys(self) -> list[bytes]:
-        """The keys that go with it."""
+        """The keys attached to the lease. Each access makes a request."""
         return self.etcd_client.get_lease_info(self.id).keys

@@ -1,4 +1,4 @@
-"""A lock at the key that python-etcd3 uses, so that programs of both exclude each other."""
+"""A lock with python-etcd3's key layout, so that users of both libraries exclude each other."""
 
 from __future__ import annotations
 
@@ -36,12 +36,25 @@ class LockClient(Protocol):
 
 
 class Lock:
-    """Held by one at a time, for `ttl` seconds unless it is refreshed.
+    """A distributed lock that expires after `ttl` seconds unless it is refreshed.
 
-    ```
-    with etcd.lock("name", ttl=20) as lock:
-        lock.refresh()
-    ```
+    Create it with `Etcd3Client.lock`. As in python-etcd3, a `with` block waits up to 10 seconds and
+    then runs even if the lock was not acquired. Call `acquire` and check its result to avoid that.
+
+    Args:
+        name: The lock's name. Its key is `/locks/` followed by the name.
+        ttl: Lease TTL in seconds.
+        etcd_client: The `Etcd3Client` to use.
+
+    Example:
+        ```python
+        lock = etcd.lock("reports", ttl=20)
+        if lock.acquire(timeout=5):
+            try:
+                lock.refresh()
+            finally:
+                lock.release()
+        ```
     """
 
     lock_prefix = "/locks/"
@@ -55,7 +68,14 @@ class Lock:
         self.uuid = uuid.uuid1().bytes
 
     def acquire(self, timeout: float | None = 10) -> bool:
-        """Wait for it; False when it is not free within `timeout` seconds, None for ever."""
+        """Wait until the lock is acquired.
+
+        Args:
+            timeout: Seconds to wait. 0 tries once, and `None` waits forever.
+
+        Returns:
+            `True` if the lock was acquired, `False` if the timeout expired first.
+        """
         until = None if timeout is None else time.monotonic() + timeout
         while True:
             lease = self.etcd_client.lease(self.ttl)
@@ -69,7 +89,7 @@ class Lock:
                 return False
 
     def _taken(self, lease: Lease) -> int:
-        """0 when it is ours now, else a revision at which somebody holds it."""
+        """Try to create the lock key. Return 0 on success, or a revision at which it was held."""
         operations = self.etcd_client.transactions
         free, responses = self.etcd_client.transaction(
             compare=[operations.create(self.key) == 0],
@@ -79,7 +99,8 @@ class Lock:
         if free:
             return 0
         _, holder = responses[0][0]
-        revision: int = holder.response_header.revision  # the holder's own may be compacted
+        # Use the header's revision, because the key's own revision may have been compacted.
+        revision: int = holder.response_header.revision
         return revision
 
     def _freed(self, held_at: int, timeout: float | None) -> bool:
@@ -95,7 +116,11 @@ class Lock:
         return True
 
     def release(self) -> bool:
-        """Let others have it; False when it was not ours any more."""
+        """Release the lock.
+
+        Returns:
+            `True` if the lock was released, `False` if this object no longer held it.
+        """
         operations = self.etcd_client.transactions
         was_ours, _ = self.etcd_client.transaction(
             compare=[operations.value(self.key) == self.uuid],
@@ -105,13 +130,20 @@ class Lock:
         return was_ours
 
     def refresh(self) -> list[LeaseKeepAliveResponse]:
-        """Hold it for `ttl` more seconds. Raises ValueError unless it was acquired."""
+        """Renew the lock's lease, so that the lock is held for another `ttl` seconds.
+
+        Returns:
+            A list with one `LeaseKeepAliveResponse`. Its `TTL` is 0 if the lease has expired.
+
+        Raises:
+            ValueError: The lock has never been acquired.
+        """
         if self.lease is None:
             raise ValueError("No lease associated with this lock - have you acquired the lock yet?")
         return self.lease.refresh()
 
     def is_acquired(self) -> bool:
-        """Whether this very lock is held, as the cluster knows it."""
+        """Ask the server whether this object currently holds the lock."""
         holder, _ = self.etcd_client.get(self.key)
         return holder == self.uuid
 

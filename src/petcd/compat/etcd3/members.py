@@ -1,4 +1,4 @@
-"""A member of the cluster."""
+"""The drop-in's cluster members and alarms."""
 
 from __future__ import annotations
 
@@ -7,7 +7,12 @@ from typing import Protocol
 
 
 class Alarm:
-    """An alarm of a member."""
+    """An active alarm.
+
+    Attributes:
+        alarm_type (int): `etcdrpc.NOSPACE` or `etcdrpc.CORRUPT`.
+        member_id (int): The ID of the member that the alarm is about.
+    """
 
     def __init__(self, alarm_type: int, member_id: int) -> None:
         self.alarm_type = alarm_type
@@ -25,7 +30,14 @@ class MemberClient(Protocol):
 
 
 class Member:
-    """`peer_urls` are for the other members, `client_urls` for clients."""
+    """A member of the cluster, returned by `Etcd3Client.members` and `add_member`.
+
+    Attributes:
+        id (int): The member ID.
+        name (str): The member's name.
+        peer_urls (Sequence[str]): The URLs at which other members reach this member.
+        client_urls (Sequence[str]): The URLs advertised to clients.
+    """
 
     def __init__(
         self,
@@ -45,14 +57,18 @@ class Member:
         return f"Member {self.id}: peer urls: {self.peer_urls}, client urls: {self.client_urls}"
 
     def remove(self) -> None:
-        """Remove it from the cluster."""
+        """Remove this member from the cluster."""
         self._etcd_client.remove_member(self.id)
 
     def update(self, peer_urls: Sequence[str]) -> None:
-        """Say at which URLs the others find it from now on."""
+        """Replace this member's peer URLs.
+
+        Args:
+            peer_urls: The new peer URLs.
+        """
         self._etcd_client.update_member(self.id, peer_urls)
 
     @property
     def active_alarms(self) -> Iterator[Alarm]:
-        """Its alarms."""
+        """The active alarms, as `Etcd3Client.list_alarms` returns them for this member's ID."""
         return self._etcd_client.list_alarms(member_id=self.id)

@@ -1,4 +1,4 @@
-"""Comparisons and operations of `Etcd3Client.transaction`."""
+"""The comparisons and operations for `Etcd3Client.transaction`."""
 
 from __future__ import annotations
 
@@ -12,12 +12,17 @@ Text = str | bytes
 
 
 def to_bytes(text: Text) -> bytes:
-    """Keys and values as they are sent."""
+    """Encode a `str` as UTF-8. Bytes pass through unchanged."""
     return text if isinstance(text, bytes) else text.encode()
 
 
 class BaseCompare:
-    """An aspect of a key, to be compared with `==`, `!=`, `<` or `>`."""
+    """The base class of key properties that can be compared with `==`, `!=`, `<` or `>`.
+
+    Args:
+        key: The key to compare.
+        range_end: If given, compare every key from `key` up to this key (exclusive).
+    """
 
     target = 0
     _field = ""
@@ -53,7 +58,7 @@ class BaseCompare:
         return f"{type(self).__name__}: {keys!r} {relation} {self.value!r}"
 
     def build_message(self) -> wire.Compare:
-        """The message. Raises ValueError when it was compared with nothing."""
+        """Build the wire message. Raises ValueError if no comparison operator was applied."""
         if self.op is None:
             raise ValueError("op must be one of =, !=, < or >")
         made = wire.Compare(key=to_bytes(self.key), result=self.op, target=self.target)
@@ -67,7 +72,12 @@ class BaseCompare:
 
 
 class Value(BaseCompare):
-    """The value of a key."""
+    """Compares a key's value.
+
+    Args:
+        key: The key to compare.
+        range_end: If given, compare every key from `key` up to this key (exclusive).
+    """
 
     target = wire.CompareTarget.VALUE
     _field = "value"
@@ -77,28 +87,50 @@ class Value(BaseCompare):
 
 
 class Version(BaseCompare):
-    """The number of puts since the key came into being, 0 where there is none."""
+    """Compares the number of writes since a key was created, which is 0 for a missing key.
+
+    Args:
+        key: The key to compare.
+        range_end: If given, compare every key from `key` up to this key (exclusive).
+    """
 
     target = wire.CompareTarget.VERSION
     _field = "version"
 
 
 class Create(BaseCompare):
-    """The revision that made the key, 0 where there is none."""
+    """Compares the revision at which a key was created, which is 0 for a missing key.
+
+    Args:
+        key: The key to compare.
+        range_end: If given, compare every key from `key` up to this key (exclusive).
+    """
 
     target = wire.CompareTarget.CREATE
     _field = "create_revision"
 
 
 class Mod(BaseCompare):
-    """The revision of the last put."""
+    """Compares the revision of a key's last modification.
+
+    Args:
+        key: The key to compare.
+        range_end: If given, compare every key from `key` up to this key (exclusive).
+    """
 
     target = wire.CompareTarget.MOD
     _field = "mod_revision"
 
 
 class Put:
-    """Set a key."""
+    """An operation that writes a key.
+
+    Args:
+        key: The key to write.
+        value: The value.
+        lease: A lease or lease ID to attach the key to.
+        prev_kv: Include the previous key-value pair in the response.
+    """
 
     def __init__(
         self, key: Text, value: Text, lease: HasId | int | None = None, prev_kv: bool = False
@@ -109,11 +141,11 @@ class Put:
         self.prev_kv = prev_kv
 
     def message(self) -> wire.RequestOp:
-        """The message."""
+        """Build the wire message for use in a transaction."""
         return wire.RequestOp(request_put=self.request())
 
     def request(self) -> wire.PutRequest:
-        """The same outside of a transaction."""
+        """Build the standalone `PutRequest`."""
         return wire.PutRequest(
             key=to_bytes(self.key),
             value=to_bytes(self.value),
@@ -123,14 +155,19 @@ class Put:
 
 
 class Get:
-    """Read a key, or those up to `range_end`."""
+    """An operation that reads a key or a range of keys.
+
+    Args:
+        key: The key to read, or the first key of the range.
+        range_end: The end of the range (exclusive).
+    """
 
     def __init__(self, key: Text, range_end: Text | None = None) -> None:
         self.key = key
         self.range_end = range_end
 
     def message(self) -> wire.RequestOp:
-        """The message."""
+        """Build the wire message for use in a transaction."""
         end = b"" if self.range_end is None else to_bytes(self.range_end)
         return wire.RequestOp(
             request_range=wire.RangeRequest(key=to_bytes(self.key), range_end=end)
@@ -138,7 +175,13 @@ class Get:
 
 
 class Delete:
-    """Delete a key, or those up to `range_end`."""
+    """An operation that deletes a key or a range of keys.
+
+    Args:
+        key: The key to delete, or the first key of the range.
+        range_end: The end of the range (exclusive).
+        prev_kv: Include the deleted key-value pairs in the response.
+    """
 
     def __init__(self, key: Text, range_end: Text | None = None, prev_kv: bool = False) -> None:
         self.key = key
@@ -146,17 +189,23 @@ class Delete:
         self.prev_kv = prev_kv
 
     def message(self) -> wire.RequestOp:
-        """The message."""
+        """Build the wire message for use in a transaction."""
         return wire.RequestOp(request_delete_range=self.request())
 
     def request(self) -> wire.DeleteRangeRequest:
-        """The same outside of a transaction."""
+        """Build the standalone `DeleteRangeRequest`."""
         end = b"" if self.range_end is None else to_bytes(self.range_end)
         return wire.DeleteRangeRequest(key=to_bytes(self.key), range_end=end, prev_kv=self.prev_kv)
 
 
 class Txn:
-    """A transaction inside of another."""
+    """A transaction nested in another transaction.
+
+    Args:
+        compare: The comparisons to evaluate.
+        success: The operations to run if all comparisons hold.
+        failure: The operations to run if any comparison fails.
+    """
 
     def __init__(
         self,
@@ -169,11 +218,11 @@ class Txn:
         self.failure = failure
 
     def message(self) -> wire.RequestOp:
-        """The message."""
+        """Build the wire message for use in a transaction."""
         return wire.RequestOp(request_txn=self.request())
 
     def request(self) -> wire.TxnRequest:
-        """The same by itself."""
+        """Build the standalone `TxnRequest`."""
         return wire.TxnRequest(
             compare=[each.build_message() for each in self.compare],
             success=[each.message() for each in self.success or ()],
@@ -185,7 +234,11 @@ Operation = Put | Get | Delete | Txn
 
 
 class Transactions:
-    """`client.transactions`: the classes of this module under short names."""
+    """The builders for transactions, available as `Etcd3Client.transactions`.
+
+    `value`, `version`, `create` and `mod` build comparisons. `put`, `get`, `delete` and `txn` build
+    operations.
+    """
 
     value = Value
     version = Version

@@ -1,4 +1,4 @@
-"""Watches as python-etcd3 has them: by callback or iterator, each with a number to cancel it."""
+"""Watches in python-etcd3's style: consumed by a callback or an iterator, and cancelled by ID."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ Callback = Callable[[WatchResponse | Exception], Any]
 
 
 class Watcher:
-    """All watches of a client. One goes on over lost connections until it is cancelled."""
+    """Tracks a client's watches. Each watch survives lost connections until it is cancelled."""
 
     def __init__(self, watches: Watches, timeout: float | None) -> None:
         self._watches = watches
@@ -39,8 +39,11 @@ class Watcher:
         filters: Sequence[int] | None = None,
         prev_kv: bool = False,
     ) -> tuple[int, ActiveWatch]:
-        """A watch that the server has begun. `progress_notify` changes nothing: how far a watch is
-        is known without it. Raises WatchTimedOut, ConnectionFailedError."""
+        """Create a watch and wait for the server to confirm it. Return its ID and the watch.
+
+        `progress_notify` has no effect, because the client always tracks progress itself. Raises
+        WatchTimedOut or ConnectionFailedError.
+        """
         request = WatchCreateRequest(
             key=to_bytes(key),
             range_end=b"" if range_end is None else to_bytes(range_end),
@@ -61,28 +64,31 @@ class Watcher:
         return number, active
 
     def call_back(self, key: Text, callback: Callback, **options: Any) -> int:
-        """Call a function with each response, in a thread, and with the error that ends it."""
+        """Start a thread that passes each response, and any final error, to `callback`."""
         number, active = self.begin(key, **options)
         Thread(target=_deliver, args=(active, callback), name="petcd watch", daemon=True).start()
         return number
 
     def cancel(self, number: int) -> None:
-        """End a watch, if it has not ended."""
+        """Cancel a watch, unless it was already cancelled."""
         active = self._open.pop(number, None)
         if active is not None:
             active.watch.cancel()
 
 
 class ActiveWatch:
-    """The responses of a watch until it is cancelled. Raises Etcd3Exception while iterating, also
-    when the watch could not even begin because its history is compacted."""
+    """An iterable over a watch's responses, until the watch is cancelled.
+
+    Iterating raises Etcd3Exception if the watch fails. A compacted start revision is also reported
+    while iterating, not when the watch is created.
+    """
 
     def __init__(self, watch: Watch[WatchResponse]) -> None:
         self.watch = watch
         self._compacted: e.Compacted | None = None
 
     def enter(self) -> None:
-        """Wait until the server has begun it. Raises ClientError."""
+        """Wait until the server has created the watch. Raises ClientError."""
         try:
             self.watch.__enter__()
         except e.Compacted as error:
@@ -96,7 +102,7 @@ class ActiveWatch:
 
 
 class WatchTimeout:
-    """Cancels a watch that takes longer than some seconds, None for ever."""
+    """Cancels a watch if the `with` block takes longer than `seconds` (None: no limit)."""
 
     def __init__(self, watch: Watch[WatchResponse], seconds: float | None) -> None:
         self._watch = watch
@@ -105,7 +111,7 @@ class WatchTimeout:
 
     @property
     def has_expired(self) -> bool:
-        """Whether it has done so."""
+        """Whether the timeout expired and cancelled the watch."""
         return self._expired.is_set()
 
     def _end(self) -> None:
