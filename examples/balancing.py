@@ -1,6 +1,6 @@
-"""Load balancing: requests go to the servers that are there, more of them to the strong one.
+"""Load balancing: requests are spread over the registered servers in proportion to their weights.
 
-python examples/balancing.py [HOST:PORT,...]
+Usage: python examples/balancing.py [HOST:PORT,...]
 """
 
 import sys
@@ -18,7 +18,7 @@ def main(endpoints: str = "localhost:2379") -> None:
         with weak, strong, registry.balancer("api", "weighted") as balancer:
             requests: Counter[str] = Counter()
             for _ in range(15):
-                with balancer.using() as service:  # a request to service.address belongs here
+                with balancer.using() as service:  # Send your request to service.address here.
                     requests[service.address] += 1
                     time.sleep(0.1)
         print("balancing:", *[f"{count} to {server}" for server, count in sorted(requests.items())])

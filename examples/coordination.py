@@ -1,6 +1,6 @@
-"""Notification and coordination: workers wait for a start signal, then follow a setting.
+"""Coordination: workers wait at a barrier, then follow a setting through a local cache.
 
-python examples/coordination.py [HOST:PORT,...]
+Usage: python examples/coordination.py [HOST:PORT,...]
 """
 
 import sys
@@ -11,7 +11,7 @@ import petcd
 
 
 def worker(endpoints: str) -> str:
-    """Waits at the barrier, then works until it is told to stop."""
+    """Wait for the barrier to be released, then run until the mode is "stop"."""
     with petcd.Client(endpoints, timeout=20) as client:
         client.barrier("start").wait()
         with client.cache(prefix="settings/") as settings:
@@ -21,7 +21,7 @@ def worker(endpoints: str) -> str:
 
 
 def write(client: petcd.Client[str], key: str, value: str) -> None:
-    """Also when the answer is lost: writing a setting twice does no harm."""
+    """Write a setting. The write is idempotent, so it is safe to retry if the response is lost."""
     while True:
         try:
             client[key] = value

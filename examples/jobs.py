@@ -1,6 +1,6 @@
-"""Distributed queue: two workers share the jobs, each of which is done once.
+"""Distributed queue: two workers share the jobs, and each job is acknowledged once.
 
-python examples/jobs.py [HOST:PORT,...]
+Usage: python examples/jobs.py [HOST:PORT,...]
 """
 
 import sys
@@ -11,11 +11,11 @@ import petcd
 
 
 def worker(endpoints: str) -> list[str]:
-    """Does jobs until there are none for a second."""
+    """Process jobs until the queue has been empty for a second."""
     done = []
     with petcd.Client(endpoints, timeout=20) as client, client.queue("jobs") as queue:
         while job := queue.pull(timeout=1):
-            time.sleep(0.1)  # the work
+            time.sleep(0.1)  # Process the job here.
             if job.done():
                 done.append(job.value)
     return done

@@ -1,6 +1,6 @@
-"""Cluster monitoring and leader election: one of two programs watches over the members.
+"""Leader election: of two candidates, only the elected leader monitors the cluster's members.
 
-python examples/leader.py [HOST:PORT,...]
+Usage: python examples/leader.py [HOST:PORT,...]
 """
 
 import sys
@@ -11,7 +11,7 @@ import petcd
 
 
 def members_up(client: petcd.Client[str]) -> int:
-    """How many members answer."""
+    """Count the members that respond to a status request."""
     count = 0
     for endpoint in client.endpoints:
         try:
@@ -23,7 +23,7 @@ def members_up(client: petcd.Client[str]) -> int:
 
 
 def monitor(endpoints: str, name: str) -> str:
-    """Waits until it leads, looks at the cluster for a while, and lets the next one lead."""
+    """Wait to be elected, monitor the cluster for a while, then resign."""
     with petcd.Client(endpoints, timeout=20) as client, client.election("monitor") as election:
         election.campaign(name)
         for _ in range(8):

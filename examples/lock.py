@@ -1,6 +1,6 @@
-"""Distributed lock: two programs change an account, and no change is lost.
+"""Distributed lock: two clients update one account without losing an update.
 
-python examples/lock.py [HOST:PORT,...]
+Usage: python examples/lock.py [HOST:PORT,...]
 """
 
 import sys
@@ -11,7 +11,7 @@ import petcd
 
 
 def deposits(endpoints: str, count: int) -> None:
-    """Reads the account, thinks, and writes it, with nobody in between."""
+    """Increment the balance `count` times, holding the lock for each read-modify-write."""
     with petcd.Client(endpoints, timeout=20) as client:
         for _ in range(count):
             with client.lock("account") as lock:
@@ -23,7 +23,7 @@ def deposits(endpoints: str, count: int) -> None:
                     try:
                         assert client.transaction([lock.guard], write).succeeded
                         break
-                    except petcd.errors.OutcomeUnknown:  # the same total again does no harm
+                    except petcd.errors.OutcomeUnknown:  # The write is idempotent, so retry it.
                         continue
 
 

@@ -1,6 +1,6 @@
-"""Publish and subscribe: two subscribers get every price, in the same order.
+"""Publish/subscribe: two subscribers receive every price, in the same order.
 
-python examples/messages.py [HOST:PORT,...]
+Usage: python examples/messages.py [HOST:PORT,...]
 """
 
 import sys
@@ -13,7 +13,7 @@ PRICES = [str(price) for price in range(100, 115)]
 
 
 def subscriber(endpoints: str, position: int) -> list[str]:
-    """All prices behind a position."""
+    """Collect the prices published after `position`, up to the last price."""
     seen: list[str] = []
     with petcd.Client(endpoints, timeout=20) as client:
         for message in client.topic("prices").subscribe(after=position):

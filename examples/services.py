@@ -1,6 +1,6 @@
-"""Service registration and discovery: three servers come, one goes, and a program sees it.
+"""Service discovery: three servers register, one deregisters, and a client sees the change.
 
-python examples/services.py [HOST:PORT,...]
+Usage: python examples/services.py [HOST:PORT,...]
 """
 
 import sys

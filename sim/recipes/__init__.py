@@ -1,16 +1,16 @@
-"""Recipes in simulated worlds: leaders are killed, clients are paused, and no promise is broken.
+"""Simulates the client recipes while leaders are killed and clients are paused.
 
-    ./dev exec python -m sim.recipes [FIRST SEED] [WORLDS] [SECONDS OF FAULTS]
+    ./dev exec python -m sim.recipes [FIRST SEED] [RUNS] [SECONDS OF FAULTS]
 
-| module | law |
+| Module | Invariant |
 | --- | --- |
-| `turns` | who writes under the guard of a lock or of a semaphore has the turn at that revision |
-| `elections` | so do leaders; observers see them in order, and the last one |
-| `jobs` | each job is done, and given to nobody afterwards |
-| `counting` | the sum is what was acknowledged, and perhaps what was not |
-| `topics` | subscribers get all that was acknowledged, once and in one order; a group does it |
-| `services` | the dead are gone from every balancer within their time to live and a second |
+| `locks` | A guarded write succeeds only if the writer holds the lock at that revision. |
+| `elections` | Only the leader's guarded writes succeed. Observers see leaders in order. |
+| `jobs` | Every job is completed, and is never delivered again afterwards. |
+| `counting` | The total counts every acknowledged add, plus at most those of unknown outcome. |
+| `topics` | Subscribers get each acknowledged message once, in one order. A group handles all. |
+| `services` | A dead instance leaves every balancer within its TTL plus one second. |
 
-Worlds with an even seed have elections, topics and services, the others the rest. `play` has the
-order of events, `world` what all share.
+Runs with an even seed test elections, topics and services. Runs with an odd seed test the rest.
+`play` defines the phases of a run, and `world` holds the shared state.
 """

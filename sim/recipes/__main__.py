@@ -1,4 +1,4 @@
-"""Worlds one after the other."""
+"""Runs recipe simulations for consecutive seeds."""
 
 import sys
 
@@ -6,7 +6,7 @@ from sim.recipes.play import played
 
 
 def main(first: str = "1", count: str = "10", duration_s: str = "60") -> None:
-    """See the package."""
+    """Run `count` seeds starting at `first`, each with `duration_s` simulated seconds of faults."""
     for seed in range(int(first), int(first) + int(count)):
         seen = played(seed, float(duration_s))
         print(f"seed {seed}:", ", ".join(f"{number} {what}" for what, number in seen.items()))

@@ -1,4 +1,4 @@
-"""A number that everybody counts up, one by one."""
+"""The counter scenario: every client repeatedly increments one counter."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from sim.world import LIVENESS_S, Failed
 
 
 class Counting:
-    """See the module."""
+    """Tracks acknowledged and unknown increments, and checks the final total against them."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
@@ -34,7 +34,8 @@ class Counting:
         self._counting -= 1
 
     def end(self) -> None:
-        """The sum is right."""
+        """Check that the total lies between the acknowledged count and that count plus the
+        unknowns."""
         world = self._world
         world.until(LIVENESS_S, "somebody counts on", lambda: not self._counting)
         found: list[int] = []
@@ -49,5 +50,5 @@ class Counting:
             raise Failed(f"the sum is {found[0]}, not {known}")
 
     def seen(self) -> dict[str, int]:
-        """See `Scene`."""
+        """Return the number of acknowledged increments."""
         return {"counted": self._added}

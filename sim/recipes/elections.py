@@ -1,4 +1,4 @@
-"""Candidates that lead in turn, and observers who want to know who leads."""
+"""The election scenario: candidates take over from each other while observers follow the leader."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ LAST = "the last"
 
 
 class Elections:
-    """Everybody stands, and everybody observes."""
+    """Every client both campaigns and observes."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
         self._checker = LockChecker(world, "elections")
         self._leaders: dict[str, list[str]] = {}
-        """What each observer has seen."""
+        """The leader values that each observer has seen."""
         for number, player in enumerate(world.players):
             player.io.spawn(partial(self._campaign, player, number))
             player.io.spawn(partial(self._observe, player, f"player {number}"))
@@ -47,7 +47,7 @@ class Elections:
             seen.append(leader.value)
 
     def end(self) -> None:
-        """One more leader, whom all must see."""
+        """Elect a final leader, and check that every observer sees it."""
         observer = self._world.observer
         observer.io.spawn(partial(self._lead_at_last, observer))
         everybody = self._leaders.values()
@@ -60,6 +60,6 @@ class Elections:
         await client.election(NAME).campaign(LAST)
 
     def seen(self) -> dict[str, int]:
-        """See `Scene`."""
+        """Return the numbers of guarded writes and of observed leaders."""
         leaders = len(self._leaders["observer"])
         return {"writes of leaders": self._checker.writes, "leaders observed": leaders}

@@ -1,4 +1,4 @@
-"""A queue, those who push jobs, and workers."""
+"""The queue scenario: clients push jobs and process them."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from sim.world import LIVENESS_S, Failed
 
 JOBS = 60
 ATTEMPTS = 1000
-"""Nobody knows how often a job is lost with its worker."""
+"""High enough that no job is dead-lettered, however often its worker is paused."""
 
 
 class Work:
-    """What becomes of the jobs of a queue."""
+    """Processes a queue's jobs, and checks that none is delivered after it was acknowledged."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self.done: dict[str, int] = {}
-        """Jobs that were ended, and a revision that the store had by then."""
+        """For each acknowledged job, a revision that the store had reached by then."""
         self._world = world
 
     async def do(self, client: SimClient, queue: Queue[str]) -> None:
-        """One job after the other."""
+        """Process jobs until the client is closed."""
         async for job in queue:
             if job.token > self.done.get(job.value, job.token):
                 raise Failed(f"{job.value} was given out after it was done")
@@ -40,7 +40,7 @@ class Work:
 
 
 class Jobs:
-    """Everybody pushes and works."""
+    """Every client both pushes and processes jobs."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
@@ -52,7 +52,7 @@ class Jobs:
             player.io.spawn(partial(self._work.do, player, queue))
 
     async def _push(self, client: SimClient, number: int) -> None:
-        """Those of unknown outcome may be there or not."""
+        """Push this client's share of the jobs. Record only the pushes that were acknowledged."""
         queue = client.queue("jobs", ttl=TTL_S)
         for job in range(number, JOBS, PLAYERS):
             await client.io.sleep(self._world.options.duration_s / JOBS)
@@ -63,10 +63,10 @@ class Jobs:
                 continue
 
     def end(self) -> None:
-        """All are done."""
+        """Check that every acknowledged push is eventually processed."""
         done = self._work.done.keys()
         self._world.until(3 * LIVENESS_S, "jobs are left", lambda: self._pushed <= done)
 
     def seen(self) -> dict[str, int]:
-        """See `Scene`."""
+        """Return the number of completed jobs."""
         return {"jobs": len(self._work.done)}

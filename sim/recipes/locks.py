@@ -1,7 +1,7 @@
-"""Locks, semaphores, read and write locks: who has the turn writes under its guard.
+"""The lock scenario: holders of mutexes, semaphores and read-write locks make guarded writes.
 
-The observer sees each place in a line come and go, and each write, in the order of revisions. So it
-knows at each write who had the turn, whatever the holders believe.
+The observer watches every waiter key and every write in revision order. It therefore knows who
+really held the lock at each write, regardless of what the holders believed.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ SEATS = 2
 
 
 class LockQueue(NamedTuple):
-    """Holders have places below `name`; fewer than `seats` below `before` are older."""
+    """A holder has a key under `name`, and fewer than `seats` older keys exist under `before`."""
 
     name: str
     before: str
@@ -29,7 +29,7 @@ class LockQueue(NamedTuple):
 
 
 class LockChecker:
-    """Judges the lines below `name`."""
+    """Checks every guarded write against the waiter keys under `name`."""
 
     def __init__(self, world: RecipeWorld, name: str) -> None:
         self.writes = 0
@@ -39,7 +39,7 @@ class LockChecker:
         world.observer.io.spawn(self._observe)
 
     async def write(self, client: SimClient, holder: Holder, queue: LockQueue) -> None:
-        """Write until the turn is over."""
+        """Make up to `WRITES` guarded writes, stopping when the guard fails."""
         record = " ".join(map(str, (holder.token, *queue)))
         for _ in range(WRITES):
             try:
@@ -72,7 +72,7 @@ class LockChecker:
 
 
 class Locks:
-    """Everybody takes all kinds of locks."""
+    """Every client uses every kind of lock."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
@@ -104,8 +104,8 @@ class Locks:
                     await self._checker.write(client, lock, queue)
 
     def end(self) -> None:
-        """Everything was judged when it was seen."""
+        """Do nothing: each write was checked when it was observed."""
 
     def seen(self) -> dict[str, int]:
-        """See `Scene`."""
+        """Return the number of guarded writes."""
         return {"writes under locks": self._checker.writes}

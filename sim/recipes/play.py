@@ -1,4 +1,4 @@
-"""Some scenes in one world: they play during the faults, and are judged when all is healed."""
+"""Runs several scenarios under faults, then heals the cluster and runs their final checks."""
 
 from __future__ import annotations
 
@@ -19,12 +19,11 @@ from sim.world import CALM_S, LIVENESS_S, Failed
 KINDS = "kill,pause,split,leader-isolated,links-cut"
 Play = tuple[Callable[[RecipeWorld], Scenario], ...]
 PLAYS: tuple[Play, Play] = ((Elections, Topics, Services), (Locks, Jobs, Counting))
-"""For even seeds and for odd ones: all at once would be slow."""
+"""The scenarios for even and for odd seeds. Running all of them at once would be slow."""
 
 
 def played(seed: int, duration_s: float) -> dict[str, int]:
-    """What was seen in a world that kept its promises. Raises Failed, with the command that repeats
-    it."""
+    """Run one seed and return its statistics. Raises Failed with the command that reproduces it."""
     world = RecipeWorld(Options(seed=seed, duration_s=duration_s, kinds=KINDS))
     try:
         return _play(world, PLAYS[seed % len(PLAYS)])

@@ -1,7 +1,7 @@
-"""Services that register, and balancers that know them.
+"""The registry scenario: service instances register, and balancers track them.
 
-During the faults a balancer may be cut off, and goes on with what it knows. So what it must know is
-judged when all is healed: services die then, one after the other, and come back.
+During the faults, a partitioned balancer may legitimately be stale. The check therefore runs after
+healing: each instance in turn is paused until its lease expires, and is then resumed.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ GONE_S = TTL_S + 1
 
 
 class Services:
-    """Every player is a service and has a balancer."""
+    """Every client registers an instance and runs a balancer."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
@@ -37,7 +37,7 @@ class Services:
                 async with client.registry().register("web", address, ttl=TTL_S):
                     while not self._is_over:
                         await client.io.sleep(1)
-            except e.ClientError:  # there was no leader when it began
+            except e.ClientError:  # The cluster had no leader during the initial registration.
                 continue
 
     async def _balance(self, client: SimClient) -> None:
@@ -47,7 +47,7 @@ class Services:
                 await client.io.sleep(1)
 
     def end(self) -> None:
-        """See the module."""
+        """Check that all balancers drop each paused instance in time, and find it on resume."""
         until, everybody = self._world.until, set(self._addresses)
         until(LIVENESS_S, "not all services are known", lambda: self._all_know(everybody))
         for player, address in zip(self._world.players, self._addresses, strict=True):
@@ -61,12 +61,12 @@ class Services:
         self._is_over = True
 
     def _all_know(self, addresses: set[str], dead: SimClient | None = None) -> bool:
-        """Whether the balancers of all who live have exactly these."""
+        """Return whether every balancer, except that of `dead`, has exactly these addresses."""
         balancers = [each for client, each in self._balancers.items() if client is not dead]
         return len(balancers) >= len(self._addresses) and all(
             {service.address for service in each.services} == addresses for each in balancers
         )
 
     def seen(self) -> dict[str, int]:
-        """See `Scene`."""
+        """Return the number of instances that were paused until they expired."""
         return {"services died": self._deaths}

@@ -1,4 +1,4 @@
-"""Messages for subscribers, who all see one order, and for a group, whose members share them."""
+"""The topic scenario: subscribers must see one order, and a consumer group shares the messages."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from sim.recipes.world import TTL_S, RecipeWorld
 from sim.world import LIVENESS_S, Failed
 
 LEAVES = 0.1
-"""How often a subscriber ends behind a message, and goes on from there."""
+"""The probability that a subscriber stops after a message and resubscribes from its position."""
 Heard = list[tuple[int, str]]
 
 
 class Topics:
-    """Everybody publishes, subscribes and is a member of the group."""
+    """Every client publishes, subscribes and is a member of the consumer group."""
 
     def __init__(self, world: RecipeWorld) -> None:
         self._world = world
         self._work = Work(world)
         self._published: dict[int, str] = {}
-        """By position, those that were acknowledged."""
+        """The acknowledged messages, by position."""
         self._publishing = len(world.players)
         self._heard: list[Heard] = [[] for _ in world.players]
         for number, player in enumerate(world.players):
@@ -65,7 +65,7 @@ class Topics:
                         break
 
     def end(self) -> None:
-        """All have heard everything, and the group has done it."""
+        """Check that all subscribers received every message, and the group processed all."""
         until, published = self._world.until, self._published
         until(LIVENESS_S, "somebody publishes on", lambda: not self._publishing)
         until(LIVENESS_S, "subscribers have not heard the same", self._have_heard_all)
@@ -77,5 +77,5 @@ class Topics:
         return self._published.items() <= set(first) and all(x == first for x in self._heard)
 
     def seen(self) -> dict[str, int]:
-        """See `Scene`."""
+        """Return the numbers of messages received and processed."""
         return {"messages": len(self._heard[0]), "messages done": len(self._work.done)}

@@ -1,4 +1,4 @@
-"""A cluster whose only clients are programs with recipes, which are paused now and then."""
+"""A simulated cluster whose clients run recipes and are paused at random."""
 
 from __future__ import annotations
 
@@ -16,39 +16,39 @@ PAUSES_S = (1.0, 5.0)
 
 
 class Scenario(Protocol):
-    """What some programs do with a recipe, from its making on."""
+    """A workload and its checks for one recipe. The workload starts on construction."""
 
     def end(self) -> None:
-        """Everything is healed: wait for what must happen now. Raises Failed."""
+        """Run the final checks, after all faults are healed. Raises Failed."""
 
     def seen(self) -> dict[str, int]:
-        """How much of what happened."""
+        """Return statistics that show how much the workload did."""
 
 
 class RecipeWorld(World):
-    """See the module. `players` are paused, the `observer` is not."""
+    """The simulation state. The `players` are paused at random; the `observer` never is."""
 
     def __init__(self, options: Options) -> None:
         super().__init__(options._replace(members=3, features="none", clients=0, watchers=0))
         self.chance = Random(f"recipes {options.seed}")
         self.is_over = False
-        """Whether the faults have ended; then nobody begins anything new."""
+        """Whether the fault phase has ended. Clients start no new work afterwards."""
         self.is_closing = False
-        """Whether clients are closed, perhaps in the middle of a call."""
+        """Whether the clients are being closed, possibly in the middle of a request."""
         self.players = [SimClient(self, f"player {number}") for number in range(PLAYERS)]
         self.observer = SimClient(self, "observer")
 
     def until(self, duration_s: float, failure_message: str, done: Callable[[], bool]) -> None:
-        """Let time pass until something is so. Raises Failed."""
+        """Run the simulation until `done()` is true. Raises Failed after `duration_s`."""
         self._until(self.schedule.now_s + duration_s, failure_message, done)
 
     def pause_players(self) -> None:
-        """One after the other, until the end."""
+        """Pause a random client, and repeat until the fault phase ends."""
         if not self.is_over:
             self.chance.choice(self.players).io.process.pause(self.chance.choice(PAUSES_S))
             self.clients_process.call_later(self.chance.uniform(1, 3), self.pause_players)
 
     def revision(self) -> int:
-        """One that the store has reached by now."""
+        """Return the highest revision of any running member, or a huge number if none runs."""
         members = [slot.engine.member for slot in self.slots if slot.engine is not None]
         return max([member.store.revision for member in members], default=1 << 62)
