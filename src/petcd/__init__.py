@@ -1,20 +1,21 @@
-"""petcd: etcd for the Python world.
+"""petcd: an etcd server and client written in Python.
 
-```
-import petcd
+Example:
+    ```python
+    import petcd
 
-with petcd.Client("localhost:2379") as client:
-    client["greeting"] = "hello"
-```
+    with petcd.Client("localhost:2379") as client:
+        client["greeting"] = "hello"
+    ```
 
-What this module exports, `petcd.errors` and `petcd.results` are the public Python interface, and
-stay. Everything else below may change with every version. Each name is loaded when it is first
-used, so that this import costs next to nothing.
+The names that this module exports, `petcd.errors` and `petcd.results` are the stable public API,
+along with the python-etcd3 drop-in `petcd.compat.etcd3` and the pytest fixtures. Other modules may
+change in any release. Each name is imported on first use, so `import petcd` is fast.
 """
 
 from petcd.version import PETCD_VERSION as __version__
 
-TYPE_CHECKING = False  # as in `typing`, which takes long to import
+TYPE_CHECKING = False  # Replaces `typing.TYPE_CHECKING`, because `typing` is slow to import.
 if TYPE_CHECKING:
     from petcd import errors, results
     from petcd.client.aio.client import AsyncClient

@@ -1,24 +1,23 @@
-"""What calls of `petcd.Client` and `petcd.AsyncClient` raise.
+"""The exceptions that `petcd.Client` and `petcd.AsyncClient` raise.
 
-All of it is a `ClientError`, whose text says in one line what was tried, where, and what went
-wrong. `code` is the gRPC code, `message` the text of the member or the connection, `call` and
-`endpoint` what was tried and where.
+Every request error is a `ClientError`. Its one-line message names the operation, the endpoint and
+the cause.
 
-| error | meaning | what helps |
+| Exception | Meaning | What to do |
 | --- | --- | --- |
-| `DeadlineExceeded` | no answer in time, and nothing was changed | a longer `timeout`, a server |
-| `OutcomeUnknown` | a write was sent, nobody knows whether it happened | read, then decide |
-| `Unavailable` | no leader, or the member is stopping | wait and try again |
-| `Compacted` | the history that was asked for is gone | read the present |
-| `OutOfRange` | a revision to come | |
-| `InvalidArgument` | it cannot be done, whatever the state | |
-| `NotFound`, `AlreadyExists`, `FailedPrecondition` | it cannot be done now | |
-| `PermissionDenied`, `Unauthenticated` | the user may not do it, or is nobody | |
-| `ResourceExhausted` | no space, too many calls, too long an answer | |
-| `BadValue` | the value does not suit the client's codec | `.raw_value` |
-| `ClientClosed` | the client was closed | a new one |
+| `DeadlineExceeded` | Timed out; nothing changed. | Check the server, or raise `timeout`. |
+| `OutcomeUnknown` | A write may have been applied. | Read before you retry. |
+| `Unavailable` | No leader, or the member is stopping. | Wait and retry. |
+| `Compacted` | The revision has been compacted. | Read the latest revision. |
+| `OutOfRange` | The revision is in the future. | Use an existing revision. |
+| `InvalidArgument` | The request is invalid. | Fix the request. |
+| `NotFound`, `AlreadyExists`, `FailedPrecondition` | The cluster's state forbids it. | |
+| `PermissionDenied`, `Unauthenticated` | No permission, or no valid login. | Check the user. |
+| `ResourceExhausted` | A quota, rate or size limit was hit. | Free space, or send less. |
+| `BadValue` | The codec cannot decode the value. | Use `.raw_value`. |
+| `ClientClosed` | The client was closed. | Create a new client. |
 
-`ServerError` is what `petcd.Server` raises when it cannot start, or do what a test wants.
+`petcd.Server` raises `ServerError` if it cannot start or cannot perform an operation.
 """
 
 from petcd.client.errors import (

@@ -1,4 +1,4 @@
-"""Types of what calls of `petcd.Client` and `petcd.AsyncClient` return, for annotations."""
+"""The result types of `petcd.Client` and `petcd.AsyncClient`, for use in type annotations."""
 
 from petcd.client.reports import Alarm, KeysHash, LeaseStatus, Member, Permission, Status
 from petcd.client.results import (

@@ -1,15 +1,16 @@
-"""A client of etcd and petcd: connections, fail-over, watches, leases; over our own HTTP/2.
+"""The client for etcd and petcd: connections, failover, watches and leases, over petcd's HTTP/2.
 
 ```
-  renewal_session             when a lease is renewed, and when it is lost
-  watch_session               what a watch sends and what the answers mean: no socket, no clock
-  aio/                        what waits, for asyncio: channel, credentials, connections
-  blocking/                   the same for threads, made from aio/ word by word
-  dialing                     sockets for the blocking client: the first endpoint that answers
-  v2/                         the client of API 2
+  requests/          builds requests and decodes responses (no I/O)
+  renewal_session    decides when a lease is renewed and when it is lost (no I/O)
+  watch_session      the state machine of a watch stream (no I/O)
+  aio/               the asyncio client: channel, credentials, connections, recipes
+  blocking/          the blocking client, generated from aio/
+  dialing            opens sockets for the blocking client; the first endpoint to respond wins
+  v2/                the client for the v2 API
 ```
 
-Nothing is imported here, so that a command-line tool loads only what it uses.  Requests and
-answers are encoded messages (`petcd.wire`); this room does not look into them except where a
-stream has a state (watch, lease).
+This file imports nothing, so that a command-line tool loads only the modules it uses. The channel
+handles requests and responses as encoded messages (`petcd.wire`), and decodes them only for
+stateful streams (watches and lease keepalives) and for logins.
 """

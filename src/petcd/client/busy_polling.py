@@ -1,15 +1,17 @@
-"""Staying awake for the answer of a member on the same machine.
+"""Busy-polls for the response of a member on the same host.
 
-A thread that waits in `recv` lets its processor halt, and on a virtual machine waking it takes
-longer than a member needs for a call. So the client looks at its socket for up to `LOOK_S` first.
-That spends processor time, and is done only while it pays:
+A thread that blocks in `recv` lets its CPU go idle. On a virtual machine, waking that CPU takes
+longer than a member needs to handle a request. The client therefore polls its socket for up to
+`POLL_S` before blocking. Polling costs CPU time, so the client polls only while all of these hold:
 
-* the member is on this machine, and the program has no other thread that would want the GIL;
-* nearly all answers come in that time. Those that do not (a slow disk, no free processor for the
-  member) use up `CREDIT`; then the client sleeps as usual, for twice as many calls each time;
-* the connection has made `REST_MIN` calls: a command that makes a few never looks.
+* The member is on this host, and the process has no other thread that could need the GIL.
+* Nearly all responses arrive within `POLL_S`. Late responses (a slow disk, or no free CPU for the
+  member) use up credit. When the credit runs out, the client skips polling for a number of requests
+  that doubles each time.
+* The connection has made `SKIP_MIN` requests, so a short-lived command never polls.
 
-`PETCD_CLIENT_POLL=0` in the environment turns it off. The member's half is `server.busy_polling`.
+`PETCD_CLIENT_POLL=0` in the environment disables polling. The server's counterpart is
+`server.busy_polling`.
 """
 
 from __future__ import annotations
@@ -25,15 +27,15 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 0.0003
 CREDIT: Final = 24
-"""Each answer in time earns one, up to so many."""
+"""Maximum credit. Each response that arrives while polling earns 1."""
 MISS: Final = 8
-"""What an answer costs that was looked for in vain."""
+"""The credit lost when a response does not arrive while polling."""
 SKIP_MIN: Final = 16
 SKIP_MAX: Final = 1024
 
 
 class QuickAnswers:
-    """Those of one connection. `look(0)` tells without waiting whether bytes are there."""
+    """The polling state of one connection. `poll(0)` checks for data without blocking."""
 
     def __init__(self, poll: Callable[[int], object], clock: Callable[[], float]) -> None:
         self._poll = poll
@@ -42,7 +44,8 @@ class QuickAnswers:
         self._skip = self._skip_left = SKIP_MIN
 
     def wait(self) -> None:
-        """A request has left: return when its answer is there, or is to be slept for."""
+        """Call after sending a request. Return when the response is ready or the caller should
+        block."""
         if self._skip_left:
             self._skip_left -= 1
             return
@@ -66,14 +69,14 @@ class QuickAnswers:
 
 
 def may_look(sock: socket.socket) -> bool:
-    """Whether the other end is on this machine, and nobody has forbidden it."""
+    """Return whether the peer is on this host and polling is not disabled."""
     if os.environ.get("PETCD_CLIENT_POLL") == "0":
         return False
     try:
         peer = sock.getpeername()
     except OSError:
         return False
-    if not isinstance(peer, tuple):  # a socket file
+    if not isinstance(peer, tuple):  # A Unix domain socket.
         return True
     host: str = peer[0]
     return host.startswith("127.") or host == sock.getsockname()[0]

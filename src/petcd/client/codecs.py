@@ -1,13 +1,10 @@
-"""How values of a program become the bytes that a cluster keeps, and back.
+"""Codecs, which convert application values to and from the bytes that the cluster stores.
 
-| codec | gives | takes |
+| Codec | Decodes to | Encodes |
 | --- | --- | --- |
-| `TEXT` | `str`; what is not UTF-8 survives as surrogates | `str`, `bytes` |
+| `TEXT` | `str`; invalid UTF-8 is preserved as surrogate escapes | `str`, `bytes` |
 | `BYTES` | `bytes` | `bytes`, `str` |
-| `JSON` | what `json.loads` makes of it | whatever `json.dumps` takes |
-
-Any other object with the two methods of `Codec` serves as well. Equal values should give equal
-bytes: conditions of transactions compare these.
+| `JSON` | the result of `json.loads` | anything that `json.dumps` accepts |
 """
 
 from __future__ import annotations
@@ -18,17 +15,42 @@ V = TypeVar("V", covariant=True)
 
 
 class Codec(Protocol[V]):
-    """Turns values into bytes and back."""
+    """The interface of a value codec. Any object with these two methods can be used.
+
+    Equal values should encode to equal bytes, because transaction conditions compare the bytes.
+    """
 
     def encode(self, value: Any) -> bytes:
-        """The bytes to keep. Raises TypeError or ValueError for what cannot be kept."""
+        """Convert a value to bytes.
+
+        Args:
+            value: The value to store.
+
+        Returns:
+            The bytes to send to the server.
+
+        Raises:
+            TypeError: The value's type is not supported.
+            ValueError: The value cannot be encoded.
+        """
 
     def decode(self, data: bytes) -> V:
-        """The value again. Raises ValueError when the bytes hold none."""
+        """Convert stored bytes back to a value.
+
+        Args:
+            data: The bytes that the server returned.
+
+        Returns:
+            The decoded value.
+
+        Raises:
+            ValueError: The bytes are not a valid encoding. The client reports this as `BadValue`.
+        """
 
 
 def to_bytes(text: str | bytes) -> bytes:
-    """UTF-8; surrogates of `to_text` become the bytes that they stand for. Raises TypeError."""
+    """Encode text as UTF-8, restoring bytes that `to_text` escaped. Raises TypeError for other
+    types."""
     if type(text) is str:
         return text.encode("utf-8", "surrogateescape")
     if isinstance(text, bytes | bytearray | memoryview):
@@ -39,23 +61,23 @@ def to_bytes(text: str | bytes) -> bytes:
 
 
 def to_text(data: bytes) -> str:
-    """Any bytes as a str that `to_bytes` turns back."""
+    """Decode UTF-8 losslessly: invalid bytes become surrogates, which `to_bytes` restores."""
     return data.decode("utf-8", "surrogateescape")
 
 
 class Text:
-    """See the module."""
+    """The codec for UTF-8 text."""
 
     __slots__ = ()
 
     def encode(self, value: str | bytes) -> bytes:
-        """UTF-8."""
+        """Encode a `str` as UTF-8. Bytes pass through unchanged."""
         if type(value) is str:
             return value.encode("utf-8", "surrogateescape")
         return to_bytes(value)
 
     def decode(self, data: bytes) -> str:
-        """Never fails."""
+        """Decode UTF-8. Invalid bytes become surrogate escapes, so decoding never fails."""
         return data.decode("utf-8", "surrogateescape")
 
     def __repr__(self) -> str:
@@ -63,16 +85,16 @@ class Text:
 
 
 class Bytes:
-    """See the module."""
+    """The codec for raw bytes."""
 
     __slots__ = ()
 
     def encode(self, value: str | bytes) -> bytes:
-        """Bytes as they are."""
+        """Return bytes unchanged, and encode a `str` as UTF-8."""
         return to_bytes(value)
 
     def decode(self, data: bytes) -> bytes:
-        """The same bytes."""
+        """Return the bytes unchanged."""
         return data
 
     def __repr__(self) -> str:
@@ -80,13 +102,13 @@ class Bytes:
 
 
 class Json:
-    """See the module. Members of objects are written in order of their names."""
+    """The codec for JSON. Object keys are sorted, so that equal values encode to equal bytes."""
 
     __slots__ = ()
 
     def encode(self, value: Any) -> bytes:
-        """Compact JSON in UTF-8."""
-        import json  # slow to import, and most programs keep text
+        """Encode a value as compact JSON in UTF-8."""
+        import json  # Imported lazily: it is slow to import, and most applications store text.
 
         text = json.dumps(
             value, ensure_ascii=False, allow_nan=False, separators=(",", ":"), sort_keys=True
@@ -94,7 +116,7 @@ class Json:
         return text.encode("utf-8", "surrogatepass")
 
     def decode(self, data: bytes) -> Any:
-        """Raises ValueError when it is not JSON."""
+        """Parse JSON. Raises ValueError if the bytes are not valid JSON."""
         import json
 
         try:
@@ -107,8 +129,8 @@ class Json:
 
 
 TEXT = Text()
-"""Values are `str`."""
+"""The default codec. Values are `str`, stored as UTF-8; invalid bytes become surrogate escapes."""
 BYTES = Bytes()
-"""Values are `bytes`."""
+"""The codec for binary data. Values are `bytes`; a `str` is stored as UTF-8."""
 JSON = Json()
-"""Values are what JSON can hold: dicts, lists, texts, numbers, True, False and None."""
+"""The codec for JSON. Values are dicts, lists, strings, numbers, booleans or `None`."""

@@ -1,21 +1,21 @@
-"""Endpoints as etcd's users write them.
+"""Parses endpoints in the forms that etcd accepts.
 
-| text | network | address |
+| Text | Network | Address |
 | --- | --- | --- |
-| `127.0.0.1:2379`, `localhost:2379`, `[::1]:2379` | tcp | as it is |
-| `http://h:p`, `https://h:p/...` | tcp (TLS) | `h:p` |
-| `unix:/path`, `unix:///path`, `unixs://path` | unix (TLS) | the path |
+| `127.0.0.1:2379`, `localhost:2379`, `[::1]:2379` | tcp | unchanged |
+| `http://h:p`, `https://h:p/...` | tcp (TLS for https) | `h:p` |
+| `unix:/path`, `unix:///path`, `unixs://path` | unix (TLS for unixs) | the path |
 | any other scheme | tcp | the whole text, which then fails to dial |
 
-Faults of an address are found when it is dialled, for a client with one good endpoint among three
-works.  Source: etcd's endpoint translation and Go's `net` texts.
+An invalid address is reported only when it is dialed, so that a client still works if one of its
+endpoints is valid. Source: etcd's endpoint translation and the error messages of Go's `net`.
 """
 
 from __future__ import annotations
 
 
 class Endpoint:
-    """Where a member listens.  `address` is what is dialled, `authority` what HTTP/2 names."""
+    """A parsed endpoint. `address` is what to dial, and `authority` is the HTTP/2 `:authority`."""
 
     __slots__ = ("address", "authority", "network", "text", "tls")
 
@@ -31,11 +31,11 @@ class Endpoint:
 
 
 class AddressError(Exception):
-    """An address that cannot be dialled, with Go's text."""
+    """An address cannot be dialed. The message matches Go's."""
 
 
 def parse_endpoint(text: str) -> Endpoint:
-    """Never fails; see the table above."""
+    """Parse an endpoint. This never fails: an invalid address is reported when it is dialed."""
     text = text.strip()
     for prefix in ("unixs:", "unix:"):
         if text.startswith(prefix):
@@ -49,7 +49,7 @@ def parse_endpoint(text: str) -> Endpoint:
 
 
 def target_authority(text: str) -> str:
-    """What Go's log names the first endpoint: the text without its scheme."""
+    """Return the endpoint without its scheme, as the Go client prints it in log lines."""
     head, found, rest = text.partition("://")
     if found:
         return rest
@@ -60,7 +60,7 @@ def target_authority(text: str) -> str:
 
 
 def split_host_port(address: str) -> tuple[str, str]:
-    """Host without brackets and port.  Raises AddressError as Go's net.SplitHostPort does."""
+    """Return the unbracketed host and the port. Raises AddressError like net.SplitHostPort."""
     if not address:
         raise AddressError("missing address")
     host, colon, port = address.rpartition(":")

@@ -1,4 +1,4 @@
-"""What can go wrong with a call: one tree of exceptions, a class per gRPC code.
+"""The client's exception hierarchy, with one class per gRPC status code.
 
 ```
 ClientError
@@ -8,9 +8,10 @@ ClientError
   OutcomeUnknown  ClientClosed  BadValue
 ```
 
-`str(error)` is what a user sees.  Errors of a Python program name the call and where it was tried
-(`ClientError.during`).  For `etcdctl` texts of etcd itself ("etcdserver: ...") stand alone, since
-users and scripts know them; anything else is shown with its code, as Go clients show it.
+`str(error)` is the message that users see. In the Python API, it names the operation and the
+endpoint (`ClientError.during`). In `etcdctl`, etcd's own messages ("etcdserver: ...") appear
+unchanged, because users and scripts match them; other messages appear with their status code, as in
+the Go client.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 CONTEXT_DEADLINE = "context deadline exceeded"
 
-# Texts that the client acts on.
+# Server messages that the client recognizes.
 NO_LEADER = "etcdserver: no leader"
 LEASE_NOT_FOUND = "etcdserver: requested lease not found"
 COMPACTED = "etcdserver: mvcc: required revision has been compacted"
@@ -40,10 +41,25 @@ NOT_SUPPORTED_FOR_LEARNER = "etcdserver: rpc not supported for learner"
 
 
 class ClientError(Exception):
-    """A call that failed.  `code` is the gRPC code, `message` the server's or transport's text.
+    """The base class of all errors from client requests.
 
-    `unprocessed` tells that the server certainly did not act on the call.  `call` says what was
-    tried ("put 'a'") and `endpoint` where; both are empty in commands.
+    Attributes:
+        message (str): The error message from the server or the transport.
+        code (int): The gRPC status code.
+        unprocessed (bool): Whether the server certainly did not apply the request, so that a retry
+        is safe.
+        call (str): The operation that failed, such as `"put 'a'"`. Empty if unknown.
+        endpoint (str): The endpoint or endpoints that were tried. Empty if unknown.
+
+    Example:
+        ```python
+        try:
+            client.put("greeting", "hello")
+        except petcd.errors.OutcomeUnknown:
+            print("the write may have been applied")
+        except petcd.errors.ClientError as error:
+            print(error.call, "failed:", error.message)
+        ```
     """
 
     code = 2
@@ -58,17 +74,25 @@ class ClientError(Exception):
             self.code = code
 
     def describe(self) -> str:
-        """Code and text, as gRPC's status prints them."""
+        """Return the status in gRPC's format: `rpc error: code = ... desc = ...`."""
         return status_text(self.code, self.message)
 
     def during(self, call: str, endpoint: str = "") -> Self:
-        """The same error, which now tells what was tried, and where unless it knows that."""
+        """Record which operation failed, for use in the error's message.
+
+        Args:
+            call: A description of the operation.
+            endpoint: The endpoint that was tried. Ignored if the error already has an endpoint.
+
+        Returns:
+            This error.
+        """
         self.call = call
         self.endpoint = self.endpoint or endpoint
         return self
 
     def explain(self) -> str:
-        """The text for a program that knows the class already."""
+        """Return the cause of the error, without the operation, endpoint or status code."""
         return self.message
 
     def __str__(self) -> str:
@@ -79,17 +103,17 @@ class ClientError(Exception):
 
 
 class Cancelled(ClientError):
-    """The call was given up by its caller."""
+    """The request or watch was cancelled."""
 
     code = 1
 
 
 class Unknown(ClientError):
-    """Anything else, also answers that are not gRPC."""
+    """An error that fits no other class, including a response that is not valid gRPC."""
 
 
 class InvalidArgument(ClientError):
-    """The request makes no sense, whatever the state."""
+    """The request is invalid regardless of the cluster's state, so a retry will not help."""
 
     code = 3
 
@@ -98,7 +122,14 @@ class InvalidArgument(ClientError):
 
 
 class DeadlineExceeded(ClientError):
-    """Not answered in time.  `local` when it was our own deadline that passed."""
+    """The request timed out.
+
+    For a write, this error means that nothing was changed. A write that timed out after it was sent
+    raises `OutcomeUnknown` instead.
+
+    Attributes:
+        local (bool): Whether the client's own deadline expired, rather than one on the server.
+    """
 
     code = 4
 
@@ -107,7 +138,7 @@ class DeadlineExceeded(ClientError):
         self.local = local
 
     def explain(self) -> str:
-        """What came in the way, where that is known, without Go's words around it."""
+        """Return a timeout message that includes the last connection error, if there was one."""
         why = self.message.removesuffix(CONTEXT_DEADLINE).rpartition('desc = "')[2].rstrip('"')
         why = why.removeprefix("transport: ").removeprefix("Error while dialing ")
         return f"no answer in time: {why}" if why else "no answer in time"
@@ -117,73 +148,73 @@ class DeadlineExceeded(ClientError):
 
 
 class NotFound(ClientError):
-    """There is no such key, lease, member, ..."""
+    """The requested lease, member or other resource does not exist."""
 
     code = 5
 
 
 class AlreadyExists(ClientError):
-    """What was to be made is there already."""
+    """The resource to be created already exists."""
 
     code = 6
 
 
 class PermissionDenied(ClientError):
-    """The user may not do this."""
+    """The user does not have permission for this operation."""
 
     code = 7
 
 
 class ResourceExhausted(ClientError):
-    """Out of space, or too large."""
+    """A limit was exceeded, such as the storage quota, a message size or a queue's capacity."""
 
     code = 8
 
 
 class FailedPrecondition(ClientError):
-    """Not in this state of the cluster."""
+    """The cluster's current state does not allow this operation."""
 
     code = 9
 
 
 class Aborted(ClientError):
-    """Interrupted; may be tried again."""
+    """The operation was aborted and can be retried."""
 
     code = 10
 
 
 class OutOfRange(ClientError):
-    """A revision that is compacted or in the future."""
+    """The requested revision is in the future or has been compacted."""
 
     code = 11
 
 
 class Unimplemented(ClientError):
-    """The server does not know this call."""
+    """The server does not support this operation. A newer version might."""
 
     code = 12
 
 
 class Internal(ClientError):
-    """One side broke the protocol."""
+    """The client or the server violated the protocol, or had an internal error."""
 
     code = 13
 
 
 class Unavailable(ClientError):
-    """No connection, no leader, or the server is stopping; will often work again soon."""
+    """There is no connection or no leader, or the server is stopping. A retry often succeeds."""
 
     code = 14
 
 
 class DataLoss(ClientError):
-    """The server's data is damaged."""
+    """The server's data is corrupt."""
 
     code = 15
 
 
 class Unauthenticated(ClientError):
-    """The token is missing or no longer valid."""
+    """The auth token is missing or no longer valid."""
 
     code = 16
 
@@ -193,39 +224,43 @@ _BY_CODE = {cls.code: cls for cls in _CLASSES}
 
 
 class Compacted(OutOfRange):
-    """The history that was asked for is gone.  `revision` is the oldest that is left, 0 when the
-    server did not say."""
+    """The requested revision has been compacted.
+
+    Attributes:
+        revision (int): The oldest revision still available, or 0 if the server did not report it.
+    """
 
     revision = 0
 
 
 class OutcomeUnknown(ClientError):
-    """A write was sent, and no answer came: it may have happened or not, or may happen yet.
+    """A write was sent but not confirmed. It may have been applied, or may be applied later.
 
-    It is never repeated by itself.  `__cause__` says what went wrong.
+    The client never retries such a write. Retry it yourself only if it is idempotent, or read the
+    key first. `__cause__` holds the underlying error.
     """
 
     def explain(self) -> str:
-        """With the way out."""
+        """Return the cause of the error, followed by advice on retrying."""
         return f"{self.message}; the write may have happened: read before you repeat it"
 
 
 class ClientClosed(ClientError):
-    """`close()` was called on this client."""
+    """The client has been closed. Create a new client."""
 
     def __init__(self, message: str = "the client is closed; make a new one") -> None:
         super().__init__(message, unprocessed=True)
 
 
 class BadValue(ClientError, ValueError):
-    """A key holds bytes that the client's codec cannot read."""
+    """A stored value cannot be decoded. `KeyValue.raw_value` still has its bytes."""
 
     def __str__(self) -> str:
         return self.message
 
 
 def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
-    """The exception for a gRPC status that is not 0."""
+    """Build the exception for a non-zero gRPC status."""
     cls = Compacted if message == COMPACTED else _BY_CODE.get(code, ClientError)
     error = cls(message, code)
     error.unprocessed = unprocessed
@@ -233,12 +268,12 @@ def error_of(code: int, message: str, unprocessed: bool = False) -> ClientError:
 
 
 def invalid(message: str) -> InvalidArgument:
-    """What the client itself finds wrong with a call, which is not sent."""
+    """Build the error for a request that the client rejects without sending it."""
     return InvalidArgument(message, unprocessed=True)
 
 
 def out_of_time(message: str, unprocessed: bool, endpoint: str = "") -> DeadlineExceeded:
-    """Our own deadline has passed."""
+    """Build the error for an expired client-side deadline."""
     error = DeadlineExceeded(message, local=True)
     error.unprocessed = unprocessed
     error.endpoint = endpoint
@@ -246,6 +281,6 @@ def out_of_time(message: str, unprocessed: bool, endpoint: str = "") -> Deadline
 
 
 def raise_end(call: ClientCall) -> None:
-    """Raise what a call ended with, unless it ended well."""
+    """Raise the error for a finished call's status, unless the status is OK."""
     if call.status:
         raise error_of(call.status, call.details, call.unprocessed)

@@ -1,8 +1,9 @@
-"""Log lines as etcd's Go client writes them: one JSON object a line.
+"""Formats log lines like etcd's Go client: one JSON object per line.
 
 `{"level":"warn","ts":"2026-01-02T03:04:05.678Z","logger":"etcd-client","caller":...,"msg":...}`
 
-A `Log` is a function, so that a library user can pass anything and a test can collect.
+A `Log` is a plain function, so that callers can route the lines anywhere and tests can collect
+them.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ Log = Callable[[str, str, str, dict[str, str | int]], None]
 
 
 def timestamp(seconds: float) -> str:
-    """UTC, milliseconds: 2026-01-02T03:04:05.678Z."""
+    """Format a Unix time in UTC with milliseconds: 2026-01-02T03:04:05.678Z."""
     whole = int(seconds)
     date = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(whole))
     return f"{date}.{int((seconds - whole) * 1000):03d}Z"
@@ -31,7 +32,7 @@ def log_line(
     fields: dict[str, str | int],
     seconds: float | None = None,
 ) -> str:
-    """One line without its newline.  `seconds` since the epoch; None: now."""
+    """Format one line, without a newline. `seconds` is a Unix time, or None for now."""
     now = time.time() if seconds is None else seconds
     pairs: list[tuple[str, str | int]] = [("level", level), ("ts", timestamp(now))]
     if logger:
@@ -45,4 +46,4 @@ def log_line(
 
 
 def silent(level: str, caller: str, message: str, fields: dict[str, str | int]) -> None:
-    """The log of who wants none."""
+    """A `Log` that discards every message."""

@@ -1,4 +1,4 @@
-"""What calls carry beside their messages: paths of the RPCs and metadata."""
+"""The gRPC method paths and request metadata that the client sends."""
 
 from __future__ import annotations
 
@@ -56,4 +56,4 @@ ROLE_GRANT_PERMISSION = b"/etcdserverpb.Auth/RoleGrantPermission"
 ROLE_REVOKE_PERMISSION = b"/etcdserverpb.Auth/RoleRevokePermission"
 
 REQUIRE_LEADER: Metadata = ((b"hasleader", b"true"),)
-"""Metadata of calls that shall fail rather than wait while the cluster has no leader."""
+"""Metadata that makes a request fail, instead of wait, while the cluster has no leader."""

@@ -1,4 +1,4 @@
-"""Peer URLs that a user gives: checked before they are sent, with the texts of etcd's client."""
+"""Validates user-supplied peer URLs before they are sent, with the messages of etcd's client."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ _SCHEMES = ("http", "https", "unix", "unixs")
 
 
 class BadPeerUrl(ValueError):
-    """It is not usable; the text says why."""
+    """A peer URL is invalid. The message gives the reason."""
 
 
 def checked_peer_urls(texts: Sequence[str]) -> list[str]:
-    """Peer URLs in order; scheme, host and port must be there and no path.  Raises BadPeerUrl."""
+    """Return the URLs, sorted. Raises BadPeerUrl unless each is scheme://host:port."""
     urls = [text.strip() for text in texts]
     for url in urls:
         _check(url)

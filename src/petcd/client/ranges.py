@@ -1,4 +1,4 @@
-"""Ends of key ranges: see `petcd.wire.ranges`."""
+"""Re-exports the helpers for key range ends from `petcd.wire.ranges`."""
 
 from petcd.wire.ranges import FROM_KEY, prefix_end
 

@@ -1,12 +1,13 @@
-"""When a lease is renewed, and when it is lost: no socket, times are passed in.
+"""Decides when a lease must be renewed and when it is lost. No I/O: the caller passes in the time.
 
 ```
-  answered            a third of the TTL later: due          a TTL after the answered request: lost
-  |------------------------------|-------------------------------------------|
+  successful request sent        TTL/3 later: next renewal due            TTL later: lost
+  |------------------------------|----------------------------------------|
 ```
 
-The server counts from when it has read the request, so counting from when it was sent is never too
-long.  Source: the behaviour of etcd's client/v3 lessor, which counts from the answer.
+The server counts the TTL from when it reads the request, so counting from when the request was sent
+never overestimates the lease's lifetime. Source: the behavior of etcd's client/v3 lessor, which
+counts from the response instead.
 """
 
 from __future__ import annotations
@@ -15,43 +16,43 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 NEVER = float("inf")
 RESPONSE_TIMEOUT_FRACTION = 1 / 6
-"""The part of a TTL that a member has to answer in, before another is asked."""
+"""The fraction of the TTL to wait for a response before failing over to another member."""
 
 
 class RenewalSession:
-    """One lease.  It is to be renewed at `due`, and is lost once `deadline` has passed."""
+    """The state of one lease, which must be renewed at `due` and is lost after `deadline`."""
 
     __slots__ = ("alive", "deadline", "due", "lease_id", "sent_at", "ttl_s")
 
     def __init__(self, *, lease_id: int, now: float, ttl_s: float) -> None:
-        """`ttl_s` is how long it lives without an answer."""
+        """Start a session whose lease is lost `ttl_s` after `now` unless a renewal succeeds."""
         self.lease_id = lease_id
         self.ttl_s = ttl_s
         self.due = now
         self.deadline = now + ttl_s
         self.sent_at: float | None = None
-        """When the request was sent that has no answer yet."""
+        """When the pending request was sent, or None if no request is pending."""
         self.alive = True
 
     @property
     def response_due(self) -> float:
-        """When an answer is missed."""
+        """The time at which the pending request counts as unanswered."""
         return (
             NEVER if self.sent_at is None else self.sent_at + self.ttl_s * RESPONSE_TIMEOUT_FRACTION
         )
 
     def request(self, now: float) -> bytes:
-        """The message to send at `due`."""
+        """Return the encoded keepalive request, and mark it as pending."""
         self.due, self.sent_at = NEVER, now
         return LeaseKeepAliveRequest(ID=self.lease_id).encode()
 
     def unanswered(self, now: float) -> None:
-        """No answer will come: ask again."""
+        """Give up on the pending request, and make a new renewal due immediately."""
         if self.sent_at is not None:
             self.due, self.sent_at = now, None
 
     def received(self, response: LeaseKeepAliveResponse) -> None:
-        """Take an answer for this lease."""
+        """Apply a keepalive response for this lease."""
         sent_at, self.sent_at = self.sent_at, None
         if response.TTL <= 0:
             self.alive = False
@@ -59,7 +60,7 @@ class RenewalSession:
             self.renewed(float(response.TTL), sent_at)
 
     def renewed(self, ttl_s: float, sent_at: float) -> None:
-        """A request that was sent at that time has got it another TTL."""
+        """Record that the request sent at `sent_at` renewed the lease for `ttl_s` seconds."""
         self.ttl_s = ttl_s
         self.due = sent_at + ttl_s / 3
         self.deadline = sent_at + ttl_s

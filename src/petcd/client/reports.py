@@ -1,4 +1,4 @@
-"""What calls about the cluster return: members, their state, alarms, hashes, rights, leases."""
+"""Result types of the administration API: members, status, alarms, hashes, permissions, leases."""
 
 from __future__ import annotations
 
@@ -10,7 +10,15 @@ Access = Literal["read", "write", "readwrite"]
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member of the cluster. `name` and `client_urls` are empty until it has started once."""
+    """A member of the cluster.
+
+    Attributes:
+        id: The member ID. `etcdctl` prints it in hexadecimal.
+        name: The member's name. Empty until the member has started for the first time.
+        peer_urls: The URLs at which other members reach this member.
+        client_urls: The URLs advertised to clients. Empty until the member has started.
+        is_learner: Whether the member is a non-voting learner.
+    """
 
     id: int
     name: str
@@ -21,11 +29,22 @@ class Member:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Status:
-    """How one member is.
+    """The status of one member.
 
-    `leader` is the ID of the member that leads, 0 while there is none. `errors` are its alarms and
-    what else is wrong, in its own words. `quota_bytes` and `storage_version` are 0 and empty before
-    etcd 3.6.
+    Attributes:
+        member_id: The ID of the member that responded.
+        version: The etcd version that the member reports.
+        leader: The leader's member ID, or 0 if the member knows of no leader.
+        is_learner: Whether the member is a non-voting learner.
+        revision: The member's current store revision.
+        raft_term: The member's current Raft term.
+        raft_index: The index of the last Raft entry that the member knows to be committed.
+        applied_index: The index of the last Raft entry that the member has applied.
+        database_bytes: The size of the database in bytes, including free space.
+        database_bytes_in_use: The bytes in use. Defragmentation reclaims the rest.
+        quota_bytes: The storage quota in bytes. 0 before etcd 3.6.
+        storage_version: The version of the storage schema. Empty before etcd 3.6.
+        errors: Active alarms and other problems, as the member describes them.
     """
 
     member_id: int
@@ -44,13 +63,19 @@ class Status:
 
     @property
     def is_leader(self) -> bool:
-        """Whether it leads the cluster."""
+        """Whether this member is the leader."""
         return self.leader == self.member_id != 0
 
 
 @dataclass(frozen=True, slots=True)
 class Alarm:
-    """A member's alarm: `NOSPACE` (writes are refused) or `CORRUPT` (its data differ)."""
+    """An active alarm.
+
+    Attributes:
+        member_id: The ID of the member that the alarm is about.
+        kind: `"NOSPACE"` if the storage quota is exceeded and writes are rejected, or `"CORRUPT"`
+            if the member's data differs from that of the other members.
+    """
 
     member_id: int
     kind: str
@@ -58,7 +83,13 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeysHash:
-    """CRC-32C of all keys from `compact_revision` to `revision`, equal on all members."""
+    """A hash of one member's key history. Healthy members agree on it for the same revisions.
+
+    Attributes:
+        hash: The CRC-32C of all keys from `compact_revision` to `revision`.
+        revision: The last revision that the hash covers.
+        compact_revision: The member's compaction revision, where the hashed history starts.
+    """
 
     hash: int
     revision: int
@@ -67,9 +98,14 @@ class KeysHash:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Permission:
-    """What a role may do with a key, with those of a prefix, or with those from `start` to `end`.
+    """A role's access to a key, a prefix or a range. The client's namespace is not applied.
 
-    Namespaces do not apply: these are the cluster's own keys.
+    Attributes:
+        access: `"read"`, `"write"` or `"readwrite"`.
+        key: The key, if the permission covers a single key.
+        prefix: The prefix, if the permission covers one. `""` means all keys.
+        start: The first key, if the permission covers a range.
+        end: The end of the range (exclusive), or `None` if the range has no upper bound.
     """
 
     access: Access
@@ -81,7 +117,14 @@ class Permission:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaseStatus:
-    """A lease with `remaining_s` seconds left of `ttl`, and its keys if they were asked for."""
+    """The state of a lease on the server.
+
+    Attributes:
+        id: The lease ID.
+        ttl: The granted time to live, in seconds.
+        remaining_s: Seconds until the lease expires unless it is renewed.
+        keys: The attached keys within the client's namespace, if `keys=True` was passed.
+    """
 
     id: int
     ttl: int

@@ -1,6 +1,6 @@
-"""What calls on keys return: pairs, pages, outcomes of writes and transactions, events.
+"""Result types of key-value requests and watches.
 
-All of it is made by `requests` from what a member answered, and nothing of it changes afterwards.
+`petcd.client.requests` builds these objects from responses. They are not modified afterwards.
 """
 
 from __future__ import annotations
@@ -17,11 +17,15 @@ _UNREAD: Final[Any] = object()
 
 
 class KeyValue(Generic[V]):
-    """A key as it was at one revision.
+    """A key with its value and metadata, as of one revision.
 
-    `raw_key` and `raw_value` are the bytes. `revision` is that of the last put, `create_revision`
-    that of the first since the key came into being, `version` the number of puts since then, and
-    `lease` the ID of the lease that the key goes with, 0 for none.
+    Attributes:
+        raw_key (bytes): The key as bytes, without the client's namespace.
+        raw_value (bytes): The value as bytes, before decoding.
+        revision (int): The revision of the key's last modification (etcd's `mod_revision`).
+        create_revision (int): The revision at which the key was created.
+        version (int): The number of writes since the key was created, starting at 1.
+        lease (int): The ID of the key's lease, or 0 if it has none.
     """
 
     __slots__ = (
@@ -41,12 +45,16 @@ class KeyValue(Generic[V]):
 
     @property
     def key(self) -> str:
-        """The key as text; bytes that are not UTF-8 are surrogates."""
+        """The key as text. Bytes that are not valid UTF-8 become surrogate escapes."""
         return self.raw_key.decode("utf-8", "surrogateescape")
 
     @property
     def value(self) -> V:
-        """The value, read by the client's codec. Raises BadValue when that cannot read it."""
+        """The value, decoded by the client's codec on first access.
+
+        Raises:
+            BadValue: The codec cannot decode the value.
+        """
         if self._value is _UNREAD:
             try:
                 self._value = self._codec.decode(self.raw_value)
@@ -83,10 +91,12 @@ class KeyValue(Generic[V]):
 
 
 class Page(Generic[V]):
-    """Keys of a range in the order that was asked for: a sequence of `KeyValue`.
+    """The result of a range read: a sequence of `KeyValue` in the requested order.
 
-    `revision` is the store's when it was read, `count` the number of keys in the whole range, and
-    `more` whether `limit` left some out.
+    Attributes:
+        revision (int): The store's revision at the time of the read.
+        count (int): The number of keys in the whole range, regardless of `limit`.
+        more (bool): Whether `limit` cut the result short.
     """
 
     __slots__ = ("_pairs", "count", "more", "revision")
@@ -130,7 +140,7 @@ class Page(Generic[V]):
 
 
 class _Outcome:
-    """Equality and a text from the slots."""
+    """A base class that derives `__eq__` and `__repr__` from `__slots__`."""
 
     __slots__: tuple[str, ...] = ()
 
@@ -150,11 +160,15 @@ class _Outcome:
 
 
 class Child(_Outcome, Generic[V]):
-    """A key, or a folder: all keys with a common beginning that ends in the separator.
+    """One entry in the result of `client.children`: a key or a folder.
 
-    `raw_key` is the key, or that beginning, `name` what it has behind the prefix that was asked
-    for. `count` is the number of keys: 1, or those in the folder. `kv` is the key without its
-    value, None for a folder.
+    A folder is a group of keys that share a prefix ending in the separator.
+
+    Attributes:
+        raw_key (bytes): The key, or the folder's prefix, as bytes.
+        name (str): The part of the key after the listed prefix.
+        count (int): The number of keys in the folder, or 1 for a key.
+        kv (KeyValue | None): The key's metadata without its value, or `None` for a folder.
     """
 
     __slots__ = ("count", "kv", "name", "raw_key")
@@ -167,20 +181,23 @@ class Child(_Outcome, Generic[V]):
 
     @property
     def key(self) -> str:
-        """`raw_key` as text; bytes that are not UTF-8 are surrogates."""
+        """The key or folder prefix as text. Bytes that are not valid UTF-8 become surrogate
+        escapes."""
         return to_text(self.raw_key)
 
     @property
     def is_folder(self) -> bool:
-        """Whether this is a folder, and not a key."""
+        """Whether this entry is a folder rather than a key."""
         return self.kv is None
 
 
 class Children(_Outcome, Generic[V]):
-    """What lies directly below a prefix, in the order of the keys: a sequence of `Child`.
+    """The result of `client.children`: a sequence of `Child` in key order.
 
-    `cursor` gets the next page, None when there is none. `revision` is the store's at the beginning
-    of the reading.
+    Attributes:
+        cursor (bytes | None): Pass this to `client.children` to fetch the next page. `None` on the
+        last page.
+        revision (int): The store's revision when the listing began.
     """
 
     __slots__ = ("_children", "cursor", "revision")
@@ -206,7 +223,13 @@ class Children(_Outcome, Generic[V]):
 
 
 class PutResult(_Outcome, Generic[V]):
-    """`revision` is the new one of the key; `previous` what was there, if that was asked for."""
+    """The result of a put.
+
+    Attributes:
+        revision (int): The revision of the write.
+        previous (KeyValue | None): The key before the write, if `previous=True` was passed and the
+        key existed.
+    """
 
     __slots__ = ("previous", "revision")
 
@@ -216,8 +239,13 @@ class PutResult(_Outcome, Generic[V]):
 
 
 class DeleteResult(_Outcome, Generic[V]):
-    """`deleted` is the number of keys that went, `revision` the store's afterwards; `previous` are
-    the keys as they were, if that was asked for."""
+    """The result of a delete.
+
+    Attributes:
+        deleted (int): The number of keys that were deleted.
+        previous (list[KeyValue]): The deleted keys, if `previous=True` was passed.
+        revision (int): The store's revision after the delete.
+    """
 
     __slots__ = ("deleted", "previous", "revision")
 
@@ -228,15 +256,20 @@ class DeleteResult(_Outcome, Generic[V]):
 
 
 class TransactionResult(_Outcome, Generic[V]):
-    """`succeeded` tells which branch ran, `responses` what its operations returned, in order.
+    """The result of a transaction. The object is always truthy, so test `succeeded`.
 
-    | operation | response |
+    | Operation | Entry in `responses` |
     | --- | --- |
-    | `Get("key")` | `KeyValue`, or None where there is no such key |
+    | `Get("key")` | `KeyValue`, or `None` if the key does not exist |
     | `Get(prefix=...)`, `Get(start=...)` | `Page` |
     | `Put` | `PutResult` |
     | `Delete` | `DeleteResult` |
     | `Txn` | `TransactionResult` |
+
+    Attributes:
+        succeeded (bool): `True` if the `then` branch ran, `False` if the `otherwise` branch ran.
+        responses (list): The result of each operation in that branch, in order.
+        revision (int): The store's revision after the transaction.
     """
 
     __slots__ = ("responses", "revision", "succeeded")
@@ -248,10 +281,15 @@ class TransactionResult(_Outcome, Generic[V]):
 
 
 class Event(_Outcome, Generic[V]):
-    """A change of a key: a "put", or a "delete", whose `kv` has key and revision only.
+    """A change to a key, delivered by a watch.
 
-    `previous` is the key as it was before, if the watch asked for that and history has it. Watches
-    with `compacted="relist"` know a third `kind`, "reset", which has a revision only.
+    Attributes:
+        kind (str): `"put"` or `"delete"`. A watch with `compacted="relist"` can also deliver
+        `"reset"`, which means that the consumer must discard all keys it knows.
+        kv (KeyValue): The key after the change. For a delete, only the key and revision are set.
+        For a reset, only the revision is set.
+        previous (KeyValue | None): The key before the change, if the watch has `previous=True` and
+        that revision has not been compacted.
     """
 
     __slots__ = ("kind", "kv", "previous")
@@ -273,10 +311,10 @@ class Event(_Outcome, Generic[V]):
 
     @property
     def value(self) -> V | None:
-        """The new value; None when the key was deleted."""
+        """The new value, or `None` if the event is not a put."""
         return self.kv.value if self.kind == "put" else None
 
     @property
     def revision(self) -> int:
-        """The store's revision that this change made, with others of the same transaction."""
+        """The revision of the change. All events of one transaction have the same revision."""
         return self.kv.revision

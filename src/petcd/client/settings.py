@@ -1,4 +1,4 @@
-"""What a program says about the way to its cluster, checked before anything is dialled."""
+"""The client's connection settings, validated before any connection is made."""
 
 from __future__ import annotations
 
@@ -14,17 +14,30 @@ if TYPE_CHECKING:
 
 DEFAULT_ENDPOINT = "localhost:2379"
 SRV = "srv://"
-"""`srv://example.org` are the members that the domain's SRV records name."""
+"""The scheme for DNS discovery: `srv://example.org` uses the domain's SRV records."""
 File = str | PathLike[str]
 
 
 class Tls:
-    """Files in PEM for connections with TLS.
+    """TLS settings for a client. All files are in PEM format.
 
-    `ca` holds the authorities that members' certificates must be from, the system's without it.
-    `cert` and `key` are this client's own, which members may ask for. Certificates must be for the
-    host of the endpoint, or for `server_name`. `verify=False` trusts everybody, and is for tests.
-    Files that have changed are read again with the next connection.
+    Changed files are reloaded for the next connection, so certificates can be rotated without a
+    restart.
+
+    Args:
+        ca: The CA certificates that verify the server. By default, the system's CAs are used.
+        cert: The client certificate, for mutual TLS (mTLS).
+        key: The private key of the client certificate.
+        server_name: The name to verify in the server's certificate. By default, the endpoint's
+            host.
+        verify: Whether to verify the server's certificate. `False` is insecure; use it only in
+            tests.
+
+    Example:
+        ```python
+        tls = petcd.Tls(ca="ca.pem", cert="client.pem", key="client-key.pem")
+        client = petcd.Client("https://localhost:2379", tls=tls)
+        ```
     """
 
     __slots__ = ("ca", "cert", "key", "server_name", "verify")
@@ -50,8 +63,10 @@ class Tls:
 
 
 def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
-    """The endpoints in a text with commas or a sequence. Those without a scheme use TLS if there
-    is a `tls`. Raises InvalidArgument."""
+    """Parse a comma-separated string or a sequence of endpoints. Raises InvalidArgument.
+
+    Endpoints without a scheme use TLS if `tls` is given.
+    """
     texts = given.split(",") if isinstance(given, str) else list(given)
     endpoints = [endpoint_of(text, tls is not None) for text in texts]
     if len(endpoints) > 1 and any(endpoint.network == "srv" for endpoint in endpoints):
@@ -62,7 +77,7 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
 
 
 def endpoint_of(text: str, with_tls: bool) -> Endpoint:
-    """One endpoint; `with_tls` holds where it has no scheme. Raises InvalidArgument."""
+    """Parse one endpoint. `with_tls` applies if it has no scheme. Raises InvalidArgument."""
     text = text.strip()
     if text.startswith(SRV):
         return Endpoint(text, "srv", text.removeprefix(SRV).strip("/"), with_tls)
@@ -81,11 +96,10 @@ def endpoint_of(text: str, with_tls: bool) -> Endpoint:
 
 
 def client_tls(endpoints: Sequence[Endpoint], tls: Tls | None) -> ClientTls | None:
-    """What connections to these need, None where all are plain. Raises InvalidArgument for files
-    that cannot be used."""
+    """Load the TLS files, or return None if no endpoint can use TLS. Raises InvalidArgument."""
     if not any(endpoint.tls or endpoint.network == "srv" for endpoint in endpoints):
         return None
-    from petcd.client.tls import ClientTls, TlsError  # loads ssl
+    from petcd.client.tls import ClientTls, TlsError  # Imported lazily, because it loads `ssl`.
 
     files = tls or Tls()
     try:

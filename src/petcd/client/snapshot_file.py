@@ -1,6 +1,6 @@
-"""A snapshot on its way to a file: whole and right, or not there.
+"""Writes a snapshot to a file atomically, after verifying its checksum.
 
-The last 32 bytes of what a member sends are the SHA-256 of all before them.
+The last 32 bytes of the snapshot stream are the SHA-256 of all preceding bytes.
 """
 
 from __future__ import annotations
@@ -15,14 +15,14 @@ DIGEST_BYTES = 32
 
 
 class SnapshotDamaged(Exception):
-    """What came is not what the member sent."""
+    """The received snapshot does not match its checksum."""
 
 
 class SnapshotFile:
-    """Written beside `path`, which appears with `finish`. For `with`, which cleans up."""
+    """Writes to `path.part`, which `finish` renames to `path`. Use it as a context manager."""
 
     def __init__(self, path: str | PathLike[str]) -> None:
-        """Raises OSError."""
+        """Create the temporary file. Raises OSError."""
         self._path = os.fspath(path)
         self._part = f"{self._path}.part"
         self._file = open(self._part, "wb", opener=_private)  # noqa: SIM115
@@ -31,7 +31,7 @@ class SnapshotFile:
         self._size = 0
 
     def write(self, piece: bytes) -> None:
-        """The next bytes."""
+        """Append a chunk of the snapshot."""
         self._file.write(piece)
         self._size += len(piece)
         held = self._last + piece
@@ -39,7 +39,7 @@ class SnapshotFile:
         self._last = held[-DIGEST_BYTES:]
 
     def finish(self) -> int:
-        """Put the file in its place; its size in bytes. Raises SnapshotDamaged, OSError."""
+        """Verify, sync and rename the file; return its size. Raises SnapshotDamaged, OSError."""
         if self._size <= DIGEST_BYTES or self._digest.digest() != self._last:
             raise SnapshotDamaged(f"the checksum of {self._size} bytes is wrong; try again")
         self._file.flush()

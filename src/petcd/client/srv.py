@@ -1,13 +1,13 @@
-"""Members and endpoints from DNS: SRV records of a domain.
+"""Discovers members and endpoints through DNS SRV records.
 
-| record | names |
+| Record | Provides |
 | --- | --- |
 | `_etcd-server-ssl._tcp.DOMAIN`, `_etcd-server._tcp.DOMAIN` | peer URLs, https and http |
 | `_etcd-client-ssl._tcp.DOMAIN`, `_etcd-client._tcp.DOMAIN` | client URLs, https and http |
 
-A service name adds `-NAME` behind the service. Look-ups block. The resolver is the system's unless
-another one's address is given, and a domain may be a short name as everywhere else: resolv.conf's
-search list completes it. Source: RFC 2782; etcd's names.
+An optional service name is appended to the service as `-NAME`. Lookups block. They use the system's
+resolver unless a name server is given. A short domain name is completed from the search list in
+resolv.conf. Source: RFC 2782 and etcd's record names.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ from typing import NamedTuple
 from petcd.client.endpoint import Endpoint, parse_endpoint
 
 LOOKUP_TIMEOUT_S = 10.0
-"""For one name, all servers and repetitions together."""
+"""Time limit for one lookup, including all name servers and retries."""
 
 SERVERS = "etcd-server"
 CLIENTS = "etcd-client"
 
 
 class Target(NamedTuple):
-    """One SRV record; `host` without the dot at its end."""
+    """One SRV record. `host` has no trailing dot."""
 
     host: str
     port: int
@@ -35,7 +35,7 @@ class Target(NamedTuple):
 
 
 class LookupFailed(Exception):
-    """No records; the text is Go's."""
+    """The lookup returned no records. The message matches Go's."""
 
 
 Lookup = Callable[[str, str], list[Target]]
@@ -43,15 +43,15 @@ Lookup = Callable[[str, str], list[Target]]
 
 
 def service_of(service: str, name: str, scheme: str) -> str:
-    """The SRV service of a scheme and an optional service name: `etcd-server-ssl-NAME`."""
+    """Return the SRV service for a scheme and optional service name: `etcd-server-ssl-NAME`."""
     if scheme == "https":
         service += "-ssl"
     return f"{service}-{name}" if name else service
 
 
 def resolver(address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_TIMEOUT_S) -> Lookup:
-    """A look-up through the system's name servers, or through the one at `address`."""
-    import dns.exception  # slow to import and seldom needed
+    """Return a `Lookup` that uses the system's name servers, or the name server at `address`."""
+    import dns.exception  # Imported lazily: slow to import and rarely needed.
     import dns.rdatatype
     import dns.resolver
 
@@ -77,7 +77,7 @@ def resolver(address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_T
 
 
 def in_order(targets: Sequence[Target], chance: Callable[[], float]) -> list[Target]:
-    """By priority, and among equals at random so that the first is chosen by weight (RFC 2782)."""
+    """Sort by priority, and shuffle targets of equal priority by weight (RFC 2782)."""
     weighted = [
         (each.priority, -(chance() ** (1 / each.weight)) if each.weight else chance(), each)
         for each in targets
@@ -86,8 +86,10 @@ def in_order(targets: Sequence[Target], chance: Callable[[], float]) -> list[Tar
 
 
 def client_endpoints(lookup: Lookup, domain: str, name: str) -> list[tuple[str, Target]]:
-    """(client URL, its record) of a domain, https ones first. Raises LookupFailed with both
-    reasons when neither service has records."""
+    """Return a domain's (client URL, record) pairs, https first.
+
+    Raises LookupFailed, with both errors, if neither service has records.
+    """
     found: list[tuple[str, Target]] = []
     faults: list[str] = []
     for scheme in ("https", "http"):
@@ -105,8 +107,10 @@ def client_endpoints(lookup: Lookup, domain: str, name: str) -> list[tuple[str, 
 def discover_endpoints(
     domain: str, name: str, insecure: bool, warn: Callable[[str], None]
 ) -> list[str]:
-    """Client URLs of a domain, as etcdctl takes them: those without TLS only when `insecure`; what
-    is left out is told. Raises LookupFailed."""
+    """Return a domain's client URLs for etcdctl. Raises LookupFailed.
+
+    Unless `insecure` is set, http URLs are skipped and reported through `warn`.
+    """
     urls = [url for url, _ in client_endpoints(resolver(), domain, name)]
     if insecure:
         return urls
@@ -117,9 +121,11 @@ def discover_endpoints(
 
 
 def endpoints_of_domain(domain: str, *, only_tls: bool, timeout_s: float) -> list[Endpoint]:
-    """Where the members of a domain listen: with TLS where there are such records, and only then if
-    `only_tls`.  Raises OSError."""
-    lookup = resolver(timeout_s=timeout_s / 2)  # for each kind of records
+    """Return a domain's TLS endpoints or, if it has none, its plaintext endpoints.
+
+    Raises OSError if the lookup fails, or if `only_tls` is set and there are no TLS endpoints.
+    """
+    lookup = resolver(timeout_s=timeout_s / 2)  # There are two lookups: https and http.
     try:
         found = [parse_endpoint(url) for url, _ in client_endpoints(lookup, domain, "")]
     except LookupFailed as error:
@@ -131,5 +137,5 @@ def endpoints_of_domain(domain: str, *, only_tls: bool, timeout_s: float) -> lis
 
 
 def join_host_port(host: str, port: int) -> str:
-    """`host:port`, with brackets around an IPv6 address."""
+    """Return `host:port`, with brackets around an IPv6 address."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

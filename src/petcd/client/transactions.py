@@ -1,4 +1,6 @@
-"""What transactions are made of: conditions and operations. Plain data, which any client may send.
+"""The conditions and operations of transactions.
+
+These objects are plain data and are not tied to a client.
 
 ```
 client.transaction(
@@ -23,16 +25,19 @@ T = TypeVar("T")
 
 
 class HasId(Protocol):
-    """A lease."""
+    """Any lease object, identified by its `id`."""
 
     @property
     def id(self) -> int:
-        """Its number in the cluster."""
+        """The lease ID."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Comparison:
-    """A condition, made by comparing an aspect of a `Key`."""
+    """A transaction condition, created by comparing a property of a `Key`.
+
+    Only the server can evaluate a condition. Using one as a boolean raises `TypeError`.
+    """
 
     key: Key
     aspect: Aspect
@@ -47,7 +52,7 @@ class Comparison:
 
 
 class Compared(Generic[T]):
-    """An aspect of a key, to be compared with `==`, `!=`, `<`, `>`; numbers also `<=`, `>=`."""
+    """A property of a `Key` that supports `==`, `!=`, `<` and `>`; numbers also `<=` and `>=`."""
 
     __slots__ = ("_aspect", "_key")
 
@@ -78,10 +83,24 @@ class Compared(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Key:
-    """A key in a condition. Of several keys (`prefix`, or `start` and `end`) each must meet it.
+    """Selects the key or keys that a transaction condition tests.
 
-    A key that does not exist has 0 as its version, revisions and lease, and meets no condition on
-    its value.
+    Compare one of the properties to build the condition. For a prefix or range, every key must
+    satisfy the condition. A missing key has version, revisions and lease 0, and fails every
+    comparison of its value.
+
+    Args:
+        key: A single key.
+        prefix: Select all keys that start with this prefix. `""` selects all keys.
+        start: Select a range that begins at this key (inclusive).
+        end: End of the range (exclusive). Without `end`, the range has no upper bound.
+
+    Example:
+        ```python
+        absent = petcd.Key("sold").version == 0
+        in_stock = petcd.Key("stock").value != "0"
+        client.transaction(when=[absent, in_stock], then=[petcd.Put("sold", "ann")])
+        ```
     """
 
     key: Text | None = None
@@ -92,33 +111,55 @@ class Key:
 
     @property
     def value(self) -> Compared[Any]:
-        """Compared as bytes, after the client's codec has made them."""
+        """The key's value. The operand is encoded by the client's codec and compared as bytes."""
         return Compared(self, "value")
 
     @property
     def version(self) -> Compared[int]:
-        """The number of puts since the key came into being; 0: there is no such key."""
+        """The number of writes since the key was created, or 0 if the key does not exist."""
         return Compared(self, "version")
 
     @property
     def revision(self) -> Compared[int]:
-        """The revision of the last put, as in `KeyValue.revision`."""
+        """The revision of the key's last modification, as in `KeyValue.revision`."""
         return Compared(self, "revision")
 
     @property
     def create_revision(self) -> Compared[int]:
-        """The revision that made the key."""
+        """The revision at which the key was created."""
         return Compared(self, "create_revision")
 
     @property
     def lease(self) -> Compared[int | HasId]:
-        """The lease that the key goes with."""
+        """The key's lease. Compare it with a lease or a lease ID."""
         return Compared(self, "lease")
 
 
 @dataclass(frozen=True, slots=True)
 class Get:
-    """Read a key, or the keys of a range, with the options of `Client.range`."""
+    """A transaction operation that reads a key or a range of keys.
+
+    The result is a `KeyValue` or `None` for a single key, and a `Page` for a prefix or range.
+
+    Args:
+        key: A single key.
+        prefix: Select all keys that start with this prefix. `""` selects all keys.
+        start: Select a range that begins at this key (inclusive).
+        end: End of the range (exclusive). Without `end`, the range has no upper bound.
+        limit: Maximum number of keys to return. 0 means no limit.
+        revision: Read the store as of this revision. 0 reads the latest revision.
+        sort: The field to sort by: `"key"`, `"version"`, `"revision"`, `"create_revision"` or
+            `"value"`.
+        descending: Sort in descending order.
+        keys_only: Omit the values.
+        count_only: Return no keys, only their number in `Page.count`.
+        min_revision: Omit keys last modified before this revision. 0 disables the filter.
+        max_revision: Omit keys last modified after this revision. 0 disables the filter.
+        min_create_revision: Omit keys created before this revision. 0 disables the filter.
+        max_create_revision: Omit keys created after this revision. 0 disables the filter.
+        serializable: Allow a possibly stale read from the member's local state. This applies only
+            if every operation in the transaction is a serializable read.
+    """
 
     key: Text | None = None
     _: KW_ONLY
@@ -140,7 +181,16 @@ class Get:
 
 @dataclass(frozen=True, slots=True)
 class Put:
-    """Set a key, with the options of `Client.put`."""
+    """A transaction operation that writes a key. The result is a `PutResult`.
+
+    Args:
+        key: The key to write.
+        value: The value, which the client's codec encodes. Omit it to change only the key's lease.
+        lease: A lease or lease ID to attach the key to. `None` detaches the key from its current
+            lease, unless `keep_lease` is set.
+        keep_lease: Keep the key's current lease. The key must already exist.
+        previous: Also return the key as it was before the write.
+    """
 
     key: Text
     value: Any | EllipsisType = ...
@@ -152,7 +202,15 @@ class Put:
 
 @dataclass(frozen=True, slots=True)
 class Delete:
-    """Delete a key, or the keys of a range, with the options of `Client.delete`."""
+    """A transaction operation that deletes a key or a range. The result is a `DeleteResult`.
+
+    Args:
+        key: A single key.
+        prefix: Select all keys that start with this prefix. `""` selects all keys.
+        start: Select a range that begins at this key (inclusive).
+        end: End of the range (exclusive). Without `end`, the range has no upper bound.
+        previous: Also return the deleted key-value pairs.
+    """
 
     key: Text | None = None
     _: KW_ONLY
@@ -164,7 +222,13 @@ class Delete:
 
 @dataclass(frozen=True, slots=True)
 class Txn:
-    """A transaction inside of another: if all of `when` hold do `then`, otherwise `otherwise`."""
+    """A transaction nested in another transaction. The result is a `TransactionResult`.
+
+    Args:
+        when: Conditions, built by comparing the properties of `Key`.
+        then: The operations to run if all conditions hold.
+        otherwise: The operations to run if any condition fails.
+    """
 
     when: Sequence[Comparison] = ()
     then: Sequence[Operation] = ()

@@ -1,16 +1,19 @@
-"""The async client, and the source of the blocking one: everything that waits is written here once.
+"""The asyncio client, from which the blocking client is generated.
 
 ```
-  watches                       iterators of events, without gaps
-  watcher                       one stream of watches, opened again whenever it breaks
-  leases     renewer            renewal in the background, over one stream
-  channel    credentials        several endpoints as one: fail-over, retries, tokens
-  pool                          which connection a call gets                       (by hand)
-  connection                    one socket under the sans-IO engine                (by hand)
-  io                            time, chance, connecting, locks, background work   (by hand)
+  client, administration   the public API
+  recipes/                 locks, elections, queues and other coordination primitives
+  watches                  iterators of events, without gaps
+  watcher                  one watch stream, reopened whenever it breaks
+  leases, renewer          background lease renewal over one stream
+  channel, credentials     failover, retries and token refresh across endpoints
+  pool                     assigns connections to requests                     (handwritten)
+  connection               one socket driving the sans-IO HTTP/2 engine        (handwritten)
+  io                       clock, randomness, dialing, locks, background jobs  (handwritten)
+  items                    syntax that only one of the clients supports        (handwritten)
 ```
 
-`tools/generate_blocking.py` makes `../blocking/` from these files, all but those marked: they
-have twins there with the same names, for the two worlds differ in them.  So nothing else here knows
-asyncio, and a simulator can pass its own `Io`.
+`tools/generate_blocking.py` generates `../blocking/` from these files. The modules marked as
+handwritten have a separate blocking version with the same names. No other module here uses asyncio
+directly, so the simulator can substitute its own `Io`.
 """

@@ -1,8 +1,7 @@
-"""The groups of a client that look after a cluster: `client.members`, `.maintenance`, `.leases`,
-`.users` and `.roles`.
+"""Cluster administration: `client.members`, `.maintenance`, `.leases`, `.users` and `.roles`.
 
-Their calls take a `timeout` and raise as all calls of the client do; users need the role `root` for
-them, except where a docstring says otherwise.
+These methods raise the same errors as the client's other requests. If authentication is enabled,
+most of them require the `root` role.
 
 `petcd.client.blocking.administration` is generated from this file.
 """
@@ -42,10 +41,10 @@ from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
 Text = str | bytes
 ListOf = list
-"""In classes that have a method `list`."""
+"""An alias for annotations in classes where a method named `list` shadows the builtin."""
 
 PER_MEMBER_TIMEOUT_S = 5.0
-"""So long each member is asked by calls that look for one, when they may take for ever."""
+"""Time limit per member when searching for the leader with an infinite timeout."""
 
 
 class _Group:
@@ -56,21 +55,46 @@ class _Group:
 
 
 class Members(_Group):
-    """`client.members`."""
+    """Cluster membership, available as `client.members`.
+
+    If authentication is enabled, membership changes require the `root` role.
+
+    Example:
+        ```python
+        for member in await client.members.list():
+            print(f"{member.id:x}", member.name, member.client_urls)
+        ```
+    """
 
     __slots__ = ()
 
     async def list(
         self, *, linearizable: bool = True, timeout: float | None = None
     ) -> ListOf[Member]:
-        """All members. With `linearizable=False` one member says what it knows, also while there is
-        no leader."""
+        """List the members of the cluster.
+
+        Args:
+            linearizable: If false, return the contacted member's local view, which is available
+                without a leader but may be stale.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            All members, including learners.
+        """
         return await self._calls.send(cluster.members(linearizable), timeout)
 
     async def sync(self, *, timeout: float | None = None) -> ListOf[str]:
-        """Use the members that the cluster has now, beside the endpoints that were given; returns
-        all endpoints. Members are reached at the client URLs that they advertise: make sure that
-        these lead to them from here."""
+        """Add the client URLs of the cluster's current members to this client's endpoints.
+
+        Existing endpoints are kept. The URLs that the members advertise must be reachable from this
+        host.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            All of the client's endpoints.
+        """
         channel = self._calls.channel
         members = await self.list(timeout=timeout)
         channel.add_endpoints([url for member in members for url in member.client_urls])
@@ -83,27 +107,69 @@ class Members(_Group):
         learner: bool = False,
         timeout: float | None = None,
     ) -> Member:
-        """Let a new member join, which is to be started afterwards and reached by the others at its
-        peer URLs. A learner gets the data and has no vote until `promote`."""
+        """Add a member to the cluster. Start the new member afterwards.
+
+        Args:
+            peer_urls: The URL or URLs at which the other members reach the new member.
+            learner: Add a learner, which replicates the data but does not vote until it is
+                promoted.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The new member, with its assigned ID.
+
+        Raises:
+            InvalidArgument: A peer URL is malformed.
+            FailedPrecondition: Another member already uses one of the URLs.
+        """
         return await self._calls.send(cluster.add(peer_urls, learner), timeout)
 
     async def remove(self, member_id: int, *, timeout: float | None = None) -> None:
-        """Remove a member, which stops for good. Raises NotFound."""
+        """Remove a member from the cluster. The member shuts down and cannot rejoin.
+
+        Args:
+            member_id: The ID of the member.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            NotFound: No member has this ID.
+        """
         await self._calls.send(cluster.remove(member_id), timeout)
 
     async def update(
         self, member_id: int, peer_urls: str | Iterable[str], *, timeout: float | None = None
     ) -> None:
-        """Tell the others where to reach a member from now on. Raises NotFound."""
+        """Replace a member's peer URLs.
+
+        Args:
+            member_id: The ID of the member.
+            peer_urls: The URL or URLs at which the other members reach this member from now on.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            NotFound: No member has this ID.
+            InvalidArgument: A peer URL is malformed.
+        """
         await self._calls.send(cluster.update(member_id, peer_urls), timeout)
 
     async def promote(self, member_id: int, *, timeout: float | None = None) -> None:
-        """Give a learner its vote. Raises FailedPrecondition while it lags behind."""
+        """Promote a learner to a voting member.
+
+        Args:
+            member_id: The ID of the learner.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The member is not a learner, or has not caught up with the leader.
+        """
         await self._calls.send(cluster.promote(member_id), timeout)
 
 
 class AllLeases:
-    """`client.leases`: by ID, whoever has them. A program's own are made by `client.lease`."""
+    """Access to any lease in the cluster by ID, available as `client.leases`.
+
+    To grant a lease, use `client.lease`.
+    """
 
     __slots__ = ("_calls", "_view")
 
@@ -112,60 +178,148 @@ class AllLeases:
         self._view = view
 
     async def list(self, *, timeout: float | None = None) -> ListOf[int]:
-        """The IDs of all leases."""
+        """List all leases in the cluster.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The lease IDs.
+        """
         return await self._calls.send(leases.list_all(), timeout)
 
     async def status(
         self, lease: HasId | int, *, keys: bool = False, timeout: float | None = None
     ) -> LeaseStatus | None:
-        """What is left of a lease and, if `keys`, its keys; None when it has ended. With users on,
-        one needs to be allowed to read the keys."""
+        """Get a lease's remaining time to live.
+
+        Args:
+            lease: A lease or lease ID.
+            keys: Also list the attached keys. If authentication is enabled, the user needs
+                permission to read them.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The lease's status, or `None` if the lease has expired or does not exist.
+        """
         call = leases.status(self._view, lease_id(lease), keys)
         return await self._calls.send(call, timeout)
 
     async def revoke(self, lease: HasId | int, *, timeout: float | None = None) -> None:
-        """End a lease and delete its keys. Raises NotFound when there is none."""
+        """Revoke a lease and delete the keys attached to it.
+
+        Args:
+            lease: A lease or lease ID.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            NotFound: The lease does not exist.
+        """
         await self._calls.send(leases.revoke(lease_id(lease)), timeout)
 
 
 class Maintenance(_Group):
-    """`client.maintenance`. `endpoint` names the member that is meant, as in `client.endpoints`;
-    without it whichever member answers."""
+    """Maintenance operations, available as `client.maintenance`.
+
+    If authentication is enabled, most of these operations require the `root` role.
+
+    Example:
+        ```python
+        for endpoint in client.endpoints:
+            status = await client.maintenance.status(endpoint)
+            print(endpoint, status.is_leader, status.database_bytes)
+        ```
+    """
 
     __slots__ = ()
 
     async def status(self, endpoint: str | None = None, *, timeout: float | None = None) -> Status:
-        """How a member is; every user may ask."""
+        """Get the status of one member. The `root` role is not required.
+
+        Args:
+            endpoint: The member to contact, written as in `client.endpoints`. `None` uses any
+                reachable member.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The member's version, Raft state, database size and errors.
+        """
         return await self._calls.send_to(endpoint, maintenance.status(), timeout)
 
     async def alarms(self, *, timeout: float | None = None) -> ListOf[Alarm]:
-        """The alarms of all members."""
+        """List the active alarms.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The alarms of all members.
+        """
         return await self._calls.send(maintenance.alarms(), timeout)
 
     async def disarm(self, alarm: Alarm, *, timeout: float | None = None) -> None:
-        """Take back an alarm whose cause is gone; after `NOSPACE` writes are accepted again."""
+        """Clear an alarm. Fix its cause first.
+
+        The cluster accepts writes again once all `NOSPACE` alarms are cleared.
+
+        Args:
+            alarm: An alarm returned by `alarms()`.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+        """
         await self._calls.send(maintenance.disarm(alarm), timeout)
 
     async def defragment(self, endpoint: str | None = None, *, timeout: float | None = inf) -> None:
-        """Give space that a member's database does not use back to its disk. etcd serves nobody
-        meanwhile, for seconds on a large database."""
+        """Defragment one member's database, returning unused space to the file system.
+
+        An etcd member serves no requests while it defragments, which takes seconds on a large
+        database.
+
+        Args:
+            endpoint: The member to contact, written as in `client.endpoints`. `None` uses any
+                reachable member.
+            timeout: Time limit in seconds, unlimited by default. `None` uses the client's timeout.
+        """
         await self._calls.send_to(endpoint, maintenance.defragment(), timeout)
 
     async def hash(
         self, endpoint: str | None = None, *, revision: int = 0, timeout: float | None = None
     ) -> KeysHash:
-        """A hash of all keys up to a revision, 0: the last. Members whose hashes for one revision
-        differ have different data."""
+        """Hash one member's keys and their history.
+
+        If two members report different hashes for the same revision and compaction revision, their
+        data has diverged.
+
+        Args:
+            endpoint: The member to contact, written as in `client.endpoints`. `None` uses any
+                reachable member.
+            revision: Hash the history up to this revision. 0 means the latest revision.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The hash and the range of revisions that it covers.
+        """
         return await self._calls.send_to(endpoint, maintenance.hash_keys(revision), timeout)
 
     async def move_leader(self, member_id: int, *, timeout: float | None = None) -> None:
-        """Make another member lead, so that the present leader can be stopped without an election.
-        The leader must be among the client's endpoints, else FailedPrecondition is raised. They are
-        asked in turn, and `timeout` is for each; `math.inf` counts as 5 seconds."""
+        """Transfer leadership, so that the current leader can be stopped without an election
+        timeout.
+
+        The request must reach the current leader, so the client tries each of its endpoints in
+        order.
+
+        Args:
+            member_id: The ID of the member that becomes the leader.
+            timeout: Time limit per endpoint, in seconds. `None` uses the client's timeout.
+                `math.inf` is treated as 5 seconds.
+
+        Raises:
+            FailedPrecondition: The leader is not among the client's endpoints, or the target member
+                cannot become the leader.
+        """
         given = self._calls.timeout_s if timeout is None else timeout
         timeout_s = (
             PER_MEMBER_TIMEOUT_S if given == inf else given
-        )  # one that is gone must not keep the others
+        )  # A member that is down must not prevent the others from being tried.
         last: ClientError | None = None
         for endpoint in self._calls.channel.endpoints:
             try:
@@ -175,7 +329,7 @@ class Maintenance(_Group):
             except ClientError as error:
                 if not error.unprocessed and not isinstance(error, FailedPrecondition):
                     raise
-                last = error  # it cannot be reached, or does not lead
+                last = error  # The member is unreachable, or is not the leader.
             else:
                 return
         assert last is not None
@@ -184,9 +338,25 @@ class Maintenance(_Group):
     async def snapshot(
         self, path: File, endpoint: str | None = None, *, timeout: float | None = None
     ) -> int:
-        """Save a member's whole database to a file, and return its size in bytes. `etcdutl snapshot
-        restore` makes a cluster of it. There is no file before all of it has come and is right.
-        `timeout` is for reaching the member; what it sends may take as long as it needs."""
+        """Save a snapshot of one member's database to a file.
+
+        The file appears only after the whole snapshot has arrived and its checksum has been
+        verified. Restore it with `etcdutl snapshot restore`.
+
+        Args:
+            path: The file to write. An existing file is replaced.
+            endpoint: The member to contact, written as in `client.endpoints`. `None` uses any
+                reachable member.
+            timeout: Time limit for connecting, in seconds; the transfer itself has no limit. `None`
+                uses the client's timeout.
+
+        Returns:
+            The size of the snapshot in bytes.
+
+        Raises:
+            Internal: The checksum does not match.
+            OSError: The file cannot be written.
+        """
         calls = self._calls.dedicated(endpoint)
         timeout_s = calls.timeout_s if timeout is None else timeout
         until = None if timeout_s == inf else calls.channel.io.now() + timeout_s
@@ -208,57 +378,148 @@ class Maintenance(_Group):
 
 
 class Users(_Group):
-    """`client.users`."""
+    """User management and authentication settings, available as `client.users`.
+
+    If authentication is enabled, these operations require the `root` role unless noted otherwise.
+
+    Example:
+        ```python
+        await client.roles.add("reader")
+        await client.users.add("ann", "secret")
+        await client.users.grant("ann", "reader")
+        ```
+    """
 
     __slots__ = ()
 
     async def list(self, *, timeout: float | None = None) -> ListOf[str]:
-        """The names of all users."""
+        """List all users.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The user names.
+        """
         return await self._calls.send(users.users(), timeout)
 
     async def add(self, name: str, password: str | None, *, timeout: float | None = None) -> None:
-        """Add a user. Without a password they log in with a certificate for their name. Raises
-        FailedPrecondition when there is one."""
+        """Create a user.
+
+        Args:
+            name: The user name.
+            password: The password. With `None`, the user can authenticate only with a client
+                certificate whose Common Name is the user name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The user already exists.
+        """
         await self._calls.send(users.add_user(name, password), timeout)
 
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
-        """Delete a user."""
+        """Delete a user.
+
+        Args:
+            name: The user name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The user does not exist.
+        """
         await self._calls.send(users.delete_user(name), timeout)
 
     async def set_password(self, name: str, password: str, *, timeout: float | None = None) -> None:
-        """Give a user another password."""
+        """Change a user's password.
+
+        Args:
+            name: The user name.
+            password: The new password.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The user does not exist.
+        """
         await self._calls.send(users.set_password(name, password), timeout)
 
     async def roles(self, name: str, *, timeout: float | None = None) -> ListOf[str]:
-        """The roles of a user, who may ask for their own."""
+        """List a user's roles. Users can list their own roles without the `root` role.
+
+        Args:
+            name: The user name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The role names.
+
+        Raises:
+            FailedPrecondition: The user does not exist.
+        """
         return await self._calls.send(users.roles_of(name), timeout)
 
     async def grant(self, name: str, role: str, *, timeout: float | None = None) -> None:
-        """Give a user a role."""
+        """Grant a role to a user.
+
+        Args:
+            name: The user name.
+            role: The role name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The user or the role does not exist.
+        """
         await self._calls.send(users.grant_role(name, role), timeout)
 
     async def revoke(self, name: str, role: str, *, timeout: float | None = None) -> None:
-        """Take a role from a user."""
+        """Revoke a role from a user.
+
+        Args:
+            name: The user name.
+            role: The role name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The user does not exist or does not have the role.
+        """
         await self._calls.send(users.revoke_role(name, role), timeout)
 
     async def enable(self, *, timeout: float | None = None) -> None:
-        """From now on everybody has to log in. There must be a user `root` with the role `root`;
-        this client goes on only if it has a user."""
+        """Enable authentication for the cluster.
+
+        Afterwards, this client keeps working only if it has credentials.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: There is no `root` user, or that user lacks the `root` role.
+        """
         await self._calls.send(users.enable(), timeout)
 
     async def disable(self, *, timeout: float | None = None) -> None:
-        """From now on nobody has to log in."""
+        """Disable authentication for the cluster.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+        """
         await self._calls.send(users.disable(), timeout)
 
     async def enabled(self, *, timeout: float | None = None) -> bool:
-        """Whether one has to log in."""
+        """Check whether authentication is enabled.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            `True` if clients must authenticate.
+        """
         try:
             return await self._calls.send(users.enabled(), timeout)
         except Unimplemented:
             return await self._probe_authentication(timeout)
 
     async def _probe_authentication(self, timeout: float | None) -> bool:
-        """etcd 3.4 tells whether users are on only by the way in which a login fails."""
+        """Infer the setting from a failed login's error, because etcd 3.4 has no AuthStatus."""
         try:
             await self._calls.send(users.anonymous_login(), timeout)
         except ClientError as error:
@@ -270,24 +531,68 @@ class Users(_Group):
 
 
 class Roles(_Group):
-    """`client.roles`. Keys are the cluster's own here, whatever the client's namespace."""
+    """Role and permission management (RBAC), available as `client.roles`.
+
+    Permissions refer to full keys: the client's namespace is not applied. If authentication is
+    enabled, these operations require the `root` role.
+
+    Example:
+        ```python
+        await client.roles.add("reader")
+        await client.roles.grant("reader", "read", prefix="public/")
+        ```
+    """
 
     __slots__ = ()
 
     async def list(self, *, timeout: float | None = None) -> ListOf[str]:
-        """The names of all roles."""
+        """List all roles.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The role names.
+        """
         return await self._calls.send(users.roles(), timeout)
 
     async def add(self, name: str, *, timeout: float | None = None) -> None:
-        """Add a role, which allows nothing yet."""
+        """Create a role with no permissions.
+
+        Args:
+            name: The role name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The role already exists.
+        """
         await self._calls.send(users.add_role(name), timeout)
 
     async def delete(self, name: str, *, timeout: float | None = None) -> None:
-        """Delete a role; users lose it."""
+        """Delete a role and revoke it from all users.
+
+        Args:
+            name: The role name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The role does not exist.
+        """
         await self._calls.send(users.delete_role(name), timeout)
 
     async def permissions(self, name: str, *, timeout: float | None = None) -> ListOf[Permission]:
-        """What a role allows."""
+        """List a role's permissions.
+
+        Args:
+            name: The role name.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            One entry for each key or range that the role can access.
+
+        Raises:
+            FailedPrecondition: The role does not exist.
+        """
         return await self._calls.send(users.permissions(name), timeout)
 
     async def grant(
@@ -301,8 +606,24 @@ class Roles(_Group):
         end: Text | None = None,
         timeout: float | None = None,
     ) -> None:
-        """Allow to "read", "write" or "readwrite" a key, those with a prefix, or those from `start`
-        up to `end`."""
+        """Grant a role access to a key or a range of keys.
+
+        Select the keys with one of `key`, `prefix`, or `start` and `end`. Granting the same keys
+        again replaces the access type.
+
+        Args:
+            name: The role name.
+            access: `"read"`, `"write"` or `"readwrite"`.
+            key: A single key.
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            start: Select a range that begins at this key (inclusive).
+            end: End of the range (exclusive). Without `end`, the range has no upper bound.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The role does not exist.
+            InvalidArgument: `access` is not one of the three access types.
+        """
         call = users.grant_permission(name, access, key, prefix=prefix, start=start, end=end)
         await self._calls.send(call, timeout)
 
@@ -316,6 +637,18 @@ class Roles(_Group):
         end: Text | None = None,
         timeout: float | None = None,
     ) -> None:
-        """Take a permission back. Its keys are named as they were for `grant`."""
+        """Revoke a permission from a role. Select the keys exactly as in the call to `grant`.
+
+        Args:
+            name: The role name.
+            key: A single key.
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            start: Select a range that begins at this key (inclusive).
+            end: End of the range (exclusive). Without `end`, the range has no upper bound.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            FailedPrecondition: The role does not exist or does not have this permission.
+        """
         call = users.revoke_permission(name, key, prefix=prefix, start=start, end=end)
         await self._calls.send(call, timeout)

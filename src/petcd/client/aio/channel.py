@@ -1,28 +1,29 @@
-"""Several endpoints used as one: choice, fail-over, retries, credentials.
+"""A connection to a cluster, with failover, retries and token refresh.
 
 ```
 channel = Channel(endpoints=[parse_endpoint("a:2379"), parse_endpoint("b:2379")], io=Io())
-answer = await channel.unary(methods.RANGE, request, timeout_s=5.0, repeatable=True)
+response = await channel.unary(methods.RANGE, request, timeout_s=5.0, repeatable=True)
 stream = await channel.stream(methods.WATCH)
 await channel.close()
 ```
 
-| outcome of a call | what happens |
+| Failure | Action |
 | --- | --- |
-| the server certainly did not see it | again at once on the next connection |
-| no leader, and the call wants one | again on the next endpoint until its deadline |
-| Unavailable, and the call only reads | again, up to `RETRIES_MAX` times, endpoint after endpoint |
-| Unavailable, and the call writes | raised: it may have happened |
-| token invalid or too old | a new token, then again; nobody logs in twice for one |
-| anything else | raised |
+| The server certainly did not process the request | Retry on the next connection |
+| No leader, and the request requires one | Retry on the next endpoint until the deadline |
+| Unavailable, for a read | Retry up to `RETRIES_MAX` times, rotating through the endpoints |
+| Unavailable, for a write | Raise, because the write may have been applied |
+| The token is invalid or outdated | Log in once for all affected requests, then retry |
+| Any other error | Raise |
 
-A call waits for a connection until its deadline, as Go clients do, so a server that comes back in
-time is not noticed. An endpoint that fails is left for the next by all calls that follow; calls
-under way on it go on. A pause lies between rounds over a majority of the endpoints. Each failed
-attempt is logged. A stream cannot be tried again by itself, so each begins with a new token.
+As in the Go client, a request waits for a connection until its deadline, so callers do not notice a
+server that restarts in time. After an endpoint fails, new requests use the next endpoint, while
+requests in flight on the failed endpoint continue. The channel backs off each time it has tried a
+majority of the endpoints, and logs every failed attempt. A stream cannot be retried transparently,
+so each stream starts with a fresh token.
 
-How many calls share a connection is the pool's business. Does not: balance load. Source: etcd's
-client/v3.
+The pool decides how many requests share a connection. The channel does not balance load. Source:
+the behavior of etcd's client/v3.
 
 `petcd.client.blocking.channel` is generated from this file.
 """
@@ -44,33 +45,34 @@ from petcd.client.methods import Metadata
 from petcd.version import CLUSTER_VERSION
 
 RETRIES_MAX = 100
-"""Attempts of one call, as etcd's client."""
+"""Maximum attempts per request, as in etcd's Go client."""
 BACKOFF_S = 0.025
 BACKOFF_JITTER = 0.1
 REDIAL_FIRST_S = 0.05
-"""Pause after no endpoint could be connected; grows to `REDIAL_MAX_S`.  grpc-go begins with 1 s."""
+"""Initial delay after all endpoints failed to connect. It grows to `REDIAL_MAX_S`; grpc-go starts
+at 1 s."""
 REDIAL_GROWTH = 1.6
 REDIAL_MAX_S = 1.0
 DIAL_FIRST_S = 4.0
-"""So long endpoints may stay silent before they are dialled anew: packets to a network that was
-away are sent again ever more seldom. It doubles up to `DIAL_MAX_S`, grpc-go's patience."""
+"""Initial time limit for a connection attempt. Redialing recovers faster from a network outage than
+TCP's retransmission backoff. The limit doubles up to `DIAL_MAX_S`, grpc-go's connect timeout."""
 DIAL_MAX_S = 20.0
 UNRESPONSIVE_S = 0.9
-"""A member that leaves a call unanswered for as long, up to its deadline, is left for the next."""
+"""Fail over if a request times out after waiting at least this long for its response."""
 EARLY_S = 0.1
-"""A member may find a deadline passed so much before we do."""
+"""The server may report an expired deadline this much earlier than the client would."""
 INFINITE_S = float("inf")
-"""Importing math would slow down every start of etcdctl."""
+"""Avoids importing `math`, which would slow down every start of etcdctl."""
 CALLER = "client/channel.py"
 
 _API_VERSION = (b"client-api-version", CLUSTER_VERSION.rpartition(".")[0].encode())
 _USUAL = (_API_VERSION, *methods.REQUIRE_LEADER)
-"""The metadata of most calls: a connection knows the same tuple again at once."""
+"""The metadata of most requests, shared so that a connection can recognize it by identity."""
 _STALE_TOKEN = (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
 class _Failure:
-    """Of a call on a connection, which had `left` seconds and the token of so many `logins`."""
+    """A failed attempt. `left` is its time limit in seconds; `logins` identifies its token."""
 
     __slots__ = ("connection", "error", "left", "logins")
 
@@ -84,8 +86,11 @@ class _Failure:
 
 
 class Channel:
-    """The way to a cluster.  `endpoints` is not empty; `dial_timeout_s` bounds logging in only, for
-    calls without a deadline; it may be `math.inf`."""
+    """A connection to a cluster, with failover, retries and token refresh.
+
+    `endpoints` must not be empty. `dial_timeout_s` limits only the login for requests without a
+    deadline, and may be `math.inf`.
+    """
 
     def __init__(
         self,
@@ -103,14 +108,14 @@ class Channel:
         self.dial_timeout_s = dial_timeout_s
         self.log = log
         self._order = list(endpoints)
-        """The endpoints, beginning with the one to be tried first."""
+        """The endpoints in the order in which to try them."""
         self._given = self._order if self._order[0].network == "srv" else []
-        """The domain that names them, if a program has given one."""
+        """The SRV domain to resolve again if all discovered endpoints fail; otherwise empty."""
         self._pool = Pool(self.io)
         self._last_connection_error = ""
         self._closed = False
         self._children: set[Channel] = set()
-        """Those that end with this one."""
+        """Channels created by `child`, which are closed together with this channel."""
         self._parent: Channel | None = None
 
     # -- calls -------------------------------------------------------------------------------------
@@ -123,7 +128,10 @@ class Channel:
         metadata: Metadata = (),
         repeatable: bool = False,
     ) -> bytes:
-        """The response's bytes.  `repeatable`: the call only reads.  Raises ClientError."""
+        """Send a request and return the encoded response. Raises ClientError.
+
+        Set `repeatable` for read-only requests, which are always safe to retry.
+        """
         until = None if timeout_s is None else self.io.now() + timeout_s
         logins = 0 if self.credentials is None else self.credentials.logins
         may_begin = (logins or self.credentials is None) and (timeout_s is None or timeout_s > 0)
@@ -132,7 +140,7 @@ class Channel:
             if connection is not None:
                 self.leave(connection)
             return await self._call_with_retries(path, request, until, metadata, repeatable, None)
-        try:  # most calls end here, without further coroutines
+        try:  # Fast path: most requests succeed here, without entering the retry loop.
             response = await connection.unary(path, request, timeout_s, self._with_token(metadata))
         except e.ClientError as failure:
             first = _Failure(connection, failure, timeout_s, logins)
@@ -153,7 +161,7 @@ class Channel:
         repeatable: bool,
         first: _Failure | None,
     ) -> bytes:
-        """`unary` with all its attempts; the `first` may have been made."""
+        """Run the retry loop of `unary`. `first` is the failed first attempt, if one was made."""
         await self._log_in_first(until)
         error: e.ClientError | None = None
         for attempt in range(RETRIES_MAX):
@@ -181,7 +189,7 @@ class Channel:
     async def _attempt(
         self, path: bytes, request: bytes, until: float | None, metadata: Metadata
     ) -> bytes:
-        """The response's bytes of the first member that sees the call."""
+        """Send a request, moving to other connections until a member processes it."""
         while True:
             connection = await self._connected(until)
             left = None if until is None else until - self.io.now()
@@ -201,10 +209,10 @@ class Channel:
             await self._failed(failure, metadata, until)
 
     async def _failed(self, failure: _Failure, metadata: Metadata, until: float | None) -> None:
-        """Let go of a connection whose call failed. Raises why, unless no member has seen it."""
+        """Release a failed attempt's connection. Raise its error unless no member processed it."""
         connection, error, left = failure.connection, failure.error, failure.left
         if error.message == e.NO_LEADER and methods.REQUIRE_LEADER[0] in metadata:
-            error.unprocessed = True  # refused at the door
+            error.unprocessed = True  # The member rejected the request before processing it.
         hangs = (
             isinstance(error, e.DeadlineExceeded) and left is not None and left >= UNRESPONSIVE_S
         )
@@ -217,7 +225,8 @@ class Channel:
         if not (isinstance(error, e.Unavailable) and error.unprocessed):
             raise error
         self._last_connection_error = f"transport: {error.message}"
-        await self._pause(REDIAL_FIRST_S, until)  # a server that is stopping says so at once
+        # A stopping server fails immediately, so avoid a busy loop.
+        await self._pause(REDIAL_FIRST_S, until)
 
     async def stream(
         self,
@@ -227,10 +236,11 @@ class Channel:
         *,
         shares_token: bool = False,
     ) -> Stream:
-        """A new stream; waits for a connection, and for a token, until a time of the clock.
+        """Open a stream, waiting until `until` for a connection and a token. Raises ClientError.
 
-        `cancel` it at the end.  With `shares_token` it may begin with one that another stream has
-        just begun with: the caller says `distrust_token` when it is refused.  Raises ClientError.
+        The caller must `cancel` the stream when done. With `shares_token`, the stream may reuse a
+        token that another stream has just started with; the caller must then call `distrust_token`
+        if the server rejects the token.
         """
         await self._log_in_first(until)
         if self._token():
@@ -257,7 +267,8 @@ class Channel:
             return repeatable and in_time and not _is_local(error)
         if self.credentials is not None and error.message in _STALE_TOKEN:
             await self._renew(logins, until)
-            return self.credentials.logins > logins  # without a token once users are off
+            # Also true if the login found authentication disabled and returned no token.
+            return self.credentials.logins > logins
         if error.message == e.NOT_SUPPORTED_FOR_LEARNER:
             return len(self.endpoints) > 1
         return repeatable and isinstance(error, e.Unavailable)
@@ -283,7 +294,7 @@ class Channel:
     # -- connections -------------------------------------------------------------------------------
 
     async def _connected(self, until: float | None) -> Connection:
-        """A connection for one more call.  Raises DeadlineExceeded (local) at `until`."""
+        """Return a connection for one request. Raises a local DeadlineExceeded at `until`."""
         while (connection := self._pool.take()) is not None:
             if connection.usable:
                 return connection
@@ -327,9 +338,11 @@ class Channel:
         raise e.ClientClosed()
 
     async def _members_of(self, domain: Endpoint, until: float) -> list[Endpoint]:
-        """Ask DNS, once more when none of those can be reached that it has named.  Raises
-        DialError."""
-        from petcd.client.srv import endpoints_of_domain  # seldom needed, as in commands
+        """Resolve the domain's SRV records to endpoints. Raises DialError.
+
+        This runs again whenever none of the previously discovered endpoints can be reached.
+        """
+        from petcd.client.srv import endpoints_of_domain  # Imported lazily: rarely needed.
 
         timeout_s = max(until - self.io.now(), 0.0)
         try:
@@ -342,8 +355,11 @@ class Channel:
             raise DialError(str(error)) from None
 
     def add_endpoints(self, texts: Sequence[str]) -> None:
-        """Know further endpoints, which are tried after the others.  Those whose kind (with TLS or
-        without) none of the present ones has are left out: there are no settings for them."""
+        """Add endpoints, to be tried after the existing ones.
+
+        A TLS endpoint is skipped if no existing endpoint uses TLS, and a plaintext endpoint if all
+        existing endpoints do: the channel has no settings for that kind of connection.
+        """
         known = {endpoint.address for endpoint in self.endpoints}
         kinds = {endpoint.tls for endpoint in self.endpoints}
         for endpoint in map(parse_endpoint, texts):
@@ -353,7 +369,7 @@ class Channel:
                 self._order = [*self._order, endpoint]
 
     def leave(self, connection: Connection) -> None:
-        """Use the next endpoint from now on, unless others have decided so already."""
+        """Drop a connection and fail over, unless another request has already failed over."""
         if connection.era == self._pool.era:
             self._pool.era += 1
             self._order = _rotated_after(self._order, connection.endpoint)
@@ -366,14 +382,17 @@ class Channel:
         await self.io.sleep(pause)
 
     def _deadline_error(self) -> e.DeadlineExceeded:
-        """The error of a call that no member has seen."""
+        """Build the timeout error for a request that no member has processed."""
         if not self._last_connection_error:
             return e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
         text = f'last connection error: connection error: desc = "{self._last_connection_error}"'
         return e.out_of_time(f"latest balancer error: {text}", unprocessed=True)
 
     def child(self, endpoints: Sequence[Endpoint]) -> Channel:
-        """A channel with connections of its own, which ends with this one.  Raises ClientClosed."""
+        """Create a channel with its own connections. Raises ClientClosed.
+
+        Closing this channel also closes the new channel.
+        """
         other = Channel(
             endpoints=endpoints,
             io=self.io,
@@ -382,13 +401,14 @@ class Channel:
         )
         other._parent = self
         self._children.add(other)
-        if self._closed:  # looked at last: `close` of another thread may have missed it
+        # Checked last, because a concurrent `close` may have missed the new channel.
+        if self._closed:
             self._children.discard(other)
             raise e.ClientClosed()
         return other
 
     async def close(self) -> None:
-        """Close all connections: calls under way end, and no further one can be made."""
+        """Close all connections. Requests in flight fail, and no new requests can be made."""
         self._closed = True
         for other in self._children.copy():
             await other.close()
@@ -409,18 +429,19 @@ class Channel:
             self._pool.give(await self._connected(until))
             try:
                 await self._renew(credentials.logins, until)
-            except (e.Unavailable, e.DeadlineExceeded):  # a restart, or an election
+            # The member is restarting, or an election is in progress.
+            except (e.Unavailable, e.DeadlineExceeded):
                 await self._pause(REDIAL_FIRST_S, until)
             else:
                 break
 
     def distrust_token(self) -> None:
-        """The next stream begins with another token."""
+        """Make the next stream log in again instead of reusing the current token."""
         if self.credentials is not None:
             self.credentials.unused_until = 0.0
 
     async def _renew(self, logins: int, until: float | None) -> None:
-        """Log in again, unless somebody has done so after that many times."""
+        """Log in again, unless the login count shows that another request has already done so."""
         credentials = self.credentials
         assert credentials is not None
         if not await credentials.renewing.acquire(until):
@@ -429,23 +450,24 @@ class Channel:
             if credentials.logins == logins:
                 await self._log_in_until(until)
         except e.ClientError as error:
-            error.unprocessed = True  # the call that needs the token was not sent
+            error.unprocessed = True  # The request that needs the token was never sent.
             raise
         finally:
             credentials.renewing.release()
 
     async def _log_in_until(self, until: float | None) -> None:
-        """Log in, again and again through a restart or an election."""
+        """Log in, retrying through a restart or an election until the deadline."""
         while True:
             try:
                 return await self.log_in(until)
             except e.Unavailable as error:
-                if error.unprocessed:  # an `Io` that gives up connecting
+                # The `Io` has given up connecting (see `FailFastIo` in the etcd3 drop-in).
+                if error.unprocessed:
                     raise
                 await self._pause(REDIAL_FIRST_S, until)
 
     async def log_in(self, until: float | None = None) -> None:
-        """Get a token for the credentials.  None is needed while authentication is off."""
+        """Get a token for the credentials. The token is empty if authentication is disabled."""
         credentials = self.credentials
         if credentials is None or not credentials.user or not credentials.password:
             return
@@ -473,7 +495,7 @@ class Channel:
 
 
 def _rotated_after(order: list[Endpoint], left: Endpoint | None) -> list[Endpoint]:
-    """The endpoints, beginning with the one behind that which is left."""
+    """Rotate `order` so that it starts with the endpoint after `left`."""
     for at, endpoint in enumerate(order, 1):
         if endpoint is left:
             return order[at:] + order[:at]

@@ -1,4 +1,4 @@
-"""A user and the token that the server gave for it.
+"""A user's credentials and current auth token.
 
 `petcd.client.blocking.credentials` is generated from this file.
 """
@@ -11,13 +11,13 @@ from petcd.client.aio.io import Io
 from petcd.client.errors import Unauthenticated
 
 UNUSED_S = 10.0
-"""A token that is not older may begin a stream: members that start anew know no earlier ones."""
+"""Maximum age of a token for starting a stream. A restarted member rejects earlier tokens."""
 
 
 class Credentials:
-    """Channels, also of several threads, may share them: then one logs in for all.
+    """Credentials that channels can share, also across threads, so that one login serves all.
 
-    `password` may be a function, which is asked at each login.
+    `password` may be a function, which is called at each login.
     """
 
     __slots__ = ("logins", "password", "renewing", "token", "unused_until", "user")
@@ -29,19 +29,21 @@ class Credentials:
         self.password = password
         self.token = b""
         self.logins = 0
-        """How often a server has said what it thinks of them."""
+        """The number of completed logins, used to detect that another request refreshed the token.
+        """
         self.unused_until = 0.0
-        """Until then a stream may begin with the token."""
+        """The time until which a new stream may reuse the token."""
         self.renewing = (io or Io()).lock()
-        """Held by whoever gets another token."""
+        """Held while logging in."""
 
     def current_password(self) -> str:
-        """The password to log in with now.  Raises Unauthenticated when its function fails."""
+        """Return the password. Raises Unauthenticated if the password function fails."""
         if isinstance(self.password, str):
             return self.password
         try:
             return self.password()
-        except Exception as error:  # a file that is being replaced, perhaps: others try again
+        # For example, a password file is being replaced. Later requests try again.
+        except Exception as error:
             failed = Unauthenticated(f"no password for {self.user!r}: {error!r}")
             failed.unprocessed = True
             raise failed from error

@@ -1,7 +1,8 @@
-"""What the client wants of the world, for asyncio: time, chance, connections, others who run.
+"""The client's runtime services for asyncio: clock, randomness, connections and concurrency.
 
-The modules of this folder that `client/blocking/` is made from know the world through an `Io` only,
-so a simulator can give them another one. `until` is a time of `now()`, None for ever.
+The modules that `client/blocking/` is generated from reach the runtime only through an `Io`, so the
+simulator can substitute its own. `until` is a deadline on the `now()` clock, or None for no
+deadline.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ T = TypeVar("T")
 
 
 class Io:
-    """See the module. A connection is pinged after `keepalive_s` of silence while it has calls."""
+    """The asyncio runtime. A connection with open requests is pinged after `keepalive_s` of
+    silence."""
 
     def __init__(
         self,
@@ -39,42 +41,45 @@ class Io:
         self._keepalive_timeout_s = keepalive_timeout_s
         self._dialer = Dialer()
         self._running: set[asyncio.Task[None]] = set()
-        """Loops know their tasks weakly."""
+        """Strong references to the background tasks, because the event loop holds only weak ones.
+        """
 
     shares_connections = True
-    """Whether calls at a time have one connection."""
+    """Whether concurrent requests share one connection."""
 
     @property
     def has_tls(self) -> bool:
-        """Whether endpoints with TLS can be connected."""
+        """Whether connections to TLS endpoints are possible."""
         return self._tls is not None
 
     def home(self) -> object:
-        """Where connections can be used: this loop in this process."""
+        """Identify where a connection can be used: the current process and event loop."""
         return os.getpid(), asyncio.get_running_loop()
 
     def caller(self) -> object:
-        """Who runs now: this task."""
+        """Identify the current task, as the owner of a reentrant lock."""
         return asyncio.current_task()
 
     def now(self) -> float:
-        """Seconds that only grow."""
+        """Return the monotonic time in seconds."""
         return time.monotonic()
 
     def chance(self) -> float:
-        """From 0 up to 1."""
+        """Return a random number in [0, 1)."""
         return random.random()
 
     async def sleep(self, seconds: float) -> None:
-        """Wait; not at all when it is less than nothing."""
+        """Sleep for `seconds`. A negative duration counts as 0."""
         await asyncio.sleep(seconds)
 
     async def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
     ) -> Connection:
-        """A connection to whichever endpoint speaks first. Raises DialTimeout, DialError.
+        """Connect to the first endpoint that responds. Raises DialTimeout or DialError.
 
-        `wanted` is for threads: who dials on a loop is cancelled when nobody needs it."""
+        `wanted` is used only by the blocking version. On an event loop, a connection attempt that
+        is no longer needed is cancelled instead.
+        """
         return await connect_any(
             endpoints,
             until=until,
@@ -85,19 +90,19 @@ class Io:
         )
 
     async def ask(self, question: Callable[[], T]) -> T:
-        """The answer to something that blocks. Raises OSError."""
+        """Run a blocking function in a thread and return its result. Raises OSError."""
         return await ask_in_thread("petcd client", question)
 
     def event(self) -> Event:
-        """Something to wait for."""
+        """Create an event."""
         return Event()
 
     def lock(self) -> Lock:
-        """For one at a time."""
+        """Create a mutex."""
         return Lock(self)
 
     def spawn(self, work: Callable[[], Coroutine[Any, Any, None]]) -> Job:
-        """Run something beside all others."""
+        """Run `work` in a background task."""
         task = asyncio.get_running_loop().create_task(work())
         self._running.add(task)
         task.add_done_callback(self._running.discard)
@@ -105,29 +110,29 @@ class Io:
 
 
 class Event:
-    """Is set or not; those who wait go on when it is set."""
+    """Like `asyncio.Event`, with a deadline for `wait`, and not bound to one event loop."""
 
     def __init__(self) -> None:
         self._is_set = False
         self._waiting: set[asyncio.Future[bool]] = set()
 
     def is_set(self) -> bool:
-        """Whether `wait` would return at once."""
+        """Return whether the event is set."""
         return self._is_set
 
     def set(self) -> None:
-        """Let all who wait go on."""
+        """Set the event and wake all waiters."""
         self._is_set = True
         for future in self._waiting:
             if not future.done():
                 future.set_result(True)
 
     def clear(self) -> None:
-        """Wait again from now on."""
+        """Clear the event, so that `wait` blocks again."""
         self._is_set = False
 
     async def wait(self, until: float | None = None) -> bool:
-        """Wait until it is set, or until a time of the clock: False then."""
+        """Wait until the event is set. Return False if the deadline passes first."""
         if self._is_set:
             return True
         loop = asyncio.get_running_loop()
@@ -150,14 +155,14 @@ def _time_is_up(future: asyncio.Future[bool]) -> None:
 
 
 class Lock:
-    """Held by one at a time, made of events."""
+    """A mutex built on the events of an `Io`."""
 
     def __init__(self, io: Io) -> None:
         self._io = io
         self._freed: Event | None = None
 
     async def acquire(self, until: float | None = None) -> bool:
-        """Wait for it, or until a time of the clock: False then."""
+        """Acquire the lock. Return False if the deadline passes first."""
         while self._freed is not None:
             if not await self._freed.wait(until):
                 return False
@@ -165,27 +170,27 @@ class Lock:
         return True
 
     def release(self) -> None:
-        """Let the next one have it."""
+        """Release the lock."""
         assert self._freed is not None, "released without being held"
         freed, self._freed = self._freed, None
         freed.set()
 
 
 class Job:
-    """Something that runs beside the others."""
+    """A handle on a background task."""
 
     def __init__(self, task: asyncio.Task[None]) -> None:
         self._task = task
 
     def cancel(self) -> None:
-        """End it where it waits."""
+        """Cancel the task."""
         self._task.cancel()
 
     def is_running(self) -> bool:
-        """Whether it has not ended; tasks do not outlive their loop."""
+        """Return whether the task is still running. Tasks do not outlive their event loop."""
         return not self._task.done()
 
     async def join(self) -> None:
-        """Wait until it has ended."""
+        """Wait for the task to finish, unless called from the task itself."""
         if self._task is not asyncio.current_task():
             await asyncio.wait([self._task])

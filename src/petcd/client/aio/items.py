@@ -1,7 +1,7 @@
-"""What the two worlds write in different ways.
+"""Syntax that only one of the two clients supports.
 
-`client["key"]` is for a blocking client only, see `petcd.client.blocking.items`. `Entered` is for
-asyncio only: the blocking source has what is in its brackets.
+`client["key"]` exists only in the blocking client (`petcd.client.blocking.items`). `Entered` exists
+only in the asyncio client: the generator replaces `Entered[T]` with `T`.
 """
 
 from collections.abc import Coroutine, Generator
@@ -14,13 +14,13 @@ M = TypeVar("M", bound=AbstractAsyncContextManager[Any])
 
 
 class Items(Generic[V]):
-    """Nothing: `client["key"]` cannot wait here, use `await client.get("key")`."""
+    """An empty mixin, because `client["key"]` cannot be awaited. Use `await client.get("key")`."""
 
     __slots__ = ()
 
 
 class Entered(Generic[M]):
-    """Something that is made by a call: `async with f() as it:`, or `it = await f()`."""
+    """A result that supports both `async with f() as result:` and `result = await f()`."""
 
     def __init__(self, making: Coroutine[Any, Any, M]) -> None:
         self._making = making

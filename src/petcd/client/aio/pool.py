@@ -1,7 +1,7 @@
-"""The connection of an async channel: one for all calls, made once for all who wait.
+"""The connection pool of an asyncio channel: all requests share one connection.
 
-A client that comes to another loop, or to another process by a fork, begins anew there and says
-nothing on the connections that it had.
+Concurrent requests also share one connection attempt. A client that is used from another event
+loop, or from a forked child, opens a new connection and sends nothing on the old ones.
 """
 
 from __future__ import annotations
@@ -12,43 +12,44 @@ from petcd.client.aio.connection import Connection
 from petcd.client.aio.io import Event, Io, Job
 
 Dial = Callable[[float | None], Awaitable[Connection]]
-"""Makes a connection until a time, None for ever."""
+"""Opens a connection before a deadline (None for no deadline)."""
 
 
 class Pool:
-    """See the module. `era` grows when a member is left: connections of before get no new calls."""
+    """Holds the shared connection. `era` increases on failover; older connections get no new
+    requests."""
 
     def __init__(self, io: Io) -> None:
         self.era = 0
         self._io = io
         self._current: Connection | None = None
         self._open: list[Connection] = []
-        """With those that were left and still have calls."""
+        """All open connections, including dropped ones that still have requests in flight."""
         self._dialling: _Dialling | None = None
         self._home: object = None
 
     def take(self) -> Connection | None:
-        """A connection for a call, which may have been lost; None when there is none."""
+        """Return the current connection, which may be broken, or None if there is none."""
         home = self._io.home()
         if home != self._home:
             self._home, self._current, self._dialling, self._open = home, None, None, []
         return self._current
 
     def give(self, connection: Connection) -> None:
-        """A call is over."""
+        """Do nothing after a request: the connection stays shared."""
 
     def interrupted(self, connection: Connection) -> None:
-        """A call was cancelled: the others go on."""
+        """Do nothing after a cancelled request: the other requests on the connection continue."""
 
     def drop(self, connection: Connection) -> None:
-        """No new call may use it; those under way go on."""
+        """Stop using a connection for new requests. Requests in flight continue."""
         if connection is self._current:
             self._current = None
         connection.leave()
         self._open = [each for each in self._open if not each.engine.closed]
 
     async def dial(self, make: Dial, until: float | None) -> Connection | None:
-        """The connection that is being made, None when it is not there in time."""
+        """Start or join a connection attempt. Return None if the deadline passes first."""
         dialling = self._dialling
         if dialling is None or dialling.is_given_up:
             dialling = self._dialling = _Dialling(self._io, self._done)
@@ -63,8 +64,8 @@ class Pool:
             self._open.append(connection)
 
     async def close(self) -> None:
-        """Close what is open; its calls end."""
-        self.take()  # forgets what is not ours
+        """Close all connections, which fails the requests in flight."""
+        self.take()  # Forgets connections that belong to another process or event loop.
         if self._dialling is not None:
             await self._dialling.end()
         self._current = None
@@ -74,7 +75,7 @@ class Pool:
 
 
 class _Dialling:
-    """A connection in the making, for as long as somebody waits for it."""
+    """A connection attempt that runs as long as at least one request waits for it."""
 
     def __init__(self, io: Io, done: Callable[[_Dialling, Connection | None], None]) -> None:
         self._io = io
@@ -85,10 +86,10 @@ class _Dialling:
         self._error: BaseException | None = None
         self._waiting = 0
         self.is_given_up = False
-        """Whether it ends without a connection, so whoever comes now needs another."""
+        """Whether the attempt was cancelled, so that a new request must start another attempt."""
 
     def start(self, make: Dial) -> None:
-        """Begin."""
+        """Start connecting in the background."""
 
         async def run() -> None:
             try:
@@ -102,7 +103,7 @@ class _Dialling:
         self._job = self._io.spawn(run)
 
     async def wait(self, until: float | None) -> Connection | None:
-        """The connection, None when it is not there in time or given up."""
+        """Wait for the connection. Return None on timeout, or if the attempt was cancelled."""
         self._waiting += 1
         try:
             await self._ended.wait(until)
@@ -115,13 +116,13 @@ class _Dialling:
         return self._made
 
     def cancel(self) -> None:
-        """Nobody needs it."""
+        """Cancel the attempt."""
         assert self._job is not None
         self.is_given_up = True
         self._job.cancel()
 
     async def end(self) -> None:
-        """Cancel, and wait until nothing of it runs."""
+        """Cancel the attempt and wait for its task to finish."""
         self.cancel()
         assert self._job is not None
         await self._job.join()

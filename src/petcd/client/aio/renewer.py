@@ -1,10 +1,10 @@
-"""Renews leases over one stream, which is opened again whenever it breaks.
+"""Renews leases over one keepalive stream, which is reopened whenever it breaks.
 
 ```
 renewer = Renewer(channel)
 renewer.add(lease_id, ttl_s=10.0)
 while renewer.sessions:
-    for answer in await renewer.turn(): ...
+    for response in await renewer.step(): ...
 ```
 
 `petcd.client.blocking.renewer` is generated from this file.
@@ -23,19 +23,20 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 FIRST_RESPONSE_EXTRA_S = 1.0
-"""The first answer for a lease of unknown length may take the dial timeout and this."""
+"""Added to the dial timeout to limit the wait for the first response, when the TTL is unknown."""
 RETRY_FIRST_S = 0.02
 RETRY_GROWTH = 2.0
 RETRY_MAX_S = 0.5
-"""Pauses before a broken stream is opened again; etcd's client always waits the longest."""
+"""Backoff before reopening a broken stream. etcd's Go client always waits the maximum."""
 POLL_INTERVAL_S = 0.1
-"""While an answer is late, so often a turn ends for leases that have come meanwhile."""
+"""While waiting for a response, `step` returns this often to pick up newly added leases."""
 
 
 class Renewer:
-    """Some leases of a channel.  One task or thread takes turns; others may `wake` it.
+    """Renews a set of leases. One task or thread calls `step`; others may call `wake`.
 
-    A `persistent` one goes on while there is no leader: another member may know one.
+    A `persistent` renewer fails over if a member has no leader, because another member may have
+    one.
     """
 
     def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
@@ -44,13 +45,16 @@ class Renewer:
         self.sessions: dict[int, RenewalSession] = {}
         self._stream: Stream | None = None
         self._home: object = None
-        """Where the stream can be used."""
+        """The process and event loop that own the stream."""
         self._woken = channel.io.event()
         self._pause_s = RETRY_FIRST_S
 
     def add(self, lease_id: int, ttl_s: float, asked_at: float | None = None) -> RenewalSession:
-        """Renew a lease from now on.  It is lost when no answer comes for `ttl_s`, at first, since
-        it was asked for."""
+        """Start renewing a lease.
+
+        The lease is lost if no response arrives within `ttl_s` of `asked_at`, the time when the
+        grant request was sent (default: now).
+        """
         now = self.channel.io.now() if asked_at is None else asked_at
         session = RenewalSession(lease_id=lease_id, now=now, ttl_s=ttl_s)
         self.sessions[lease_id] = session
@@ -58,25 +62,28 @@ class Renewer:
         return session
 
     def wake(self) -> None:
-        """End a turn that waits: there is something new."""
+        """Make a `step` that is waiting for the next renewal return, because the leases changed."""
         self._woken.set()
 
     def interrupt(self) -> None:
-        """End a turn, also one that waits for an answer."""
+        """Make `step` return, even if it is waiting for a response."""
         self.wake()
         if self._stream is not None:
             self._stream.interrupt()
 
     def close(self) -> None:
-        """Give the stream up."""
+        """Close the stream."""
         stream, self._stream = self._stream, None
         if stream is not None and self._home == self.channel.io.home():
             stream.cancel()
 
     async def step(self) -> list[LeaseKeepAliveResponse]:
-        """Send what is due, then wait for answers or for what is due next.  What has come is
-        counted already.  Raises ClientError when the cluster has no leader or the client is closed;
-        after any other the next turn asks another member."""
+        """Send the renewals that are due, then wait for responses or for the next renewal.
+
+        The returned responses have already been applied to their sessions. Raises ClientError if
+        the client is closed, or if there is no leader and the renewer is not persistent. After any
+        other error, the next step uses another member.
+        """
         self._woken.clear()
         sessions = list(self.sessions.copy().values())
         now = self.channel.io.now()
@@ -101,7 +108,8 @@ class Renewer:
 
     async def _opened(self, until: float) -> Stream:
         home = self.channel.io.home()
-        if self._stream is None or self._home != home:  # a parent's before a fork is not ours
+        # A stream inherited through a fork belongs to the parent.
+        if self._stream is None or self._home != home:
             self._stream, self._home = None, home
             self._stream = await self.channel.stream(
                 methods.LEASE_KEEP_ALIVE, methods.REQUIRE_LEADER, until
@@ -111,7 +119,7 @@ class Renewer:
     async def _responses(
         self, stream: Stream, sessions: list[RenewalSession], lost: float
     ) -> list[LeaseKeepAliveResponse]:
-        """Answers that have come when the first has; none when others are due before."""
+        """Wait briefly for responses and return all that have arrived, possibly none."""
         io = self.channel.io
         missed = min(each.response_due for each in sessions)
         due = min(each.due for each in sessions)
@@ -139,7 +147,7 @@ class Renewer:
         return response
 
     async def _broken(self, lost: float) -> None:
-        """Ask another member soon."""
+        """Fail over, back off, and schedule the unanswered renewals to be sent again."""
         io = self.channel.io
         if self._stream is not None:
             left = self._stream.connection
@@ -154,8 +162,10 @@ class Renewer:
 async def renew(
     channel: Channel, lease_id: int, *, persistent: bool = False
 ) -> AsyncIterator[LeaseKeepAliveResponse]:
-    """Keep a lease alive: one answer for each renewal, until the lease or the leader is gone.
-    `persistent`: until the lease is."""
+    """Keep a lease alive, yielding each response, until the lease is lost or there is no leader.
+
+    With `persistent`, stop only when the lease is lost.
+    """
     renewer = Renewer(channel, persistent=persistent)
     session = renewer.add(lease_id, channel.dial_timeout_s + FIRST_RESPONSE_EXTRA_S)
     try:
@@ -172,8 +182,10 @@ async def renew(
 async def renew_once(
     channel: Channel, lease_id: int, until: float | None = None, *, persistent: bool = True
 ) -> LeaseKeepAliveResponse:
-    """Renew a lease once.  Raises NotFound when there is none, ClientError otherwise; a broken
-    connection is tried again until a time of the clock, None for ever, if `persistent`."""
+    """Renew a lease once. Raises NotFound if the lease does not exist, or another ClientError.
+
+    With `persistent`, retry after a broken connection until the deadline `until` (None: forever).
+    """
     request = LeaseKeepAliveRequest(ID=lease_id).encode()
     while True:
         stream = await channel.stream(methods.LEASE_KEEP_ALIVE, until=until)

@@ -1,5 +1,5 @@
-"""The blocking client, made from the async one: see `petcd.client.aio`.
+"""The blocking client, generated from `petcd.client.aio` by `tools/generate_blocking.py`.
 
-Written by hand are `connection` (a socket and poll), `io` and `pool`.  Importing them must stay
-cheap, for `etcdctl` starts with it: neither asyncio nor threading nor ssl before they are used.
+Only `connection`, `io`, `items` and `pool` are handwritten. `etcdctl` imports this package at
+startup, so it must not import asyncio, threading or ssl before they are needed.
 """

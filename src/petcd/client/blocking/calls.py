@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/calls.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Sends calls of `petcd.client.requests` and raises what goes wrong in a program's words."""
+"""Sends the `Call` objects of `petcd.client.requests`, and adds context to their errors."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ from petcd.wire.codec import DecodeError
 
 T = TypeVar("T")
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
-"""What leaves open whether a member acted on a call that was sent."""
+"""Errors that leave open whether the server applied a request that was sent."""
 
 
 class Calls:
-    """The way to a cluster and the time that a call may take when it says nothing else."""
+    """A channel together with the default timeout for its requests."""
 
     __slots__ = ("channel", "timeout_s")
 
@@ -29,7 +29,10 @@ class Calls:
         self.timeout_s = timeout_s
 
     def send(self, call: Call[T], timeout: float | None = None) -> T:
-        """The call's result. `timeout` is in seconds, `math.inf` for ever. Raises ClientError."""
+        """Send a request and decode the response. Raises ClientError.
+
+        `timeout` is in seconds. `None` uses the default, and `math.inf` waits forever.
+        """
         timeout_s = self.timeout_s if timeout is None else timeout
         try:
             response = self.channel.unary(
@@ -49,8 +52,10 @@ class Calls:
             raise self.annotated(e.Internal(f"malformed answer: {error}"), call) from None
 
     def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
-        """The error as the program gets it: what was tried, where, and whether it may have
-        happened all the same."""
+        """Add the operation and endpoint to an error, for the application to see.
+
+        The error becomes OutcomeUnknown if the request is a write that may have been applied.
+        """
         is_lost = isinstance(error, _LOST) or error.message.startswith(e.RESPONSE_LOST_PREFIX)
         if is_lost and not call.reads and not error.unprocessed:
             unknown = e.OutcomeUnknown(error.explain(), error.code)
@@ -59,7 +64,7 @@ class Calls:
         return error.during(call.shown(), ", ".join(each.text for each in self.channel.endpoints))
 
     def send_to(self, endpoint: str | None, call: Call[T], timeout: float | None = None) -> T:
-        """The result of one member, None: of whichever answers."""
+        """Send a request to one endpoint, or to any member if `endpoint` is None."""
         if endpoint is None:
             return self.send(call, timeout)
         dedicated = self.dedicated(endpoint)
@@ -69,8 +74,10 @@ class Calls:
             dedicated.channel.close()
 
     def dedicated(self, endpoint: str | None) -> Calls:
-        """The way to one member, None: to whichever answers, on connections of its own. To be
-        closed afterwards. Raises InvalidArgument, ClientClosed."""
+        """Return a `Calls` with its own connections to one endpoint, or to any if None.
+
+        The caller must close its channel. Raises InvalidArgument or ClientClosed.
+        """
         channel = self.channel
         if endpoint is None:
             return Calls(channel.child(channel.endpoints), self.timeout_s)

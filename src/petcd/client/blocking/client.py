@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/client.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""The client of a Python program: keys and values here, groups for the rest."""
+"""The public client class: key-value operations, leases, watches and access to the other APIs."""
 
 from __future__ import annotations
 
@@ -60,29 +60,43 @@ V = TypeVar("V")
 Text = str | bytes
 TIMEOUT_S = 5.0
 KEEPALIVE_S = 10.0
-"""A member that is silent for so long while a call waits is asked whether it is still there."""
+"""Seconds of silence during a request before the client sends a keepalive ping."""
 
 
 class Client(Items[V], Recipes[V]):
-    """A client of a cluster of etcd or petcd.
+    """A client for an etcd or petcd cluster.
 
-    ```
-    with petcd.Client("localhost:2379") as client:
-        client.put("greeting", "hello")
-        kv = client.get("greeting")
-    ```
+    The client connects on the first request. It uses one endpoint at a time and fails over to the
+    next when that endpoint fails. Until a request's deadline, the client retries reads, and writes
+    that are known not to have been applied. It never retries a write that may have been applied,
+    and raises `OutcomeUnknown` instead.
 
-    `endpoints` are members as `HOST:PORT` or URLs: one, several with commas between, or a sequence;
-    `srv://example.org` are those that the domain's SRV records name.
-    One is used at a time; when it fails the next takes over. Nothing is connected before the first
-    call. `password` may be a function, which is asked at each login. With a `namespace` the client
-    sees only keys that begin with it, without that beginning. `codec` is `petcd.TEXT`, `BYTES`,
-    `JSON` or an object with `encode` and `decode`. `timeout` is in seconds, and holds for calls
-    that bring none of their own; `math.inf` waits for ever.
+    Any request can raise a subclass of `petcd.errors.ClientError`, for example `DeadlineExceeded`
+    if no response arrives in time.
 
-    Every call raises `petcd.errors.ClientError`: `DeadlineExceeded` when there is no answer in
-    time, `OutcomeUnknown` when a write was sent and may have happened or not. What certainly did
-    not happen, and reads, are tried again until the deadline.
+    Args:
+        endpoints: Member addresses as `HOST:PORT` or URLs: one address, a comma-separated string or
+            a sequence. `srv://example.org` discovers members through DNS SRV records.
+        codec: Converts values to and from bytes: `petcd.TEXT`, `petcd.BYTES`, `petcd.JSON` or any
+            object with `encode` and `decode` methods.
+        user: User name, if authentication is enabled. Expired tokens are refreshed automatically.
+        password: The user's password, or a function that returns it and is called at each login.
+        tls: TLS settings. If given, endpoints without a scheme use TLS.
+        namespace: A key prefix that confines the client. The prefix is added to keys in requests
+            and removed from keys in responses.
+        timeout: Default time limit for each request, in seconds. `math.inf` waits forever.
+
+    Raises:
+        InvalidArgument: An endpoint is malformed, a TLS file is unusable, or `password` is given
+            without `user`.
+
+    Example:
+        ```python
+        with petcd.Client("localhost:2379") as client:
+            client.put("greeting", "hello")
+            kv = client.get("greeting")
+            print(kv.value)
+        ```
     """
 
     @overload
@@ -121,7 +135,6 @@ class Client(Items[V], Recipes[V]):
         namespace: Text = "",
         timeout: float = TIMEOUT_S,
     ) -> None:
-        """Raises InvalidArgument for endpoints and files that cannot be used."""
         if password and not user:
             raise InvalidArgument("there is a password without a user")
         members = endpoints_of(endpoints, tls)
@@ -133,15 +146,18 @@ class Client(Items[V], Recipes[V]):
         self._begin(channel, View(codec, namespace), timeout)
 
     def _begin(self, channel: Channel, view: View[V], timeout: float) -> None:
-        """Go this way to the cluster."""
+        """Initialize with an existing channel. Subclasses call this instead of `__init__`."""
         self._view = view
         self._calls = Calls(channel, timeout)
         self._watches = Watches(channel)
         self._leases = Leases(channel, timeout)
 
     def close(self) -> None:
-        """End all watches and connections. Calls that are under way end, later ones raise
-        ClientClosed. Leases are renewed no more."""
+        """Close all watches and connections, and stop renewing leases.
+
+        Requests in flight fail, and later requests raise `ClientClosed`. Leases are not revoked:
+        each expires after its TTL.
+        """
         self._watches.close()
         self._calls.channel.close()
         self._leases.close()
@@ -162,7 +178,7 @@ class Client(Items[V], Recipes[V]):
 
     @property
     def endpoints(self) -> list[str]:
-        """The members that this client knows."""
+        """The addresses of the members that this client knows."""
         return [endpoint.text for endpoint in self._calls.channel.endpoints]
 
     # -- reading -----------------------------------------------------------------------------------
@@ -175,11 +191,28 @@ class Client(Items[V], Recipes[V]):
         serializable: bool = False,
         timeout: float | None = None,
     ) -> KeyValue[V] | None:
-        """A key, or None where there is none.
+        """Read one key.
 
-        What was written before is seen, whoever wrote it. `serializable` asks one member alone,
-        which answers also without the others and may lag behind. `revision` reads the past; raises
-        Compacted when that is gone.
+        Args:
+            key: The key to read.
+            revision: Read the store as of this revision. 0 reads the latest revision.
+            serializable: Read from the contacted member's local state. A serializable read works
+                without a quorum but may be stale. The default is a linearizable read.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The key with its value and metadata, or `None` if the key does not exist.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            OutOfRange: `revision` is in the future.
+
+        Example:
+            ```python
+            kv = client.get("greeting")
+            if kv is not None:
+                print(kv.value, kv.revision)
+            ```
         """
         return self._calls.send(kv.get(self._view, key, revision, serializable), timeout)
 
@@ -202,13 +235,43 @@ class Client(Items[V], Recipes[V]):
         serializable: bool = False,
         timeout: float | None = None,
     ) -> Page[V]:
-        """The keys with a prefix, or those from `start` up to, but not including, `end`.
+        """Read a range of keys in a single request. For large ranges, use `scan`.
 
-        `prefix=""` are all keys. All of them come in one answer: `scan` is for many. `sort` is
-        "key", "version", "revision", "create_revision" or "value"; the member then reads the whole
-        range whatever the `limit`, as it does for `min_revision` and its kind, which leave out keys
-        that were last put (or created) before or after. `keys_only` leaves the values out,
-        `count_only` all but `.count`. For `revision` and `serializable` see `get`.
+        Select the keys with either `prefix`, or `start` and `end`. Sorting by anything but the key,
+        and filtering by revision, make the server read the whole range regardless of `limit`.
+
+        Args:
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            start: Select a range that begins at this key (inclusive).
+            end: End of the range (exclusive). Without `end`, the range has no upper bound.
+            limit: Maximum number of keys to return. 0 means no limit.
+            revision: Read the store as of this revision. 0 reads the latest revision.
+            sort: The field to sort by: `"key"`, `"version"`, `"revision"`, `"create_revision"` or
+                `"value"`.
+            descending: Sort in descending order.
+            keys_only: Omit the values.
+            count_only: Return no keys, only their number in `Page.count`.
+            min_revision: Omit keys last modified before this revision. 0 disables the filter.
+            max_revision: Omit keys last modified after this revision. 0 disables the filter.
+            min_create_revision: Omit keys created before this revision. 0 disables the filter.
+            max_create_revision: Omit keys created after this revision. 0 disables the filter.
+            serializable: Read from the contacted member's local state. A serializable read works
+                without a quorum but may be stale. The default is a linearizable read.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The matching keys, as a sequence of `KeyValue`.
+
+        Raises:
+            Compacted: `revision` has been compacted.
+            OutOfRange: `revision` is in the future.
+            TypeError: The keys are not selected in exactly one way.
+
+        Example:
+            ```python
+            page = client.range(prefix="users/", limit=10)
+            print([kv.key for kv in page], page.count, page.more)
+            ```
         """
         wanted = Get(
             prefix=prefix,
@@ -239,10 +302,34 @@ class Client(Items[V], Recipes[V]):
         serializable: bool = False,
         timeout: float | None = None,
     ) -> Iterator[KeyValue[V]]:
-        """All keys of a range in order, however many, as they were at one revision.
+        """Iterate over a range of any size, with automatic pagination.
 
-        They are fetched in pages of about a megabyte; `timeout` holds for each. Raises Compacted
-        when history is compacted meanwhile, and otherwise as `range`.
+        The keys are fetched in pages of about 1 MiB, all at the same revision, so the result is a
+        consistent snapshot. Select the keys with either `prefix`, or `start` and `end`.
+
+        Args:
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            start: Select a range that begins at this key (inclusive).
+            end: End of the range (exclusive). Without `end`, the range has no upper bound.
+            revision: Read the store as of this revision. 0 reads the latest revision.
+            keys_only: Omit the values.
+            serializable: Read from the contacted member's local state. A serializable read works
+                without a quorum but may be stale. The default is a linearizable read.
+            timeout: Time limit for each page, in seconds. `None` uses the client's timeout.
+
+        Returns:
+            An iterator over the keys, in key order.
+
+        Raises:
+            Compacted: The revision being read was compacted before or during the scan.
+            OutOfRange: `revision` is in the future.
+            TypeError: The keys are not selected in exactly one way.
+
+        Example:
+            ```python
+            for kv in client.scan(prefix="users/"):
+                print(kv.key, kv.value)
+            ```
         """
         wanted = Get(
             prefix=prefix,
@@ -269,11 +356,30 @@ class Client(Items[V], Recipes[V]):
         cursor: bytes | None = None,
         timeout: float | None = None,
     ) -> Children[V]:
-        """The keys and folders directly below a prefix, with the number of keys in each folder.
+        """List the keys and folders directly below a prefix, like a directory listing.
 
-        Folders are not read but left out, so that this is quick however much is in them.
-        Without a `limit` all come at once; with one `.cursor` of the answer gets the next page.
-        `timeout` holds for each of the calls that this needs.
+        A folder is a group of keys that share a prefix ending in `separator`. The keys in a folder
+        are counted but not fetched, so large folders do not slow the listing down. A listing can
+        take several requests and is not a consistent snapshot.
+
+        Args:
+            prefix: The prefix to list. Include the trailing separator, as in `"shop/"`.
+            separator: The string that separates the levels of a key.
+            limit: Maximum number of children to return. 0 means no limit.
+            cursor: The `cursor` of the previous result, to fetch the next page.
+            timeout: Time limit for each request, in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The keys and folders, in key order, with the number of keys in each folder.
+
+        Raises:
+            InvalidArgument: `separator` is empty or ends in byte 0xff, or `limit` is negative.
+
+        Example:
+            ```python
+            for child in client.children("shop/"):
+                print(child.name, child.is_folder, child.count)
+            ```
         """
         listing = Listing(self._view, prefix, separator=separator, limit=limit, cursor=cursor)
         while listing.call is not None:
@@ -292,11 +398,31 @@ class Client(Items[V], Recipes[V]):
         previous: bool = False,
         timeout: float | None = None,
     ) -> PutResult[V]:
-        """Set a key. When this returns the value is on the disks of most members.
+        """Write a key. When the call returns, the write is durable on a majority of members.
 
-        The key goes with `lease`, and with no lease when there is none, unless `keep_lease`.
-        Without a value the key gets another lease and keeps its value. `previous` also returns what
-        was there. Raises OutcomeUnknown when nobody can say whether it happened.
+        Args:
+            key: The key to write.
+            value: The value, which the client's codec encodes. Omit it to change only the key's
+                lease.
+            lease: A lease or lease ID to attach the key to. The key is deleted when the lease
+                expires. `None` detaches the key from its current lease, unless `keep_lease` is set.
+            keep_lease: Keep the key's current lease. The key must already exist.
+            previous: Also return the key as it was before the write.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The revision of the write and, if requested, the previous key-value pair.
+
+        Raises:
+            NotFound: The lease does not exist.
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+            TypeError: Both `lease` and `keep_lease` are given, or neither of them and no `value`.
+
+        Example:
+            ```python
+            result = client.put("greeting", "hello")
+            print(result.revision)
+            ```
         """
         if value is ... or keep_lease or previous:
             wanted = Put(key, value, lease=lease, keep_lease=keep_lease, previous=previous)
@@ -313,7 +439,21 @@ class Client(Items[V], Recipes[V]):
         lease: HasId | int | None = None,
         timeout: float | None = None,
     ) -> bool:
-        """Set a key if there is none; False when there is, and nothing changed. Raises as `put`."""
+        """Atomically write a key only if it does not exist.
+
+        Args:
+            key: The key to create.
+            value: The value, which the client's codec encodes.
+            lease: A lease or lease ID to attach the key to.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            `True` if the key was created, `False` if it already existed and nothing changed.
+
+        Raises:
+            NotFound: The lease does not exist.
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+        """
         return self._calls.send(txn.create(self._view, Put(key, value, lease=lease)), timeout)
 
     def replace(
@@ -326,9 +466,33 @@ class Client(Items[V], Recipes[V]):
         keep_lease: bool = False,
         timeout: float | None = None,
     ) -> bool:
-        """Set a key if nobody has done so since it had this `revision`, that of its `KeyValue`.
+        """Compare-and-swap: write a key only if it has not been modified since `revision`.
 
-        False when somebody has, and nothing changed: read it and try again. Raises as `put`.
+        Args:
+            key: The key to write.
+            value: The new value, which the client's codec encodes.
+            revision: The key's expected modification revision, from `KeyValue.revision`.
+            lease: A lease or lease ID to attach the key to. `None` detaches the key from its
+                current lease, unless `keep_lease` is set.
+            keep_lease: Keep the key's current lease.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            `True` if the key was written. `False` if it was modified or deleted in the meantime;
+            read it again and retry.
+
+        Raises:
+            NotFound: The lease does not exist.
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+            TypeError: `revision` is less than 1.
+
+        Example:
+            ```python
+            while True:
+                kv = client.get("stock")
+                if client.replace("stock", str(int(kv.value) - 1), revision=kv.revision):
+                    break
+            ```
         """
         wanted = Put(key, value, lease=lease, keep_lease=keep_lease)
         return self._calls.send(txn.replace(self._view, wanted, revision), timeout)
@@ -343,10 +507,30 @@ class Client(Items[V], Recipes[V]):
         previous: bool = False,
         timeout: float | None = None,
     ) -> DeleteResult[V]:
-        """Delete a key, those with a prefix, or those from `start` up to, but not including, `end`.
+        """Delete a key or a range of keys. Deleting a key that does not exist is not an error.
 
-        It is no error when there is none: see `.deleted`. `previous` also returns what was there.
-        Raises as `put`.
+        Select the keys with one of `key`, `prefix`, or `start` and `end`.
+
+        Args:
+            key: The key to delete.
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            start: Select a range that begins at this key (inclusive).
+            end: End of the range (exclusive). Without `end`, the range has no upper bound.
+            previous: Also return the deleted key-value pairs.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The number of deleted keys, the store's revision and, if requested, the deleted pairs.
+
+        Raises:
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+            TypeError: The keys are not selected in exactly one way.
+
+        Example:
+            ```python
+            result = client.delete(prefix="users/")
+            print(result.deleted)
+            ```
         """
         wanted = Delete(key, prefix=prefix, start=start, end=end, previous=previous)
         return self._calls.send(kv.delete(self._view, wanted), timeout)
@@ -359,16 +543,35 @@ class Client(Items[V], Recipes[V]):
         *,
         timeout: float | None = None,
     ) -> TransactionResult[V]:
-        """If all of `when` hold do all of `then`, otherwise all of `otherwise`, in one step.
+        """Atomically evaluate conditions and run one of two lists of operations.
 
-        ```
-        when=[petcd.Key("stock").value == "3", petcd.Key("sold").version == 0],
-        then=[petcd.Put("stock", "2")],
-        otherwise=[petcd.Get("stock")],
-        ```
+        A branch may write each key only once. By default, the server accepts at most 128 operations
+        per transaction (`--max-txn-ops`).
 
-        A key may be put once. A member takes 128 operations unless it was told otherwise. Raises
-        as `put`, and InvalidArgument for what cannot be done.
+        Args:
+            when: Conditions, built by comparing the properties of `petcd.Key`.
+            then: The `Get`, `Put`, `Delete` and `Txn` operations to run if all conditions hold.
+            otherwise: The operations to run if any condition fails.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            Which branch ran, and the result of each of its operations. Test `.succeeded`: the
+            result object itself is always truthy.
+
+        Raises:
+            InvalidArgument: A branch writes a key twice, or there are too many operations.
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+
+        Example:
+            ```python
+            result = client.transaction(
+                when=[petcd.Key("stock").value == "3", petcd.Key("sold").version == 0],
+                then=[petcd.Put("stock", "2")],
+                otherwise=[petcd.Get("stock")],
+            )
+            if not result.succeeded:
+                print(result.responses[0].value)
+            ```
         """
         wanted = Txn(when, then, otherwise)
         return self._calls.send(txn.transaction(self._view, wanted), timeout)
@@ -376,14 +579,22 @@ class Client(Items[V], Recipes[V]):
     def compact(
         self, revision: int, *, physical: bool = False, timeout: float | None = None
     ) -> None:
-        """Forget what keys were before a revision, of all programs. Members get space for it.
+        """Discard all key history before `revision`, to free space.
 
-        `physical` waits until the history is off the disk of the member that answers. Raises
-        Compacted when that is done already, OutOfRange for a revision to come.
+        Compaction affects the whole cluster, regardless of the client's namespace.
+
+        Args:
+            revision: The oldest revision to keep.
+            physical: Wait until the contacted member has removed the history from its database.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            Compacted: `revision` has already been compacted.
+            OutOfRange: `revision` is in the future.
         """
         self._calls.send(kv.compact(revision, physical), timeout)
 
-    # -- time --------------------------------------------------------------------------------------
+    # -- leases ------------------------------------------------------------------------------------
 
     def lease(
         self,
@@ -393,21 +604,40 @@ class Client(Items[V], Recipes[V]):
         renew: bool = True,
         timeout: float | None = None,
     ) -> Lease:
-        """A lease: keys that are put with it go `ttl` seconds after this program does.
+        """Grant a lease and keep it alive in the background.
 
-        ```
-        with client.lease(10) as lease:
-            client.put("workers/7", "here", lease=lease)
-        ```
+        Keys attached to the lease are deleted when it expires or is revoked, so they disappear at
+        most `ttl` seconds after this process dies. Used as a context manager, the lease is revoked
+        when the block exits.
 
-        It is renewed in the background, and revoked behind the `with`. `on_lost` is called once if
-        it ends all the same: no member answered for `ttl` seconds, or somebody revoked it. Then its
-        keys may be gone; `.lost` and `.remaining()` tell at any time. With `renew=False` it lasts
-        for `ttl` seconds and no longer, unless `renew()` is called. Raises as `put`.
+        Args:
+            ttl: Time to live in seconds, at least 1. The server may grant a longer TTL.
+            on_lost: A plain function, called once with the lease if the lease is lost: no renewal
+                succeeded for `ttl` seconds, or another client revoked it. The lease's keys may be
+                deleted by then. Not called if `renew` is false.
+            renew: Renew the lease automatically. If false, the lease expires after `ttl` seconds
+                unless you call its `renew()` method.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The lease. Its `lost` property and `remaining()` method report its state at any time.
+
+        Raises:
+            InvalidArgument: `ttl` is less than 1.
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+
+        Example:
+            ```python
+            with client.lease(10) as lease:
+                client.put("workers/7", "alive", lease=lease)
+
+            lease = client.lease(60, renew=False)
+            client.put("session", "expires in a minute", lease=lease)
+            ```
         """
         return self._leases.grant(ttl, on_lost, renew, timeout)
 
-    # -- following ---------------------------------------------------------------------------------
+    # -- watches -----------------------------------------------------------------------------------
 
     def watch(
         self,
@@ -421,22 +651,39 @@ class Client(Items[V], Recipes[V]):
         only: Literal["put", "delete"] | None = None,
         compacted: Literal["raise", "relist"] = "raise",
     ) -> Watch[Event[V]]:
-        """The changes of a key, of those with a prefix, or of those from `start` up to `end`.
+        """Watch a key or a range of keys for changes.
 
-        ```
-        with client.watch(prefix="jobs/") as events:
-            for event in events:
-                print(event.kind, event.key, event.value)
-        ```
+        The watch resumes automatically after a lost connection or a failover, without missing or
+        repeating an event. It runs until you cancel it, leave its block or close the client. Select
+        the keys with one of `key`, `prefix`, or `start` and `end`.
 
-        It begins with `revision`, else when it is entered, and goes on for ever, over lost
-        connections and members, without a gap or a repetition. `cancel()` ends it, also from
-        elsewhere, and `.revision` tells how far it is. `previous` also brings what a key was
-        before, `only` leaves events of the other kind out.
+        Args:
+            key: The key to watch.
+            prefix: Select all keys that start with this prefix. `""` selects all keys.
+            start: Select a range that begins at this key (inclusive).
+            end: End of the range (exclusive). Without `end`, the range has no upper bound.
+            revision: The first revision to report. With 0, the watch reports the changes made after
+                its block is entered or iteration begins.
+            previous: Include the previous key-value pair in each event.
+            only: Report only `"put"` or only `"delete"` events.
+            compacted: What to do if events that the watch still needs have been compacted.
+                `"raise"` raises `Compacted`. `"relist"` delivers a `"reset"` event, then every
+                existing key as a `"put"` event, and continues from there.
 
-        When history is compacted that has not come yet it raises Compacted or, with
-        `compacted="relist"`, brings an event of kind "reset", then all keys that there are as puts,
-        and goes on. Raises PermissionDenied when the user may not read the keys (any more).
+        Returns:
+            An iterator of `Event` objects that is also a context manager.
+
+        Raises:
+            Compacted: On entering or iterating, if the required history has been compacted.
+            PermissionDenied: On entering or iterating, if the user cannot read the keys.
+            TypeError: The keys are not selected in exactly one way.
+
+        Example:
+            ```python
+            with client.watch(prefix="config/") as events:
+                for event in events:
+                    print(event.kind, event.key, event.value)
+            ```
         """
         if compacted not in ("raise", "relist"):
             raise TypeError(f"compacted={compacted!r}: it is 'raise' or 'relist'")
@@ -459,39 +706,39 @@ class Client(Items[V], Recipes[V]):
 
         return RecipeContext(self, self._calls, self._view, self._leases.expiry_leases)
 
-    # -- the cluster -------------------------------------------------------------------------------
+    # -- administration ----------------------------------------------------------------------------
 
     @property
     def members(self) -> Members:
-        """Who belongs to the cluster."""
-        from petcd.client.blocking.administration import Members  # few programs need it
+        """The membership API: list, add, remove, update and promote members."""
+        from petcd.client.blocking.administration import Members  # Imported lazily: rarely needed.
 
         return Members(self._calls)
 
     @property
     def leases(self) -> AllLeases:
-        """The leases of all programs."""
+        """The API for inspecting and revoking any lease in the cluster by ID."""
         from petcd.client.blocking.administration import AllLeases
 
         return AllLeases(self._calls, self._view)
 
     @property
     def maintenance(self) -> Maintenance:
-        """State, alarms, snapshots and space of single members."""
+        """The maintenance API: status, alarms, snapshots, defragmentation, leadership transfer."""
         from petcd.client.blocking.administration import Maintenance
 
         return Maintenance(self._calls)
 
     @property
     def users(self) -> Users:
-        """Who may log in, and whether that is needed."""
+        """The API for managing users, and for enabling and disabling authentication."""
         from petcd.client.blocking.administration import Users
 
         return Users(self._calls)
 
     @property
     def roles(self) -> Roles:
-        """What users may do."""
+        """The API for managing roles and their permissions (RBAC)."""
         from petcd.client.blocking.administration import Roles
 
         return Roles(self._calls)

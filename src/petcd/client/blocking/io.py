@@ -1,8 +1,8 @@
-"""What the client wants of the world, by blocking: time, chance, connections, others who run.
+"""The client's runtime services for blocking code: clock, randomness, connections and threads.
 
-The twin of `client/aio/io.py`, with the same names. Locks and threads are taken from the standard
-library when they are wanted, so that a program may have replaced them (gevent), and `threading` is
-loaded for background work only: every start of `etcdctl` would be longer with it.
+This is the counterpart of `client/aio/io.py`, with the same names. Locks and threads are looked up
+at the time of use, so that gevent's monkey patching takes effect. `threading` is imported only for
+background work, because it would slow down every start of `etcdctl`.
 """
 
 from __future__ import annotations
@@ -29,8 +29,10 @@ if TYPE_CHECKING:
 
 
 class Io:
-    """See the module. A connection is pinged after `keepalive_s` of silence while it has calls,
-    0 for never."""
+    """The blocking runtime.
+
+    A connection with open requests is pinged after `keepalive_s` of silence. 0 disables pings.
+    """
 
     def __init__(
         self,
@@ -44,39 +46,41 @@ class Io:
         self._keepalive_s = keepalive_s
         self._keepalive_timeout_s = keepalive_timeout_s
         self.now = clock
-        """Seconds that only grow."""
+        """Returns the monotonic time in seconds."""
 
     shares_connections = False
-    """Whether calls at a time have one connection."""
+    """Whether concurrent requests share one connection."""
 
     @property
     def has_tls(self) -> bool:
-        """Whether endpoints with TLS can be connected."""
+        """Whether connections to TLS endpoints are possible."""
         return self._tls is not None
 
     def home(self) -> object:
-        """Where connections can be used: this process."""
+        """Identify where a connection can be used: the current process."""
         return os.getpid()
 
     def caller(self) -> object:
-        """Who runs now: this thread."""
+        """Identify the current thread, as the owner of a reentrant lock."""
         return _thread.get_ident()
 
     def chance(self) -> float:
-        """From 0 up to 1."""
+        """Return a random number in [0, 1)."""
         from random import random  # rarely needed, and slow to import
 
         return random()
 
     def sleep(self, seconds: float) -> None:
-        """Wait; not at all when it is less than nothing."""
+        """Sleep for `seconds`. A negative duration counts as 0."""
         time.sleep(max(seconds, 0.0))
 
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
     ) -> Connection:
-        """A connection to whichever endpoint speaks first, while it is `wanted`. Raises
-        DialTimeout, DialError."""
+        """Connect to the first endpoint that responds, giving up once `wanted()` is false.
+
+        Raises DialTimeout or DialError.
+        """
         left = list(endpoints)
         while True:
             endpoint, sock = connect_any(left, until, self.now, self._tls, hello(), wanted=wanted)
@@ -95,24 +99,25 @@ class Io:
             connection.close()
             left.remove(endpoint)
             if fault == CONTEXT_DEADLINE:
-                raise DialTimeout()  # what was heard before says more
+                # No message, so that the caller keeps the earlier, more specific error.
+                raise DialTimeout()
             if not left:
                 raise DialError(fault, connected=True)
 
     def ask(self, question: Callable[[], T]) -> T:
-        """The answer to something that blocks. Raises OSError."""
+        """Call a blocking function and return its result. Raises OSError."""
         return question()
 
     def event(self) -> Event:
-        """Something to wait for."""
+        """Create an event."""
         return Event(self)
 
     def lock(self) -> Lock:
-        """For one at a time."""
+        """Create a mutex."""
         return Lock(self)
 
     def spawn(self, work: Callable[[], None]) -> Job:
-        """Run something beside all others."""
+        """Run `work` in a daemon thread."""
         from threading import Thread
 
         thread = Thread(target=work, name="petcd client", daemon=True)
@@ -121,7 +126,7 @@ class Io:
 
 
 class Lock:
-    """Held by one at a time."""
+    """A mutex that resets itself in a forked child."""
 
     def __init__(self, io: Io) -> None:
         self._io = io
@@ -129,49 +134,50 @@ class Lock:
         self._process = os.getpid()
 
     def acquire(self, until: float | None = None) -> bool:
-        """Wait for it, or until a time of the clock: False then."""
-        if self._process != os.getpid():  # who held it at the fork is not here to release it
+        """Acquire the lock. Return False if the deadline passes first."""
+        # The thread that held the lock at the fork does not exist in the child.
+        if self._process != os.getpid():
             self._process, self._lock = os.getpid(), _thread.allocate_lock()
         if until is None:
             return self._lock.acquire()
         return self._lock.acquire(True, max(until - self._io.now(), 0.0))
 
     def release(self) -> None:
-        """Let the next one have it."""
+        """Release the lock."""
         self._lock.release()
 
 
 class Event:
-    """Is set or not; those who wait go on when it is set."""
+    """Like `threading.Event`, with a deadline for `wait`, and without importing `threading`."""
 
     def __init__(self, io: Io) -> None:
         self._io = io
         self._is_set = False
         self._changing = _thread.allocate_lock()
         self._gate = _thread.allocate_lock()
-        """Held while the event is not set; whoever waits gets it for a moment."""
+        """Locked while the event is clear. Each waiter acquires it and immediately releases it."""
         self._gate.acquire()
 
     def is_set(self) -> bool:
-        """Whether `wait` would return at once."""
+        """Return whether the event is set."""
         return self._is_set
 
     def set(self) -> None:
-        """Let all who wait go on."""
+        """Set the event and wake all waiters."""
         with self._changing:
             if not self._is_set:
                 self._is_set = True
                 self._gate.release()
 
     def clear(self) -> None:
-        """Wait again from now on."""
+        """Clear the event, so that `wait` blocks again."""
         with self._changing:
             if self._is_set:
                 self._gate.acquire()
                 self._is_set = False
 
     def wait(self, until: float | None = None) -> bool:
-        """Wait until it is set, or until a time of the clock: False then."""
+        """Wait until the event is set. Return False if the deadline passes first."""
         left = _thread.TIMEOUT_MAX if until is None else max(until - self._io.now(), 0.0)
         if not self._gate.acquire(True, left):
             return False
@@ -180,17 +186,17 @@ class Event:
 
 
 class Job:
-    """Something that runs beside the others."""
+    """A handle on a background thread."""
 
     def __init__(self, thread: Thread) -> None:
         self._thread = thread
 
     def is_running(self) -> bool:
-        """Whether it has not ended; threads do not outlive a fork."""
+        """Return whether the thread is still running. Threads do not survive a fork."""
         return self._thread.is_alive()
 
     def join(self) -> None:
-        """Wait until it has ended."""
+        """Wait for the thread to finish, unless called from the thread itself."""
         from threading import current_thread
 
         if self._thread is not current_thread():

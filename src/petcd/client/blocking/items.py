@@ -1,4 +1,4 @@
-"""`client["key"]`: a cluster's keys as those of a dictionary."""
+"""Dictionary-style access to keys for the blocking client: `client["key"]`."""
 
 from __future__ import annotations
 
@@ -21,29 +21,56 @@ class _KeyValueClient(Protocol[V]):
 
 
 class Items(Generic[V]):
-    """What `Client` has of a dictionary. Each of these is a call, with the client's timeout."""
+    """A mixin for dictionary access. Each operation is a request with the client's timeout."""
 
     __slots__ = ()
 
     def __getitem__(self, key: Text) -> V:
-        """The value of a key. Raises KeyError where there is none, and as `get`."""
+        """Return a key's value: `client[key]`.
+
+        Args:
+            key: The key to read.
+
+        Raises:
+            KeyError: The key does not exist.
+        """
         kv = cast("_KeyValueClient[V]", self).get(key)
         if kv is None:
             raise KeyError(key)
         return kv.value
 
     def __setitem__(self, key: Text, value: V | Text) -> None:
-        """Set a key. Raises as `put`."""
+        """Write a key: `client[key] = value`.
+
+        Args:
+            key: The key to write.
+            value: The value, which the client's codec encodes.
+
+        Raises:
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+        """
         cast("_KeyValueClient[V]", self).put(key, value)
 
     def __delitem__(self, key: Text) -> None:
-        """Delete a key. Raises KeyError where there is none, and as `delete`."""
+        """Delete a key: `del client[key]`.
+
+        Args:
+            key: The key to delete.
+
+        Raises:
+            KeyError: The key does not exist.
+            OutcomeUnknown: The request was sent but no response arrived. It may have been applied.
+        """
         if not cast("_KeyValueClient[V]", self).delete(key).deleted:
             raise KeyError(key)
 
     def __contains__(self, key: Text) -> bool:
-        """Whether there is such a key. Raises as `get`."""
+        """Return whether a key exists: `key in client`.
+
+        Args:
+            key: The key to look up.
+        """
         return cast("_KeyValueClient[V]", self).get(key) is not None
 
     __iter__ = None
-    """Not by accident: `scan(prefix="")` reads all keys."""
+    """Disabled, to prevent reading the whole store by accident. Use `scan(prefix="")` instead."""

@@ -1,20 +1,20 @@
 # Generated from petcd/client/aio/leases.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Leases of a program, renewed in the background until it stops them.
+"""Client-side leases, kept alive in the background.
 
 ```
 leases = Leases(channel)
 lease = leases.grant(10, on_lost=lambda lease: ...)
 lease.remaining(), lease.lost
-lease.stop()          # no more renewals: it ends by itself
-lease.revoke()        # it ends now
-leases.close()        # after the channel
+lease.stop()          # stop renewing; the lease expires after its TTL
+lease.revoke()        # revoke immediately
+leases.close()        # after closing the channel
 ```
 
-All leases share one stream and one background task (a thread for the blocking client), which is
-there only while there are leases.  A lease is lost when the server says so, or when its time has
-passed without an answer.  `lost` and `remaining()` look at the clock, so they are right as soon as
-a process goes on that was paused.
+All leases of a client share one keepalive stream and one background task (a thread in the blocking
+client), which runs only while there are leases. A lease is lost when the server reports that it has
+expired, or when its TTL passes without a keepalive response. `lost` and `remaining()` read the
+clock, so they are correct as soon as a paused process resumes.
 """
 
 from __future__ import annotations
@@ -36,9 +36,13 @@ from petcd.client.requests import leases as requests
 
 
 class Lease:
-    """A lease of `client.lease`: keys that are put with it go when it ends.
+    """A lease returned by `client.lease`.
 
-    `id` is its number in the cluster. Used with `with`, it is revoked behind it.
+    Keys attached to the lease are deleted when it expires or is revoked. Used as a context manager,
+    the lease is revoked when the block exits.
+
+    Attributes:
+        id (int): The lease ID.
     """
 
     def __init__(
@@ -55,23 +59,33 @@ class Lease:
 
     @property
     def ttl(self) -> float:
-        """Seconds that it lives after a renewal."""
+        """The time to live that the server granted, in seconds."""
         return self._session.ttl_s
 
     @property
     def lost(self) -> bool:
-        """Whether it is gone, with its keys, as far as anybody can tell from here."""
+        """Whether the lease has been revoked or may have expired. This makes no request."""
         return self.remaining() <= 0
 
     def remaining(self) -> float:
-        """Seconds that it lives for certain."""
+        """Return the number of seconds before the lease can expire, or 0 if it is lost.
+
+        The time is counted from when the last successful renewal was sent, so it never
+        overestimates. This makes no request.
+        """
         if not self._session.alive:
             return 0.0
         return max(self._session.deadline - self._leases.now(), 0.0)
 
     def renew(self, *, timeout: float | None = None) -> None:
-        """Start its time afresh, which happens by itself unless `renew=False`. Raises NotFound when
-        it has ended."""
+        """Renew the lease once, resetting its TTL. Only needed with `renew=False`.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            NotFound: The lease has expired or was revoked.
+        """
         calls, sent_at = self._leases.calls, self._leases.now()
         timeout_s = calls.timeout_s if timeout is None else timeout
         until = None if timeout_s == inf else sent_at + timeout_s
@@ -84,7 +98,11 @@ class Lease:
         self._session.renewed(float(response.TTL), sent_at)
 
     def revoke(self, *, timeout: float | None = None) -> None:
-        """End it now, and delete its keys. It is no error when it has ended already."""
+        """Revoke the lease and delete its keys. Revoking an expired lease is not an error.
+
+        Args:
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+        """
         self.stop()
         with suppress(e.NotFound):
             self._leases.calls.send(requests.revoke(self.id), timeout)
@@ -99,25 +117,25 @@ class Lease:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        with suppress(e.ClientError):  # it ends by itself when nobody can be told
+        with suppress(e.ClientError):  # If the revocation fails, the lease expires after its TTL.
             self.revoke()
 
     def __repr__(self) -> str:
         return f"{type(self).__name__}({self.id}, remaining={self.remaining():.1f})"
 
     def stop(self) -> None:
-        """Renew it no more: it ends when its time is over. `on_lost` is not called any more."""
+        """Stop renewing the lease, so that it expires after its TTL. `on_lost` is not called."""
         self._is_stopped = True
         self._leases.forget(self)
 
     def tell(self) -> None:
-        """Call `on_lost`."""
+        """Call the `on_lost` callback unless the lease was stopped. For internal use."""
         if self._on_lost is not None and not self._is_stopped:
             self._on_lost(self)
 
 
 class Leases:
-    """The leases of one client."""
+    """Grants a client's leases and keeps them alive."""
 
     def __init__(self, channel: Channel, timeout_s: float = inf) -> None:
         self.calls = Calls(channel, timeout_s)
@@ -126,14 +144,14 @@ class Leases:
         self._renewer = Renewer(channel, persistent=True)
         self._leases: dict[int, Lease] = {}
         self._changing = channel.io.lock()
-        """Held while leases come and go, which decides whether there is a job."""
+        """Guards the set of leases, which determines whether the background job runs."""
         self._job: Job | None = None
         self.expiry_leases: dict[int, tuple[int, float]] = {}
-        """What the recipes of this client put keys with that are to go at an age: the lease for
-        each, and until when it is good."""
+        """Leases that recipes attach to keys with a maximum age. Maps the age in seconds to the
+        lease ID and the time until which new keys may use that lease."""
 
     def now(self) -> float:
-        """The time by which leases end."""
+        """Return the time of the clock that lease deadlines refer to."""
         return self._io.now()
 
     def grant(
@@ -143,7 +161,7 @@ class Leases:
         renew: bool = True,
         timeout: float | None = None,
     ) -> Lease:
-        """A new lease.  Raises ClientError."""
+        """Grant a lease, and keep it alive if `renew` is set. Raises ClientError."""
         asked_at = self.now()
         lease_id, granted = self.calls.send(requests.grant(ttl), timeout)
         ttl_s = float(granted)
@@ -158,10 +176,11 @@ class Leases:
         on_lost: Callable[[Lease], object] | None = None,
         asked_at: float | None = None,
     ) -> Lease:
-        """Renew a lease that has just been granted for `ttl` seconds, or was asked for at a time.
+        """Keep alive a lease that was granted for `ttl` seconds.
 
-        `on_lost` is called once, soon after it is lost: where the client is async on its loop, else
-        in a thread of its own.
+        `asked_at` is when the grant request was sent; the default is now. `on_lost` is called once,
+        soon after the lease is lost: on the event loop in the asyncio client, and in a separate
+        thread in the blocking client.
         """
         self._changing.acquire()
         try:
@@ -175,7 +194,7 @@ class Leases:
         return lease
 
     def forget(self, lease: Lease) -> None:
-        """Renew a lease no more."""
+        """Stop renewing a lease."""
         self._changing.acquire()
         try:
             if self._leases.get(lease.id) is lease:
@@ -185,7 +204,7 @@ class Leases:
         self._renewer.wake()
 
     def _reset_after_fork(self) -> None:
-        """Begin anew in a child process: who had leases before the fork renews them."""
+        """In a forked child, forget the inherited leases: the parent process renews them."""
         if self._process != os.getpid():
             self._process, self._leases, self._job = os.getpid(), {}, None
             self._renewer = Renewer(self.calls.channel, persistent=True)
@@ -195,7 +214,7 @@ class Leases:
         del self._renewer.sessions[lease.id]
 
     def close(self) -> None:
-        """Renew no lease any more, and wait until nothing runs."""
+        """Stop renewing all leases, and wait for the background job to finish."""
         self._reset_after_fork()
         for lease in list(self._leases.values()):
             lease.stop()
@@ -215,7 +234,7 @@ class Leases:
             self._drop_lost()
 
     def _drop_lost(self) -> bool:
-        """Let go of leases that are lost; whether there are others."""
+        """Remove the lost leases and schedule their callbacks. Return whether any leases remain."""
         self._changing.acquire()
         try:
             for lease in [each for each in self._leases.values() if each.lost]:

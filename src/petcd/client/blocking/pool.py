@@ -1,7 +1,8 @@
-"""The connections of a blocking channel: a call has one for itself, and leaves it for the next.
+"""The connection pool of a blocking channel: each request has exclusive use of a connection.
 
-So calls of several threads do not wait for each other. There are as many connections as there were
-calls at a time. After a fork both processes have the same sockets, and only the parent uses them.
+Requests from different threads therefore do not wait for each other. The pool grows to the peak
+number of concurrent requests. After a fork, both processes have the same sockets, but only the
+parent uses them.
 """
 
 from __future__ import annotations
@@ -15,12 +16,14 @@ from petcd.client.blocking.connection import Connection
 from petcd.client.blocking.io import Io
 
 Dial = Callable[[float | None], Connection]
-"""Makes a connection until a time, None for ever."""
+"""Opens a connection before a deadline (None for no deadline)."""
 
 
 class Pool:
-    """See the module. `era` grows when a member is left: connections of before get no new calls.
-    Threads may use it; single operations of sets and deques need no lock."""
+    """Holds the connections. `era` increases on failover; older connections get no new requests.
+
+    The pool is thread-safe without a lock, because single set and deque operations are atomic.
+    """
 
     def __init__(self, io: Io) -> None:
         self.era = 0
@@ -29,7 +32,7 @@ class Pool:
         self._process = os.getpid()
 
     def take(self) -> Connection | None:
-        """A connection for a call, which may have been lost; None when there is none."""
+        """Take an idle connection, which may be broken. Return None if there is none."""
         if self._process != os.getpid():
             self._forget()
         try:
@@ -40,15 +43,15 @@ class Pool:
         return connection
 
     def _forget(self) -> None:
-        """Begin anew in a child process, without a word to the parent's servers."""
+        """In a forked child, close the inherited sockets without sending anything on them."""
         inherited = self._open
         self._process, self._free, self._open = os.getpid(), deque(), set()
         for connection in inherited:
             connection.sock.close()
 
     def give(self, connection: Connection) -> None:
-        """A call is over."""
-        if connection not in self._open:  # the parent's
+        """Return a connection to the pool after a request."""
+        if connection not in self._open:  # The connection belongs to the parent process.
             connection.sock.close()
         elif connection.era == self.era and not connection.closed:
             self._free.append(connection)
@@ -56,16 +59,16 @@ class Pool:
             self.drop(connection)
 
     def interrupted(self, connection: Connection) -> None:
-        """A call was broken off in the middle of something: nobody can go on from there."""
+        """Drop the connection of an interrupted request, because its protocol state is unknown."""
         self.drop(connection)
 
     def drop(self, connection: Connection) -> None:
-        """No new call may use it."""
+        """Close a connection and remove it from the pool."""
         self._open.discard(connection)
         connection.close()
 
     def dial(self, make: Dial, until: float | None) -> Connection | None:
-        """A new connection. Raises what `make` raises."""
+        """Open a new connection with `make`, whose exceptions propagate."""
         connection = make(until)
         connection.thread = _thread.get_ident()
         connection.on_free = self.give
@@ -73,7 +76,7 @@ class Pool:
         return connection
 
     def close(self) -> None:
-        """Close what is open. Calls of other threads end, and close their connections."""
+        """Close all connections. Requests in other threads are aborted and close their own."""
         self.era += 1
         while (free := self.take()) is not None:
             self.drop(free)

@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/watcher.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""One stream of watches under a `WatchSession`, opened again whenever it breaks.
+"""Drives a `WatchSession` over one stream, which is reopened whenever it breaks.
 
 ```
 watcher = Watcher(channel)
@@ -8,13 +8,13 @@ watch = watcher.create(WatchCreateRequest(key=b"a"))
 for update in watcher.wait(): ...
 ```
 
-| what happens | a watcher as etcd's client has it | a `persistent` one |
+| Event | Default, like etcd's Go client | With `persistent` |
 | --- | --- | --- |
-| the stream ends Unavailable or Internal | all go on where they stood, at the next endpoint | too |
-| the member has no leader | every watch ends | the next endpoint |
-| a token has expired | the watch that was asked for ends | asked again on a new stream |
-| silence | is waited out | is asked about; without an answer the next endpoint |
-| any other end | every watch ends | too |
+| The stream fails with Unavailable or Internal | Resume on the next endpoint | Likewise |
+| The member has no leader | All watches end | Resume on the next endpoint |
+| The token has expired | The new watch ends | Retry on a new stream |
+| The stream is silent | Keep waiting | Request progress; fail over without a response |
+| The stream fails with another error | All watches end | Likewise |
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ from petcd.wire.watch import WatchCreateRequest
 BACKOFF_FIRST_S = 0.001
 BACKOFF_GROWTH = 1.25
 BACKOFF_MAX_S = 0.1
-"""Pauses before a broken stream is opened again, as etcd's client."""
+"""Backoff before reopening a broken stream, as in etcd's Go client."""
 SILENCE_S = 15.0
-"""After so long without a message a persistent watcher asks how far its watches are."""
+"""A persistent watcher sends a progress request after this long without a message."""
 PROGRESS_TIMEOUT_S = 15.0
-"""So long it waits for the answer."""
+"""How long to wait for the response to that progress request."""
 OPEN_S = 5.0
-"""An interrupted watcher that finds no endpoint notices after so long."""
+"""Time limit for one attempt to open a stream, so that an interrupt is noticed during an outage."""
 
 _AUTH_ERRORS = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
 class Watcher:
-    """Watches on one stream of a channel. One task or thread waits at a time."""
+    """Runs watches on one stream of a channel. Only one task or thread may wait at a time."""
 
     def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
         self.channel = channel
@@ -50,28 +50,30 @@ class Watcher:
         self._persistent = persistent
         self._stream: Stream | None = None
         self._home: object = None
-        """Where the stream can be used."""
+        """The process and event loop that own the stream."""
         self._backoff_s = BACKOFF_FIRST_S
         self.fault: e.ClientError | None = None
-        """Why the last stream ended for good."""
+        """The error that permanently ended the last stream."""
         self._interrupted = False
         self._heard_at = 0.0
         self._asked_at: float | None = None
-        """When the server was asked after a silence, None when it was not."""
+        """When the pending progress request was sent, or None if none is pending."""
         self._supports_progress = False
-        """Whether it has ever answered that on this stream: proxies of etcd do not."""
+        """Whether a progress request on this stream has had a response. etcd's proxies send none."""
 
     def create(self, request: WatchCreateRequest) -> Watch:
-        """Begin a watch."""
+        """Queue the request for a new watch."""
         return self.session.create(request)
 
     def request_progress(self) -> None:
-        """Ask how far the watches are; the answer comes as an update to each."""
+        """Queue a progress request. Each watch receives the response as an update."""
         self.session.request_progress()
 
     def wait(self) -> list[WatchUpdate]:
-        """Wait for updates; none when `interrupt` was called.  A persistent watcher also returns
-        when something came that brings none."""
+        """Wait for updates. Return an empty list if `interrupt` was called.
+
+        A persistent watcher also returns an empty list after a message that produces no update.
+        """
         updates: list[WatchUpdate] = []
         heard = False
         while not updates and not heard and not self._interrupted:
@@ -87,34 +89,35 @@ class Watcher:
         return updates
 
     def interrupt(self) -> None:
-        """End the wait that is under way, or the next; from another task or thread."""
+        """Make the current or next `wait` return. Other tasks or threads may call this method."""
         self._interrupted = True
         if self._stream is not None:
             self._stream.interrupt()
 
     def send(self) -> None:
-        """Send what the session has to say, if there is a stream."""
+        """Send the session's queued requests, if a stream is open."""
         if self._stream is not None:
             for message in self.session.take():
                 self._stream.send(message)
 
     def close(self) -> None:
-        """Give the stream up."""
+        """Close the stream."""
         stream, self._stream = self._stream, None
         if stream is not None and self._home == self.channel.io.home():
             stream.cancel()
 
     @property
     def is_open(self) -> bool:
-        """Whether there is a stream, as far as anybody knows."""
+        """Whether a stream exists and has not been found broken."""
         return self._stream is not None
 
     # -- the stream --------------------------------------------------------------------------------
 
     def opened(self) -> Stream | None:
-        """The stream, with everything sent that is to be said; None when none can be had yet."""
+        """Open the stream if necessary and send the queued requests. Return None on timeout."""
         home = self.channel.io.home()
-        if self._stream is None or self._home != home:  # a parent's before a fork is not ours
+        # A stream inherited through a fork belongs to the parent.
+        if self._stream is None or self._home != home:
             self._stream, self._home = None, home
             until = self.channel.io.now() + OPEN_S if self._persistent else None
             try:
@@ -131,12 +134,14 @@ class Watcher:
         return self._stream
 
     def received(self, stream: Stream) -> list[WatchUpdate]:
-        """What has come by now."""
+        """Process the messages that have arrived, and return their updates."""
         updates: list[WatchUpdate] = []
         try:
             while (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
-            if updates:  # first: they would be lost if the pause behind the end were cancelled
+            # Return these before handling a closed stream: a cancellation during the backoff would
+            # lose them.
+            if updates:
                 return updates
             if stream is self._stream and stream.ended():
                 raise e.Unavailable("the server ended the watch stream")
@@ -165,8 +170,10 @@ class Watcher:
         return updates
 
     def _has_old_token(self, update: WatchUpdate) -> bool:
-        """Whether a watch may have been refused for the stream's token alone: members look at that
-        for each watch, and it may have expired."""
+        """Return whether a new watch may have been rejected only because of an expired token.
+
+        The server checks the stream's token each time a watch is created.
+        """
         if not (self._persistent and self.channel.credentials and update.message in _AUTH_ERRORS):
             return False
         return update.watch.id is None and update.watch.refusals == 1

@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/watches.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Watches for programs: iterators over what happens to keys, without gaps and repetitions.
+"""Watches as iterators of events, with no gaps and no duplicates.
 
 ```
 watches = Watches(channel)
@@ -9,13 +9,14 @@ with watches.open(WatchCreateRequest(key=b"a"), read) as events:
 watches.close()
 ```
 
-`read` makes the program's events of the messages'.  A watch resumes behind the last event that it
-has delivered, whatever happens to connections, members and tokens.  It ends with an exception: when
-the history it needs is compacted, when it may not see the keys, or when the client is closed.
+`read` converts wire events to the events that the application sees. A watch resumes after its last
+delivered event when a connection breaks, a member fails or a token expires. A watch raises an
+exception if the history it needs is compacted or the user cannot read its keys. Closing the client
+ends all watches.
 
-Where calls share a connection all watches share a stream, and whoever waits for an event reads for
-the others; else each has a stream and a connection of its own.  A watch whose events are not taken
-is paused at the server, and goes on from there later.
+If requests share a connection (asyncio), all watches share one stream, and one waiting task reads
+on behalf of all. Otherwise each watch has its own stream and connection. A watch whose events are
+not consumed is paused on the server and resumed later from the same revision.
 """
 
 from __future__ import annotations
@@ -39,18 +40,18 @@ T = TypeVar("T")
 Read = Callable[[Sequence[Event]], Sequence[T]]
 
 KEPT_EVENTS_MAX = 10_000
-"""Events that wait for a program before its watch is paused."""
+"""Maximum number of buffered events before a watch is paused."""
 PAGE_KEYS = 1000
-"""Keys of a page when all are read again."""
+"""Keys per page when relisting after a compaction."""
 
 
 class Watches:
-    """The watches of one client."""
+    """Creates and tracks the watches of one client."""
 
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self._feeds: set[Feed] = set()
-        """Those with watches."""
+        """The feeds that have active watches."""
         self._shared = Feed(channel, self._feeds) if channel.io.shares_connections else None
 
     def open(
@@ -60,25 +61,25 @@ class Watches:
         reset: Callable[[int], T] | None = None,
         what: str = "",
     ) -> Watch[T]:
-        """A watch, which begins when it is entered or first waited for.
+        """Create a watch, which starts when it is entered or first iterated.
 
-        With `reset` it outlives compactions: it delivers `reset(revision)`, which tells to forget
-        all keys, then those that there are, as if each had just been put, and goes on.  Errors say
-        `what` was tried.
+        With `reset`, the watch survives compaction: it delivers `reset(revision)`, which tells the
+        consumer to discard its state, then every existing key as a put, and then continues. `what`
+        describes the watch in error messages.
         """
         watch = Watch(self._shared or Feed(self._channel, self._feeds), request, read, reset)
         watch.what = what
         return watch
 
     def close(self) -> None:
-        """End all watches: their iterators stop."""
+        """Cancel all watches, which stops their iterators."""
         for feed in list(self._feeds):
             for watch in list(feed.watches.values()):
                 watch.cancel()
 
 
 class Feed:
-    """A stream and the watches on it.  Whoever waits for an event reads for all."""
+    """One watch stream and its watches. One waiting consumer at a time reads for all of them."""
 
     def __init__(self, channel: Channel, feeds: set[Feed]) -> None:
         self.channel = channel
@@ -89,7 +90,7 @@ class Feed:
         self._waiting: dict[Watch[Any], Signal] = {}
 
     def begin(self, watch: Watch[Any], request: WatchCreateRequest) -> WatchState:
-        """Ask the server for a watch."""
+        """Request a new watch from the server."""
         self._feeds.add(self)
         state = self.watcher.create(request)
         self.watches[state] = watch
@@ -97,7 +98,7 @@ class Feed:
         return state
 
     def read_for(self, watch: Watch[Any]) -> None:
-        """Read until there is something for a watch.  Raises ClientError."""
+        """Read from the stream until `watch` has an update. Raises ClientError."""
         try:
             while not watch.has_update():
                 if self._reader is None:
@@ -133,7 +134,7 @@ class Feed:
             signal.set()
 
     def _hand_over(self) -> None:
-        """Let the next one read that waits; without any watch the stream is given up."""
+        """Wake the next waiting consumer to read, or close the stream if no watch is left."""
         if self._reader is not None:
             return
         if not self.watches:
@@ -142,16 +143,16 @@ class Feed:
             self._wake(next(iter(self._waiting)))
 
     def pause(self, state: WatchState) -> None:
-        """Have no more sent for a watch until it is resumed."""
+        """Stop the server from sending events for a watch until it is resumed."""
         self.watcher.session.pause(state)
 
     def resume(self, state: WatchState) -> None:
-        """Go on with a watch that was paused."""
+        """Resume a paused watch."""
         self.watcher.session.resume(state)
         self.watcher.send()
 
     def drop(self, watch: Watch[Any], state: WatchState) -> None:
-        """A watch is over.  Another task may be reading, and another thread that reads for it."""
+        """Remove a watch. Another task or thread may be reading from the stream at this moment."""
         is_open = self.watches.pop(state, None) is not None
         if is_open and self.watches:
             self.watcher.session.cancel(state)
@@ -168,7 +169,12 @@ class Feed:
 
 
 class Watch(Generic[T]):
-    """An iterator of events.  One task or thread iterates; any may `cancel`."""
+    """An iterator over the events of a watch, returned by `client.watch`.
+
+    Entering the watch as a context manager waits until the server has created it, so no later
+    change is missed. Leaving the block cancels the watch. Only one task or thread may iterate at a
+    time, but any may call `cancel`.
+    """
 
     def __init__(
         self,
@@ -184,10 +190,11 @@ class Watch(Generic[T]):
         self._reset = reset
         self._state: WatchState | None = None
         self._events: list[Event] = []
-        """What has come and was not read yet."""
+        """Wire events that have been received but not yet converted."""
         self._ready: deque[T] = deque()
         self._before: list[int] = []
-        """For each that was made ready, the revision that was complete before it."""
+        """For each event put into `_ready`, the last revision that was complete before the event.
+        """
         self._end: WatchUpdate | None = None
         self._is_paused = False
         self._is_entering = False
@@ -195,8 +202,10 @@ class Watch(Generic[T]):
 
     @property
     def revision(self) -> int:
-        """All changes up to this revision were delivered; 0 before the watch has begun. Another
-        watch that begins with the next one goes on from here."""
+        """The revision up to which all events have been delivered, or 0 before the watch starts.
+
+        To continue in a new watch, start it at `revision + 1`.
+        """
         if self._ready:
             return self._before[-len(self._ready)]
         if self._events:
@@ -204,7 +213,7 @@ class Watch(Generic[T]):
         return max(self._state.next_revision - 1, 0) if self._state is not None else 0
 
     def __enter__(self) -> Self:
-        """Wait until the server watches: what happens from then on will come."""
+        """Wait until the server has created the watch, so that every later change is delivered."""
         self._is_entering = True
         try:
             self._wait_for_update()
@@ -237,7 +246,7 @@ class Watch(Generic[T]):
             try:
                 self._refill()
             except e.ClientError as error:
-                if self._is_cancelled:  # with its client, perhaps
+                if self._is_cancelled:  # Possibly because the client was closed.
                     break
                 error.during(self.what)
                 raise
@@ -255,22 +264,22 @@ class Watch(Generic[T]):
             self._ended(self._end)
 
     def cancel(self) -> None:
-        """End the watch: whoever iterates stops."""
+        """Cancel the watch and stop its iterator. Other tasks or threads may call this method."""
         if not self._is_cancelled:
             self._is_cancelled = True
             if self._state is not None:
                 self._feed.drop(self, self._state)
 
-    # -- for the feed ------------------------------------------------------------------------------
+    # -- called by the feed ------------------------------------------------------------------------
 
     def has_update(self) -> bool:
-        """Whether there is something to be done before reading on."""
+        """Return whether the consumer has something to process before the feed reads more."""
         if self._events or self._end is not None or self._is_cancelled:
             return True
         return self._is_entering and self._state is not None and self._state.id is not None
 
     def take(self, update: WatchUpdate) -> None:
-        """What came for this watch."""
+        """Buffer an update from the server, and pause the watch if the buffer is full."""
         self._events += update.events or ()
         if update.canceled:
             self._end = update
@@ -278,7 +287,7 @@ class Watch(Generic[T]):
             self._is_paused = True
             self._feed.pause(update.watch)
 
-    # -- the end -----------------------------------------------------------------------------------
+    # -- starting and ending -----------------------------------------------------------------------
 
     def _wait_for_update(self) -> None:
         if self._state is None and not self._is_cancelled:
@@ -286,7 +295,7 @@ class Watch(Generic[T]):
         self._feed.read_for(self)
 
     def _ended(self, end: WatchUpdate) -> None:
-        """Begin anew behind a compaction, or raise why it is over."""
+        """Relist and restart after a compaction, or raise the error that ended the watch."""
         if not end.compact_revision:
             raise self._feed.watcher.fault or _error_of(end.message)
         if self._reset is None:
@@ -294,7 +303,7 @@ class Watch(Generic[T]):
             compacted.revision = end.compact_revision
             raise compacted
         pairs, revision = self._relist()
-        if self._is_cancelled:  # meanwhile: nobody would end another one
+        if self._is_cancelled:  # Cancelled during the relist: a new watch would leak.
             return
         self._before = [self.revision] * (1 + len(pairs))
         self._ready.append(self._reset(revision))
@@ -305,7 +314,7 @@ class Watch(Generic[T]):
         self._state = self._feed.begin(self, self._request)
 
     def _relist(self) -> tuple[list[KeyValue], int]:
-        """All keys of the watch, and the revision at which they were so."""
+        """Read all watched keys. Return them with the revision at which they were read."""
         pairs: list[KeyValue] = []
         page = RangeRequest(
             key=self._request.key, range_end=self._request.range_end, limit=PAGE_KEYS
@@ -315,7 +324,7 @@ class Watch(Generic[T]):
                 body = self._feed.channel.unary(
                     methods.RANGE, page.encode(), None, methods.REQUIRE_LEADER, repeatable=True
                 )
-            except e.Compacted:  # while it was read
+            except e.Compacted:  # The revision was compacted between two pages.
                 pairs, page.key, page.revision = [], self._request.key, 0
                 continue
             response = RangeResponse.decode(body)
@@ -332,7 +341,7 @@ def _before(event: Event) -> int:
 
 
 def _error_of(reason: str) -> e.ClientError:
-    """What a member's reason to end a watch means."""
+    """Convert the server's cancel reason to an exception."""
     if reason == e.PERMISSION_DENIED:
         return e.PermissionDenied(reason)
     if reason in (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY):

@@ -1,4 +1,4 @@
-"""One call, ready to be sent, and how its answer is read."""
+"""An encoded request together with the decoder for its response."""
 
 from __future__ import annotations
 
@@ -9,11 +9,17 @@ T = TypeVar("T")
 
 
 class Call(NamedTuple, Generic[T]):
-    """`request` is the encoded message for `path`, `decode` makes the result of the answer's bytes.
+    """One unary request, ready to send.
 
-    `reads`: it changes nothing, so it may be repeated freely. `what` names it in errors, with `key`
-    behind it. `alone`: a member answers it also while there is no leader; all others are refused
-    then, and another member is asked.
+    Attributes:
+        path: The gRPC method path.
+        request: The encoded request.
+        decode: Converts the encoded response to the result.
+        reads: Whether the request is read-only, and therefore always safe to retry.
+        what: The operation's name in error messages.
+        leaderless: Whether a member without a leader may handle the request. Otherwise such a
+            member rejects the request, and the client tries another member.
+        key: The key to show after `what` in error messages.
     """
 
     path: bytes
@@ -25,9 +31,9 @@ class Call(NamedTuple, Generic[T]):
     key: str | bytes | None = None
 
     def shown(self) -> str:
-        """What was tried, for an error."""
+        """Describe the operation for an error message."""
         return self.what if self.key is None else f"{self.what} {self.key!r:.80}"
 
 
 def done(response: bytes) -> None:
-    """Reads an answer that only says that it is done."""
+    """Decode a response whose contents are not needed."""

@@ -1,4 +1,4 @@
-"""Calls about the members of a cluster."""
+"""Builds the requests of the membership API."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from petcd.wire import cluster as wire
 
 
 def members(linearizable: bool = True) -> Call[list[Member]]:
-    """All members, as the cluster agrees, or as one member knows them."""
+    """List the members, either linearizably or from one member's local view."""
     request = wire.MemberListRequest(linearizable=linearizable).encode()
     return Call(methods.MEMBER_LIST, request, _listed, True, "list of members", not linearizable)
 
@@ -23,7 +23,7 @@ def _listed(response: bytes) -> list[Member]:
 
 
 def member_of(message: wire.Member) -> Member:
-    """A member as programs see it."""
+    """Convert a wire message to the public `Member` type."""
     return Member(
         message.ID,
         message.name,
@@ -34,7 +34,7 @@ def member_of(message: wire.Member) -> Member:
 
 
 def add(peer_urls: str | Iterable[str], learner: bool = False) -> Call[Member]:
-    """A new member, which is started afterwards."""
+    """Add a member or learner, which the operator starts afterwards."""
     urls = _urls(peer_urls)
     request = wire.MemberAddRequest(peerURLs=urls, isLearner=learner).encode()
     return Call(methods.MEMBER_ADD, request, _added, what=f"add member {', '.join(urls)}")
@@ -46,19 +46,19 @@ def _added(response: bytes) -> Member:
 
 
 def remove(member_id: int) -> Call[None]:
-    """A member that is part of it no more."""
+    """Remove a member."""
     request = wire.MemberRemoveRequest(ID=member_id).encode()
     return Call(methods.MEMBER_REMOVE, request, done, what=f"remove member {member_id:x}")
 
 
 def update(member_id: int, peer_urls: str | Iterable[str]) -> Call[None]:
-    """Other peer URLs for a member."""
+    """Replace a member's peer URLs."""
     request = wire.MemberUpdateRequest(ID=member_id, peerURLs=_urls(peer_urls)).encode()
     return Call(methods.MEMBER_UPDATE, request, done, what=f"update member {member_id:x}")
 
 
 def promote(member_id: int) -> Call[None]:
-    """A voter made of a learner."""
+    """Promote a learner to a voter."""
     request = wire.MemberPromoteRequest(ID=member_id).encode()
     return Call(methods.MEMBER_PROMOTE, request, done, what=f"promote member {member_id:x}")
 

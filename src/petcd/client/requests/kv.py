@@ -1,4 +1,4 @@
-"""Calls that read and write keys."""
+"""Builds the requests that read, write and compact keys."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ _TARGETS = {
 def get(
     view: View[V], key: Text, revision: int = 0, serializable: bool = False
 ) -> Call[KeyValue[V] | None]:
-    """One key."""
+    """Read one key."""
     raw = view.key(key)
     if revision or serializable:
         request = RangeRequest(key=raw, revision=revision, serializable=serializable).encode()
@@ -45,25 +45,25 @@ def get(
 
 
 def page(view: View[V], wanted: Get) -> Call[Page[V]]:
-    """The keys of a range."""
+    """Read a range of keys."""
     request = range_message(view, wanted).encode()
     what = f"range {shown(wanted)}"
     return Call(methods.RANGE, request, partial(read_page, view), True, what, wanted.serializable)
 
 
 def read_page(view: View[V], response: bytes) -> Page[V]:
-    """The page that an encoded RangeResponse holds."""
+    """Decode a RangeResponse to a `Page`."""
     revision, pairs, more, count = read_range(response)
     return Page([view.kv(pair) for pair in pairs], revision=revision, count=count, more=more)
 
 
 def range_message(view: View[Any], wanted: Get) -> RangeRequest:
-    """The message for a `Get`. Raises TypeError and InvalidArgument."""
+    """Build the RangeRequest for a `Get`. Raises TypeError or InvalidArgument."""
     key, end = view.keys(wanted.key, prefix=wanted.prefix, start=wanted.start, end=wanted.end)
     target = _TARGETS.get(wanted.sort)
     if target is None:
         raise TypeError(f"sort={wanted.sort!r}: it is one of {', '.join(_TARGETS)}")
-    order = SortOrder.ASCEND if target else SortOrder.NONE  # keys come in their order anyway
+    order = SortOrder.ASCEND if target else SortOrder.NONE  # Results are in key order by default.
     return RangeRequest(
         key=key,
         range_end=end,
@@ -82,7 +82,7 @@ def range_message(view: View[Any], wanted: Get) -> RangeRequest:
 
 
 def shown(wanted: Get | Delete) -> str:
-    """The keys of an operation as they were written."""
+    """Describe an operation's key selection as the caller wrote it, for error messages."""
     if wanted.key is not None:
         return f"{wanted.key!r:.80}"
     words = ((name, getattr(wanted, name)) for name in ("prefix", "start", "end"))
@@ -90,7 +90,7 @@ def shown(wanted: Get | Delete) -> str:
 
 
 def put(view: View[V], wanted: Put) -> Call[PutResult[V]]:
-    """Set a key, with any options."""
+    """Write a key, with any options."""
     if wanted.value is ... or wanted.keep_lease or wanted.previous:
         request = put_message(view, wanted).encode()
         return Call(methods.PUT, request, view.has_put, False, "put", False, wanted.key)
@@ -100,14 +100,14 @@ def put(view: View[V], wanted: Put) -> Call[PutResult[V]]:
 def put_value(
     view: View[V], key: Text, value: Any, lease: HasId | int | None
 ) -> Call[PutResult[V]]:
-    """Set a key to a value, as most puts do."""
+    """Write a key with only a value and an optional lease. This is the fast path for most puts."""
     given = 0 if lease is None else lease_id(lease)
     request = put_pair(view.key(key), view.codec.encode(value), given)
     return Call(methods.PUT, request, view.has_put, False, "put", False, key)
 
 
 def put_message(view: View[Any], wanted: Put) -> PutRequest:
-    """The message for a `Put`. Raises TypeError and InvalidArgument."""
+    """Build the PutRequest for a `Put`. Raises TypeError or InvalidArgument."""
     keeps_value = wanted.value is ...
     if keeps_value and wanted.lease is None and not wanted.keep_lease:
         raise TypeError("a put needs a value, or a lease for the value that the key has")
@@ -124,7 +124,7 @@ def put_message(view: View[Any], wanted: Put) -> PutRequest:
 
 
 def lease_id(lease: HasId | int | None) -> int:
-    """The number of a lease, 0 for none."""
+    """Return the ID of a lease, or 0 for None."""
     if lease is None:
         return 0
     return lease if isinstance(lease, int) else lease.id
@@ -138,7 +138,7 @@ def delete(view: View[V], wanted: Delete) -> Call[DeleteResult[V]]:
 
 
 def delete_message(view: View[Any], wanted: Delete) -> DeleteRangeRequest:
-    """The message for a `Delete`. Raises TypeError and InvalidArgument."""
+    """Build the DeleteRangeRequest for a `Delete`. Raises TypeError or InvalidArgument."""
     key, end = view.keys(wanted.key, prefix=wanted.prefix, start=wanted.start, end=wanted.end)
     return DeleteRangeRequest(key=key, range_end=end, prev_kv=wanted.previous)
 
@@ -148,13 +148,13 @@ def _delete_result(view: View[V], response: bytes) -> DeleteResult[V]:
 
 
 def read_deletion(view: View[V], response: DeleteRangeResponse) -> DeleteResult[V]:
-    """What a deletion did."""
+    """Convert a DeleteRangeResponse to a `DeleteResult`."""
     previous = [view.kv(pair_of(kv)) for kv in response.prev_kvs]
     revision = 0 if response.header is None else response.header.revision
     return DeleteResult(response.deleted, previous, revision=revision)
 
 
 def compact(revision: int, physical: bool = False) -> Call[None]:
-    """Forget what keys were before a revision."""
+    """Discard the key history before `revision`."""
     request = CompactionRequest(revision=revision, physical=physical).encode()
     return Call(methods.COMPACT, request, done, what=f"compact {revision}")

@@ -1,4 +1,4 @@
-"""Calls about leases. Their renewal is a stream, and not made here."""
+"""Builds the unary lease requests. Renewal uses a stream, and is implemented in `aio.renewer`."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ from petcd.wire.lease import (
 
 
 def grant(ttl: int, lease_id: int = 0) -> Call[tuple[int, int]]:
-    """A new lease: its ID, which the server chooses unless one is given, and the seconds that it
-    really has."""
+    """Grant a lease. The result is its ID and granted TTL; with `lease_id` 0 the server picks the
+    ID."""
     if ttl < 1:
         raise invalid(f"ttl={ttl}: a lease lasts a second at least")
     request = LeaseGrantRequest(TTL=ttl, ID=lease_id).encode()
@@ -37,13 +37,13 @@ def _granted(response: bytes) -> tuple[int, int]:
 
 
 def revoke(lease_id: int) -> Call[None]:
-    """End a lease; its keys go."""
+    """Revoke a lease, which deletes its keys."""
     request = LeaseRevokeRequest(ID=lease_id).encode()
     return Call(methods.LEASE_REVOKE, request, done, what=f"revoke lease {lease_id}")
 
 
 def status(view: View[Any], lease_id: int, keys: bool = False) -> Call[LeaseStatus | None]:
-    """What is left of a lease; None when it is gone."""
+    """Get a lease's remaining TTL. The result is None if the lease does not exist."""
     request = LeaseTimeToLiveRequest(ID=lease_id, keys=keys).encode()
     what = f"status of lease {lease_id}"
     return Call(methods.LEASE_TIME_TO_LIVE, request, partial(_status, view), True, what)
@@ -60,7 +60,7 @@ def _status(view: View[Any], response: bytes) -> LeaseStatus | None:
 
 
 def list_all() -> Call[list[int]]:
-    """IDs of all leases."""
+    """List the IDs of all leases."""
     request = LeaseLeasesRequest().encode()
     return Call(methods.LEASE_LEASES, request, _ids, True, "list of leases")
 

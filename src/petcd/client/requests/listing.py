@@ -1,19 +1,20 @@
-"""What lies directly below a prefix, without reading what lies deeper.
+"""Lists the direct children of a prefix without fetching the keys in its folders.
 
 ```
-keys below app/             children of app/
+keys under app/             children of app/
 app/a                       app/a         a key
 app/log/1  ... app/log/9    app/log/      a folder of 9 keys
 app/z                       app/z         a key
 ```
 
-Keys are read in short pages. When a page ends inside a folder, the next call counts that folder and
-the one after it reads on behind: a folder costs the same whatever it holds. The two are no
-transaction, since a member of etcd 3.5.1 dies of one that only reads and runs out of time.
+Keys are read in small pages. If a page ends inside a folder, the next request counts the folder's
+keys, and the request after that continues past the folder. A folder therefore costs the same number
+of requests regardless of its size. The two requests are not combined in a transaction, because etcd
+3.5.1 crashes when a read-only transaction times out.
 
-Separators that a name begins with are part of it: below the empty prefix the key `/a/b` lies in the
-folder `/a/`. Each call reads the newest revision, not that of the first, for which members would
-have to look up every key: counts are those of the moment when each was made.
+Leading separators are part of a name: under the empty prefix, the key `/a/b` is in the folder
+`/a/`. Each request reads the latest revision, because a past revision would make the server look up
+every key. Counts may therefore come from different revisions.
 """
 
 from __future__ import annotations
@@ -33,14 +34,13 @@ from petcd.client.transactions import Get
 V = TypeVar("V")
 
 PAGE_KEYS = 100
-"""To read so many keys takes about as long as another call."""
+"""Initial page size. Reading this many keys takes about as long as one more request."""
 PAGE_KEYS_MAX = 5_000
-"""Pages grow up to this where there are no folders to leave out."""
+"""Pages grow to this size while there are no folders to skip."""
 
 
 class Listing(Generic[V]):
-    """`call` is the next to be sent, None when `children` are complete; `received` takes its
-    answer."""
+    """The state of one listing. Send `call` and pass its result to `received`, until it is None."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class Listing(Generic[V]):
         limit: int = 0,
         cursor: bytes | None = None,
     ) -> None:
-        """Raises InvalidArgument and TypeError. `limit` 0 means all."""
+        """Start a listing. `limit` 0 means no limit. Raises InvalidArgument or TypeError."""
         self._view = view
         self._prefix = to_bytes(prefix)
         self._separator = to_bytes(separator)
@@ -74,11 +74,11 @@ class Listing(Generic[V]):
 
     @property
     def children(self) -> Children[V]:
-        """What was found."""
+        """The children found so far."""
         return Children(self._found, cursor=self._cursor, revision=self._revision)
 
     def received(self, page: Page[V]) -> None:
-        """Go on behind what an answer brought."""
+        """Process a page and prepare the next request."""
         self._revision = self._revision or page.revision
         self.call = None
         if self._is_counting:
@@ -107,13 +107,13 @@ class Listing(Generic[V]):
         return kv_page(self._view, wanted)._replace(what=f"children {self._prefix!r:.80}")
 
     def _recount(self, count: int) -> None:
-        """The last folder's keys were counted; it may have gone meanwhile."""
+        """Set the key count of the last folder, or drop the folder if it has become empty."""
         last = self._found.pop()
         if count:
             self._found.append(Child(last.raw_key, last.name, count, None))
 
     def _add(self, kv: KeyValue[V]) -> bool:
-        """False, and a cursor, when it belongs to no child that there is room for."""
+        """Add a key. Return False, and set the cursor, if the key would exceed the limit."""
         last = self._found[-1] if self._found else None
         if last is not None and last.is_folder and kv.raw_key.startswith(last.raw_key):
             self._recount(last.count + 1)
@@ -129,9 +129,10 @@ class Listing(Generic[V]):
 
 
 def folder_of(key: bytes, start: int, separator: bytes) -> bytes:
-    """The folder that a key lies in below its first `start` bytes; empty when it lies there itself.
+    """Return the prefix of the folder that contains `key`, searching from byte offset `start`.
 
-    Separators that the rest begins with are part of the folder's name.
+    Return empty bytes if the key is a direct child. Separators at `start` are part of the folder's
+    name.
     """
     step = len(separator)
     while key.startswith(separator, start):
@@ -141,5 +142,5 @@ def folder_of(key: bytes, start: int, separator: bytes) -> bytes:
 
 
 def _key_after(child: Child[V]) -> bytes:
-    """Where the next child may begin."""
+    """Return the first possible key after a child and all its contents."""
     return prefix_end(child.raw_key) if child.is_folder else child.raw_key + b"\0"

@@ -1,7 +1,7 @@
-"""Calls of those who wait for their turn: locks, elections and what is like them.
+"""Builds the requests for the waiter queue of locks and elections.
 
-Keys are the member's, so that the line is the same for `petcd.wire.queue_requests`, which makes the
-messages.
+Keys here are full keys, including the namespace, as `petcd.wire.queue_requests` expects. That
+module builds the messages.
 """
 
 from __future__ import annotations
@@ -22,8 +22,10 @@ V = TypeVar("V")
 
 
 class Predecessors(NamedTuple):
-    """Who is before a place at a revision: the keys, the nearest first. `is_here` tells whether the
-    place itself still was."""
+    """The keys ahead of a waiter at `revision`, nearest first.
+
+    `is_queued` is whether the waiter's own key still existed.
+    """
 
     is_queued: bool
     keys: list[bytes]
@@ -31,7 +33,7 @@ class Predecessors(NamedTuple):
 
 
 def join(key: bytes, value: bytes, lease_id: int) -> Call[int]:
-    """Take a place, unless it is taken already: since which revision. May be repeated."""
+    """Create a waiter key unless it exists. The result is its create revision. Idempotent."""
     request = joining(PutRequest(key=key, value=value, lease=lease_id)).encode()
     return Call(methods.TXN, request, _joined, what=_queue(key))
 
@@ -45,7 +47,7 @@ def _queue(key: bytes) -> str:
 
 
 def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:
-    """Those in the line `before` who are older than a place of a revision; `seats` at most."""
+    """Find up to `seats` keys under `before` that are older than `key`, created at `revision`."""
     found = place_before(before, revision, keys_only=True)
     found.limit = seats
     request = TxnRequest(
@@ -64,7 +66,7 @@ def _predecessors(response: bytes) -> Predecessors:
 
 
 def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
-    """The place that has the turn, None when nobody queues, and the revision at which it was so."""
+    """Find the oldest waiter key, or None if there is none, and the revision of the read."""
     request = first_place(name).encode()
     what = f"leader of {to_text(name)!r:.80}"
     return Call(methods.RANGE, request, partial(_leader, view), True, what)

@@ -1,4 +1,4 @@
-"""Calls that look after members. All but alarms are for one member, whichever gets them."""
+"""Builds the maintenance requests. All except alarms apply only to the receiving member."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _ALARMS = wire.AlarmType.names()
 
 
 def status() -> Call[Status]:
-    """How a member is."""
+    """Get a member's status."""
     return Call(methods.STATUS, wire.StatusRequest().encode(), _status, True, "status", True)
 
 
@@ -39,7 +39,7 @@ def _status(response: bytes) -> Status:
 
 
 def alarms() -> Call[list[Alarm]]:
-    """Alarms of all members."""
+    """List the alarms of all members."""
     request = wire.AlarmRequest(action=wire.AlarmAction.GET).encode()
     return Call(methods.ALARM, request, _alarms, True, "list of alarms")
 
@@ -50,7 +50,7 @@ def _alarms(response: bytes) -> list[Alarm]:
 
 
 def disarm(alarm: Alarm) -> Call[None]:
-    """Take an alarm back."""
+    """Clear an alarm."""
     numbers = {name: number for number, name in _ALARMS.items()}
     request = wire.AlarmRequest(
         action=wire.AlarmAction.DEACTIVATE,
@@ -61,13 +61,13 @@ def disarm(alarm: Alarm) -> Call[None]:
 
 
 def defragment() -> Call[None]:
-    """Give space in a member's database back to its disk."""
+    """Defragment a member's database."""
     request = wire.DefragmentRequest().encode()
     return Call(methods.DEFRAGMENT, request, done, what="defragment", leaderless=True)
 
 
 def hash_keys(revision: int = 0) -> Call[KeysHash]:
-    """Hash of a member's keys, 0: up to now."""
+    """Hash a member's key history up to `revision` (0 for the latest)."""
     request = wire.HashKVRequest(revision=revision).encode()
     return Call(methods.HASH_KV, request, partial(_hash, revision), True, "hash of the keys", True)
 
@@ -83,6 +83,6 @@ def _hash(revision: int, response: bytes) -> KeysHash:
 
 
 def move_leader(member_id: int) -> Call[None]:
-    """Make another member lead; for the present leader."""
+    """Transfer leadership to `member_id`. The request must be sent to the current leader."""
     request = wire.MoveLeaderRequest(targetID=member_id).encode()
     return Call(methods.MOVE_LEADER, request, done, what=f"move the leader to {member_id:x}")

@@ -1,4 +1,4 @@
-"""A whole range in pages of moderate size, all of one revision."""
+"""Reads a range of any size in pages, all at the same revision."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ from petcd.client.transactions import Get
 V = TypeVar("V")
 
 PAGE_BYTES = 1 << 20
-"""A page is to have about as much: one that is longer only needs more memory."""
+"""Target size of a page. A larger page works too, but uses more memory."""
 FIRST_KEYS = 50
-"""Keys of the first page, when nobody knows how long they are."""
+"""Keys in the first page, before the size of the values is known."""
 KEYS_MAX = 10_000
 
 
 class Scan(Generic[V]):
-    """`call` is the next to be sent, None when all has come; `received` takes its answer."""
+    """The state of one scan. Send `call` and pass its result to `received`, until it is None."""
 
     def __init__(self, view: View[V], wanted: Get) -> None:
         self._view = view
@@ -37,7 +37,7 @@ class Scan(Generic[V]):
         return Call(methods.RANGE, request, decode, True, self._what, leaderless)
 
     def received(self, page: Page[V]) -> None:
-        """Go on behind a page."""
+        """Prepare the request for the next page, sizing it from this page."""
         if not page.more or not len(page):
             self.call = None
             return

@@ -1,4 +1,4 @@
-"""Transactions: what `petcd.client.transactions` describes, as calls."""
+"""Builds transaction requests from the objects in `petcd.client.transactions`."""
 
 from __future__ import annotations
 
@@ -49,21 +49,20 @@ _ASPECTS: dict[str, tuple[int, str, Callable[[Codec[Any], Any], int | bytes]]] =
 
 
 def transaction(view: View[V], txn: Txn) -> Call[TransactionResult[V]]:
-    """All of it or, if a condition fails, all of the other branch. Raises TypeError and
-    InvalidArgument for what cannot be sent."""
+    """Run a transaction. Raises TypeError or InvalidArgument if it cannot be encoded."""
     request = _message(view, txn).encode()
     decode = partial(_decoded, view, txn)
     return Call(methods.TXN, request, decode, _only_reads(txn), _shown(txn))
 
 
 def create(view: View[Any], wanted: Put) -> Call[bool]:
-    """Set a key that does not exist yet."""
+    """Write a key only if it does not exist."""
     txn = Txn([Key(wanted.key).create_revision == 0], [wanted])
     return _attempt(view, txn, f"create {wanted.key!r:.80}")
 
 
 def replace(view: View[Any], wanted: Put, revision: int) -> Call[bool]:
-    """Set a key whose last put has this revision."""
+    """Write a key only if its modification revision equals `revision` (compare-and-swap)."""
     if revision < 1:
         raise TypeError(f"revision={revision}: it is that of the KeyValue to be replaced")
     txn = Txn([Key(wanted.key).revision == revision], [wanted])

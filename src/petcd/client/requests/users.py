@@ -1,4 +1,4 @@
-"""Calls about users, roles, and whether logging in is needed."""
+"""Builds the requests for users, roles and authentication settings."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from petcd.client.requests.view import FIRST_KEY, Text, View
 from petcd.wire import auth as wire
 from petcd.wire.codec import Message
 
-_ACCESS: tuple[Access, ...] = ("read", "write", "readwrite")  # by wire.PermissionType
+_ACCESS: tuple[Access, ...] = ("read", "write", "readwrite")  # Indexed by wire.PermissionType.
 _ALL_KEYS = View(BYTES)
 
 
@@ -20,27 +20,27 @@ def _write(path: bytes, request: Message, what: str) -> Call[None]:
     return Call(path, request.encode(), done, what=what)
 
 
-# -- logging in ------------------------------------------------------------------------------------
+# -- authentication --------------------------------------------------------------------------------
 
 
 def enable() -> Call[None]:
-    """From now on everybody has to log in."""
+    """Enable authentication."""
     return _write(methods.AUTH_ENABLE, wire.AuthEnableRequest(), "turn users on")
 
 
 def disable() -> Call[None]:
-    """From now on nobody has to."""
+    """Disable authentication."""
     return _write(methods.AUTH_DISABLE, wire.AuthDisableRequest(), "turn users off")
 
 
 def enabled() -> Call[bool]:
-    """Whether users have to log in."""
+    """Check whether authentication is enabled."""
     request = wire.AuthStatusRequest().encode()
     return Call(methods.AUTH_STATUS, request, _enabled, True, "whether users are on", True)
 
 
 def anonymous_login() -> Call[None]:
-    """A login without a name, which is always refused."""
+    """Log in without a user name. This always fails, and the error shows if auth is enabled."""
     return Call(methods.AUTHENTICATE, b"", done, True, "whether users are on")
 
 
@@ -52,27 +52,27 @@ def _enabled(response: bytes) -> bool:
 
 
 def add_user(name: str, password: str | None) -> Call[None]:
-    """A user, who needs a certificate to log in when there is no password."""
+    """Create a user. Without a password, the user needs a client certificate."""
     options = wire.UserAddOptions(no_password=password is None)
     request = wire.AuthUserAddRequest(name=name, password=password or "", options=options)
     return _write(methods.USER_ADD, request, f"add user {name!r}")
 
 
 def delete_user(name: str) -> Call[None]:
-    """A user less."""
+    """Delete a user."""
     return _write(
         methods.USER_DELETE, wire.AuthUserDeleteRequest(name=name), f"delete user {name!r}"
     )
 
 
 def set_password(name: str, password: str) -> Call[None]:
-    """Another password; tokens that the user has stay valid."""
+    """Change a user's password."""
     request = wire.AuthUserChangePasswordRequest(name=name, password=password)
     return _write(methods.USER_CHANGE_PASSWORD, request, f"password of {name!r}")
 
 
 def users() -> Call[list[str]]:
-    """Names of all users."""
+    """List the names of all users."""
     request = wire.AuthUserListRequest().encode()
     return Call(methods.USER_LIST, request, _users, True, "list of users")
 
@@ -82,7 +82,7 @@ def _users(response: bytes) -> list[str]:
 
 
 def roles_of(name: str) -> Call[list[str]]:
-    """Names of a user's roles."""
+    """List the names of a user's roles."""
     request = wire.AuthUserGetRequest(name=name).encode()
     return Call(methods.USER_GET, request, _roles_of, True, f"roles of {name!r}")
 
@@ -92,13 +92,13 @@ def _roles_of(response: bytes) -> list[str]:
 
 
 def grant_role(name: str, role: str) -> Call[None]:
-    """One more role for a user."""
+    """Grant a role to a user."""
     request = wire.AuthUserGrantRoleRequest(user=name, role=role)
     return _write(methods.USER_GRANT_ROLE, request, f"grant {role!r} to {name!r}")
 
 
 def revoke_role(name: str, role: str) -> Call[None]:
-    """One role less."""
+    """Revoke a role from a user."""
     request = wire.AuthUserRevokeRoleRequest(name=name, role=role)
     return _write(methods.USER_REVOKE_ROLE, request, f"revoke {role!r} of {name!r}")
 
@@ -107,19 +107,19 @@ def revoke_role(name: str, role: str) -> Call[None]:
 
 
 def add_role(name: str) -> Call[None]:
-    """A role that may do nothing yet."""
+    """Create a role with no permissions."""
     return _write(methods.ROLE_ADD, wire.AuthRoleAddRequest(name=name), f"add role {name!r}")
 
 
 def delete_role(name: str) -> Call[None]:
-    """A role less; users lose it."""
+    """Delete a role, which also revokes it from all users."""
     return _write(
         methods.ROLE_DELETE, wire.AuthRoleDeleteRequest(role=name), f"delete role {name!r}"
     )
 
 
 def roles() -> Call[list[str]]:
-    """Names of all roles."""
+    """List the names of all roles."""
     request = wire.AuthRoleListRequest().encode()
     return Call(methods.ROLE_LIST, request, _roles, True, "list of roles")
 
@@ -129,7 +129,7 @@ def _roles(response: bytes) -> list[str]:
 
 
 def permissions(role: str) -> Call[list[Permission]]:
-    """What a role may do."""
+    """List a role's permissions."""
     request = wire.AuthRoleGetRequest(role=role).encode()
     return Call(methods.ROLE_GET, request, _permissions, True, f"permissions of {role!r}")
 
@@ -160,7 +160,7 @@ def grant_permission(
     start: Text | None = None,
     end: Text | None = None,
 ) -> Call[None]:
-    """One more right for a role, or another access to the same keys."""
+    """Grant a permission to a role, or change its access type for the same keys."""
     if access not in _ACCESS:
         raise invalid(f"access={access!r}: it is one of {', '.join(_ACCESS)}")
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)
@@ -177,7 +177,7 @@ def revoke_permission(
     start: Text | None = None,
     end: Text | None = None,
 ) -> Call[None]:
-    """One right less; the keys must be named as they were granted."""
+    """Revoke a permission. The keys must be selected exactly as they were granted."""
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)
     request = wire.AuthRoleRevokePermissionRequest(role=role, key=first, range_end=last)
     return _write(methods.ROLE_REVOKE_PERMISSION, request, f"revoke of role {role!r}")

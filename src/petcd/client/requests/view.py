@@ -1,6 +1,6 @@
-"""How a program sees a cluster's keys and values: inside a namespace, through a codec.
+"""Applies the client's namespace to keys and its codec to values.
 
-| the program names | the member gets (namespace `app/`) |
+| The application passes | The server receives (namespace `app/`) |
 | --- | --- |
 | `key="a"` | `app/a` |
 | `prefix="a"` | `app/a` up to `app/b` |
@@ -8,7 +8,7 @@
 | `start="a", end="c"` | `app/a` up to `app/c` |
 | `start="a"` | `app/a` up to `app0` |
 
-Keys that come back have lost the namespace. Keys outside of it cannot be reached.
+The namespace is removed from keys in responses. Keys outside the namespace are unreachable.
 """
 
 from __future__ import annotations
@@ -27,19 +27,20 @@ FIRST_KEY = b"\0"
 
 
 class View(Generic[V]):
-    """See the module."""
+    """Translates keys and values between the application and the server."""
 
     __slots__ = ("codec", "end", "namespace")
 
     def __init__(self, codec: Codec[V], namespace: Text = b"") -> None:
-        if isinstance(codec, str):  # which has an `encode` of its own
+        # A `str` has an `encode` method, so it would fail confusingly later.
+        if isinstance(codec, str):
             raise TypeError(f"codec={codec!r}: use petcd.TEXT, petcd.BYTES or petcd.JSON")
         self.codec = codec
         self.namespace = to_bytes(namespace)
         self.end = prefix_end(self.namespace)
 
     def key(self, key: Text) -> bytes:
-        """One key as the member knows it. Raises InvalidArgument and TypeError."""
+        """Return a key with the namespace prepended. Raises InvalidArgument or TypeError."""
         raw = key.encode("utf-8", "surrogateescape") if type(key) is str else to_bytes(key)
         if not raw:
             raise invalid("a key cannot be empty; all keys are prefix=''")
@@ -53,7 +54,7 @@ class View(Generic[V]):
         start: Text | None = None,
         end: Text | None = None,
     ) -> tuple[bytes, bytes]:
-        """Key and range end of one of the forms in the table. Raises as `key` does."""
+        """Return the key and range end for a key selection. Raises InvalidArgument or TypeError."""
         forms = (key is not None, prefix is not None, start is not None or end is not None)
         if sum(forms) != 1:
             raise TypeError("name the keys in one way: a key, prefix=..., or start=... and end=...")
@@ -66,28 +67,28 @@ class View(Generic[V]):
         return first, self.end if end is None else self._end(to_bytes(end))
 
     def _end(self, end: bytes) -> bytes:
-        if end in (b"", FROM_KEY):  # which mean something else to a member
+        if end in (b"", FROM_KEY):  # The server gives these two range ends a special meaning.
             raise invalid(f"no key lies before end={end!r}; without an end it is the last")
         return self.namespace + end
 
     def kv(self, pair: Pair) -> KeyValue[V]:
-        """A pair that a member sent."""
+        """Convert a key-value pair from the server to a `KeyValue`."""
         if self.namespace:
             return KeyValue((self.inner(pair[0]), *pair[1:]), self.codec)
         return KeyValue(pair, self.codec)
 
     def got(self, response: bytes) -> KeyValue[V] | None:
-        """The first pair of an encoded RangeResponse, None when it has none."""
+        """Decode a RangeResponse to its first key, or None if it has no keys."""
         pairs = read_range(response)[1]
         if not pairs:
             return None
         return self.kv(pairs[0]) if self.namespace else KeyValue(pairs[0], self.codec)
 
     def has_put(self, response: bytes) -> PutResult[V]:
-        """What an encoded PutResponse says."""
+        """Decode a PutResponse."""
         revision, pair = read_put(response)
         return PutResult(revision, None if pair is None else self.kv(pair))
 
     def inner(self, key: bytes) -> bytes:
-        """A member's key as the program knows it."""
+        """Remove the namespace from a key that the server returned."""
         return key[len(self.namespace) :]

@@ -1,4 +1,4 @@
-"""What a watch asks for, and the events that came of it."""
+"""Builds watch requests, and converts their events to the public `Event` type."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def watch_message(
     previous: bool = False,
     only: Kind | None = None,
 ) -> WatchCreateRequest:
-    """Ask for the changes of keys from a revision on, 0: from now. Raises TypeError and
+    """Build a watch request that starts at `revision` (0: now). Raises TypeError or
     InvalidArgument."""
     first, last = view.keys(key, prefix=prefix, start=start, end=end)
     unwanted = {None: [], "put": [FilterType.NODELETE], "delete": [FilterType.NOPUT]}.get(only)
@@ -44,12 +44,12 @@ def watch_message(
 
 
 def events(view: View[V], messages: Sequence[wire.Event]) -> list[Event[V]]:
-    """Events as the program sees them."""
+    """Convert wire events, applying the namespace and the codec."""
     return [_event(view, message) for message in messages]
 
 
 def reset(view: View[V], revision: int) -> Event[V]:
-    """Tells to forget all keys: those that there were at a revision come next."""
+    """Build the "reset" event that precedes a relist of all keys at `revision`."""
     return Event("reset", KeyValue((b"", 0, revision, 0, b"", 0), view.codec))
 
 

@@ -1,11 +1,11 @@
-"""A client of etcd's v2 API: HTTP/1.1 and JSON.
+"""A client for etcd's v2 API, which uses HTTP/1.1 and JSON.
 
 ```
-keys  members  auth     what is asked and how answers read
-        cluster         which endpoint is asked, what is tried again, how long
-        exchange        one request and its answer on one connection
-url  errors
+keys, members, auth    build requests and parse responses
+cluster                endpoint selection, retries and timeouts
+exchange               one HTTP request and response on one connection
+url, errors            URL escaping and exceptions
 ```
 
-Source: the documented behaviour of etcd's own v2 client.
+Source: the documented behavior of etcd's own v2 client.
 """

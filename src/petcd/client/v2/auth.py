@@ -1,4 +1,4 @@
-"""The access control API: `/v2/auth`, its users and its roles."""
+"""The v2 auth API: users and roles under `/v2/auth`."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ Fields = dict[str, object]
 
 
 class Role:
-    """What a role may do: patterns of paths that it may read and write."""
+    """A role, with the path patterns that it may read and write."""
 
     __slots__ = ("name", "read", "write")
 
@@ -37,14 +37,14 @@ class Role:
 
 
 class Auth:
-    """Requests to a cluster.  All raise V2Failure; Refused with the server's reason."""
+    """Sends auth requests. All methods raise V2Failure; `Refused` carries the server's reason."""
 
     def __init__(self, cluster: Cluster, until: float) -> None:
         self._cluster = cluster
         self._until = until
 
     def _ask(self, method: str, path: str, fields: Fields | None = None) -> Answer:
-        """`path` below `/v2/auth/`."""
+        """Send a request to `path`, relative to `/v2/auth/`."""
 
         def request(url: Url) -> Request:
             target = escape_path(clean_path(f"{url.path}/v2/auth/{path}"))
@@ -70,7 +70,7 @@ class Auth:
     # -- users -------------------------------------------------------------------------------------
 
     def users(self) -> list[str]:
-        """The names of all users."""
+        """Return the names of all users."""
         return _names(self._ask("GET", "users"), "users", "user")
 
     def add_user(self, name: str, password: str) -> None:
@@ -80,7 +80,7 @@ class Auth:
         self._ask("DELETE", f"users/{name}")
 
     def roles_of(self, name: str) -> list[str]:
-        """The names of a user's roles."""
+        """Return the names of a user's roles."""
         fields = json_object(checked(self._ask("GET", f"users/{name}"), 200).body)
         found = fields.get("roles") or []
         if not isinstance(found, list):
@@ -99,7 +99,7 @@ class Auth:
     # -- roles -------------------------------------------------------------------------------------
 
     def roles(self) -> list[str]:
-        """The names of all roles."""
+        """Return the names of all roles."""
         return _names(self._ask("GET", "roles"), "roles", "role")
 
     def add_role(self, name: str) -> None:
@@ -112,11 +112,11 @@ class Auth:
         return Role(json_object(checked(self._ask("GET", f"roles/{name}"), 200).body))
 
     def grant_path(self, name: str, path: str, read: bool, write: bool) -> Role:
-        """The role as it is then."""
+        """Grant a role access to a path, and return the updated role."""
         return self._change_role(name, _role(name, grant=_permission(path, read, write)))
 
     def revoke_path(self, name: str, path: str, read: bool, write: bool) -> Role:
-        """The role as it is then."""
+        """Revoke a role's access to a path, and return the updated role."""
         return self._change_role(name, _role(name, revoke=_permission(path, read, write)))
 
     def _change_role(self, name: str, fields: Fields) -> Role:

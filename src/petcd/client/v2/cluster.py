@@ -1,11 +1,11 @@
-"""Which endpoint is asked, and what happens when it does not answer.
+"""Endpoint selection and failover for the v2 client.
 
-Endpoints are tried in turn, beginning with the one that answered last; their order is shuffled at
-first, so that many clients spread.  A member that answers 500 or 503 has no leader: the next is
-tried.  What must not happen twice (creating, deleting) is one-shot: it is sent to one endpoint
-only.  Redirects are followed.
+Endpoints are tried in order, starting with the last one that responded. The order is shuffled
+initially, to spread clients across members. Status 500 or 503 means that the member has no leader,
+so the next endpoint is tried. Requests that are not idempotent (create and delete) are one-shot:
+they are sent to only one endpoint. Redirects are followed.
 
-`members.sync_endpoints` replaces the endpoints by the client URLs that the members publish.
+`members.sync_endpoints` replaces the endpoints with the client URLs that the members advertise.
 """
 
 from __future__ import annotations
@@ -40,10 +40,11 @@ _REASONS = {501: "Not Implemented", 502: "Bad Gateway", 504: "Gateway Timeout"}
 
 
 class Settings:
-    """How to reach any endpoint.  Times in seconds; `header_timeout_s` 0 is without bound.
+    """Connection settings for all endpoints. Times are in seconds; `header_timeout_s` 0 is
+    unlimited.
 
-    `trace` gets a line for each request, `credentials` are name and password, `tls` reads
-    the certificates when the first https endpoint is dialled.
+    `trace` is called for each request. `credentials` are the user name and password. `tls` loads
+    the certificates when the first https endpoint is dialed.
     """
 
     __slots__ = ("credentials", "dial_timeout_s", "header_timeout_s", "tls", "trace")
@@ -65,7 +66,7 @@ class Settings:
 
 
 class Dialer:
-    """Asks single endpoints; connections are kept for the next request."""
+    """Sends requests to individual endpoints, and reuses their connections."""
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
@@ -73,10 +74,10 @@ class Dialer:
         self._tls: ClientTls | None = None
 
     def ask(self, url: Url, request: Request, until: float | None, patient: bool = False) -> Answer:
-        """One request to one endpoint, redirects followed.
+        """Send a request to one endpoint and follow redirects.
 
-        `until` ends all of it; `patient`: no limit of its own for the head.
-        Raises EndpointFailure, DeadlinePassed.
+        `until` is the overall deadline. `patient` disables the header timeout, for long polls.
+        Raises EndpointFailure or DeadlinePassed.
         """
         for _ in range(REDIRECTS_MAX + 1):
             answer = self._ask_once(url, request, until, patient)
@@ -114,7 +115,7 @@ class Dialer:
             try:
                 return self._keep(url, wire, wire.ask(request, url.host, head_until, until))
             except EndpointFailure:
-                # It may have been closed while nobody looked; then nothing was answered.
+                # The server may have closed the idle connection. Retry a GET that got no response.
                 if request.method != "GET" or not wire.untouched:
                     raise
         wire = self._dial(url, head_until)
@@ -180,7 +181,7 @@ class Cluster:
 
     @property
     def endpoints(self) -> list[str]:
-        """What is asked, in this order."""
+        """The endpoint URLs, in the order in which they are tried."""
         return [url.shown for url in self._urls]
 
     def ask(
@@ -190,9 +191,9 @@ class Cluster:
         one_shot: bool = False,
         patient: bool = False,
     ) -> Answer:
-        """The answer of the first endpoint that gives one.
+        """Try the endpoints in order and return the first response. Raises V2Failure.
 
-        `request` makes what is sent for an endpoint.  Raises V2Failure.
+        `request` builds the request for an endpoint's URL.
         """
         if not self._urls:
             raise NoEndpoints
@@ -214,7 +215,7 @@ class Cluster:
         raise ClusterUnavailable(failures)
 
     def use(self, endpoints: Sequence[str]) -> None:
-        """Ask these from now on.  Raises NoEndpoints."""
+        """Replace the endpoints. Raises NoEndpoints if the list is empty."""
         urls = [Url(text) for text in endpoints]
         if not urls:
             raise NoEndpoints
@@ -242,14 +243,14 @@ def _shuffled(urls: list[Url]) -> list[Url]:
 
 
 def checked(answer: Answer, *wanted: int) -> Answer:
-    """Raises UnexpectedStatus."""
+    """Return the response if its status is one of `wanted`. Otherwise raise UnexpectedStatus."""
     if answer.status not in wanted:
         raise UnexpectedStatus(answer.status)
     return answer
 
 
 def json_object(body: bytes) -> dict[str, object]:
-    """Raises InvalidAnswer."""
+    """Parse a response body as a JSON object. Raises InvalidAnswer."""
     try:
         found = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError):

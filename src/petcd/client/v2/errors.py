@@ -1,11 +1,11 @@
-"""What can go wrong with a request; `str(error)` is what etcd's v2 client says.
+"""The v2 client's exceptions. `str(error)` matches the message of etcd's v2 client.
 
 ```
 V2Failure
   NoEndpoints  DeadlinePassed  BadUrl  UnexpectedStatus  InvalidAnswer  Refused
-  EndpointFailure      one endpoint did not answer
-  ClusterUnavailable   none of them did
-  KeysError            an answer of the keys API: number, message, cause, index
+  EndpointFailure      one endpoint failed
+  ClusterUnavailable   all endpoints failed
+  KeysError            an error response from the keys API: code, message, cause, index
 ```
 """
 
@@ -15,7 +15,7 @@ from collections.abc import Sequence
 
 
 class V2Failure(Exception):
-    """A request that brought nothing."""
+    """The base class of all errors from v2 requests."""
 
 
 class NoEndpoints(V2Failure):
@@ -24,14 +24,14 @@ class NoEndpoints(V2Failure):
 
 
 class DeadlinePassed(V2Failure):
-    """The time for the whole command is over."""
+    """The deadline for the whole command has passed."""
 
     def __init__(self) -> None:
         super().__init__("context deadline exceeded")
 
 
 class BadUrl(V2Failure):
-    """A URL that the user gave and that makes no sense."""
+    """A user-supplied URL is invalid."""
 
 
 class UnexpectedStatus(V2Failure):
@@ -40,7 +40,7 @@ class UnexpectedStatus(V2Failure):
 
 
 class InvalidAnswer(V2Failure):
-    """An answer that is not the JSON of etcd."""
+    """The response is not the JSON that etcd sends."""
 
     def __init__(self) -> None:
         super().__init__(
@@ -50,11 +50,11 @@ class InvalidAnswer(V2Failure):
 
 
 class Refused(V2Failure):
-    """The members' or access control's API said no, in the server's words."""
+    """The server rejected the request. The message gives the reason."""
 
 
 class EndpointFailure(V2Failure):
-    """One endpoint failed.  `connecting`: there was no connection, or it broke or fell silent."""
+    """One endpoint failed. `connecting` means that the connection failed, broke or timed out."""
 
     def __init__(self, text: str, connecting: bool = False) -> None:
         super().__init__(text)
@@ -70,12 +70,12 @@ class ClusterUnavailable(V2Failure):
         super().__init__("client: etcd cluster is unavailable or misconfigured" + listed)
 
     def detail(self) -> str:
-        """A line for each failure."""
+        """Return one line for each endpoint's failure."""
         return "".join([f"error #{n}: {failure}\n" for n, failure in enumerate(self.failures)])
 
 
 class KeysError(V2Failure):
-    """The keys API's own error.  `index` is the store's."""
+    """An error response from the keys API. `index` is the store's index."""
 
     def __init__(self, code: int, message: str, cause: str, index: int) -> None:
         super().__init__(f"{code}: {message} ({cause}) [{index}]")
@@ -84,7 +84,7 @@ class KeysError(V2Failure):
 
 
 def is_connecting(error: V2Failure) -> bool:
-    """Whether nothing but connections failed, so that the cluster was not reached at all."""
+    """Return whether the error consists only of connection failures, so no member was reached."""
     if isinstance(error, ClusterUnavailable):
         return all(failure.connecting for failure in error.failures)
     if isinstance(error, EndpointFailure):

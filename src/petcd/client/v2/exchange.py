@@ -1,8 +1,8 @@
-"""One request and its answer over HTTP/1.1, on a socket that may serve several in turn.
+"""Sends HTTP/1.1 requests and reads their responses on a reusable socket.
 
-Answers end by their length, by chunks, or with the connection.  Everything is bounded by times of
-the monotonic clock, None for none.  Failures are EndpointFailure with the texts that Go's client
-has for them.
+A response body is delimited by its length, by chunked encoding, or by the end of the connection.
+Deadlines are monotonic times, or None for no deadline. Failures raise EndpointFailure with the same
+messages as Go's HTTP client.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ RECEIVE_BYTES = 64 * 1024
 
 
 class Request:
-    """What is sent.  `target` is path and query, `body` None when there is none at all."""
+    """An HTTP request. `target` is the path and query; `body` is None if there is no body."""
 
     __slots__ = ("body", "headers", "method", "target")
 
@@ -38,7 +38,7 @@ class Request:
 
 
 class Answer:
-    """What came.  Names of headers are in lower case."""
+    """An HTTP response. Header names are in lower case."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -49,20 +49,20 @@ class Answer:
 
 
 class TimeUp(Exception):
-    """The time for what was awaited is over."""
+    """A deadline passed while sending or receiving."""
 
 
 class Wire:
-    """A connection.  After a failure, or an answer that ends with it, `usable` is False."""
+    """An HTTP/1.1 connection. `usable` is False after a failure or when the server closes it."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
-        self._beginning = b""  # the first bytes of the present answer
+        self._beginning = b""  # The first bytes of the current response.
         self.usable = True
 
     @property
     def untouched(self) -> bool:
-        """Whether nothing of the present answer has come."""
+        """Whether no byte of the current response has arrived."""
         return not self._beginning
 
     def close(self) -> None:
@@ -72,9 +72,9 @@ class Wire:
     def ask(
         self, request: Request, host: str, head_until: float | None, until: float | None
     ) -> Answer:
-        """Send and receive.  `head_until` bounds the wait for the answer's head.
+        """Send a request and read its response. Raises EndpointFailure or TimeUp.
 
-        Raises EndpointFailure, TimeUp.
+        `head_until` is the deadline for the response headers, and `until` for the body.
         """
         self._beginning = b""
         reader = ResponseReader(bodiless=request.method == "HEAD")
@@ -95,7 +95,7 @@ class Wire:
         return Answer(head.status, fields, body)
 
     def _read(self, reader: ResponseReader, head_until: float | None, until: float | None) -> bytes:
-        """The body of an answer, whose head is then in the reader."""
+        """Read a response and return its body. The status and headers are left in `reader`."""
         pieces = []
         while not reader.done:
             data = self._receive(head_until if reader.head is None else until)
@@ -122,7 +122,7 @@ class Wire:
 
     def _failure(self, error: OSError) -> EndpointFailure:
         if not error.errno:
-            return EndpointFailure(str(error))  # TLS has said all
+            return EndpointFailure(str(error))  # A TLS error, whose message is already complete.
         where = "tcp"
         with contextlib.suppress(OSError):
             local, peer = self._sock.getsockname(), self._sock.getpeername()
@@ -147,7 +147,7 @@ class Wire:
         self._sock.settimeout(left)
 
     def _receive(self, until: float | None) -> bytes:
-        """What comes next; nothing at the end of the connection."""
+        """Receive the next bytes, or empty bytes at the end of the connection."""
         self._wait_at_most(until)
         try:
             return self._sock.recv(RECEIVE_BYTES)

@@ -1,4 +1,4 @@
-"""The keys API: `/v2/keys`, its requests, and nodes as its answers hold them."""
+"""The v2 keys API: requests to `/v2/keys`, and the nodes in their responses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FORM = "application/x-www-form-urlencoded"
 
 
 class Node:
-    """A file or directory.  `nodes` is None when the answer had none; `ttl_s` 0 for ever."""
+    """A key or directory. `nodes` is None if the response omitted it; `ttl_s` 0 means no TTL."""
 
     __slots__ = (
         *("created_index", "expiration", "is_dir", "key", "modified_index"),
@@ -40,7 +40,7 @@ class Node:
         self.nodes = None if below is None else [Node(item) for item in _typed(below, list)]
 
     def json(self) -> str:
-        """As Go's client prints it: all members, in its order."""
+        """Format the node as JSON, with the same fields and field order as the Go client."""
         nodes = "null" if self.nodes is None else f"[{','.join([n.json() for n in self.nodes])}]"
         return "".join(
             [
@@ -55,7 +55,7 @@ class Node:
 
 
 class Event:
-    """An answer of the keys API.  `index` is the store's when it answered."""
+    """A response from the keys API. `index` is the store's index at the time of the response."""
 
     __slots__ = ("action", "index", "node", "previous")
 
@@ -69,7 +69,7 @@ class Event:
         self.index = int(index) if index.isdigit() else 0
 
     def json(self) -> str:
-        """One JSON object on one line."""
+        """Format the event as one line of JSON."""
         previous = "null" if self.previous is None else self.previous.json()
         action = json_string(self.action)
         return f'{{"action":{action},"node":{self.node.json()},"prevNode":{previous}}}'
@@ -82,7 +82,7 @@ def _typed(value: object, kind: type[_Kind]) -> _Kind:
 
 
 class Keys:
-    """Requests to a cluster.  All raise V2Failure; `until` is a time of the monotonic clock."""
+    """The keys API. All methods raise V2Failure; `until` is a monotonic deadline."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -95,7 +95,7 @@ class Keys:
         sort: bool = False,
         quorum: bool = False,
     ) -> Event:
-        """A node, and of a directory what it holds."""
+        """Read a key, or a directory with its children."""
         query = {"recursive": _flag(recursive), "sorted": _flag(sort), "quorum": _flag(quorum)}
         return _event(self._cluster.ask(lambda url: _of(url, "GET", key, query), until))
 
@@ -109,7 +109,7 @@ class Keys:
         prev_value: str = "",
         prev_index: int = 0,
     ) -> Event:
-        """Write a file, or with value None a directory.  `ttl_s` 0 or less: for ever."""
+        """Write a key, or a directory if `value` is None. A `ttl_s` of 0 or less means no TTL."""
         query, form = {}, {}
         if value is None:
             query["dir"] = "true"
@@ -132,7 +132,7 @@ class Keys:
         )
 
     def create_in_order(self, directory: str, value: str, until: float | None, ttl_s: int) -> Event:
-        """A file in a directory, whose name the server makes."""
+        """Create an in-order key in a directory. The server generates the key's name."""
         form = {"value": value}
         if ttl_s > 0:
             form["ttl"] = str(ttl_s)
@@ -147,7 +147,7 @@ class Keys:
         prev_value: str = "",
         prev_index: int = 0,
     ) -> Event:
-        """Delete a node, maybe with all below it."""
+        """Delete a key or directory. With `recursive`, also delete its children."""
         query = {}
         if prev_value:
             query["prevValue"] = prev_value
@@ -162,7 +162,7 @@ class Keys:
         )
 
     def next_event(self, key: str, wait_index: int, recursive: bool) -> Event:
-        """Waits for the first event at an index or later; 0: from now on."""
+        """Wait for the first event at or after `wait_index`. 0 waits for the next change."""
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
         while True:
             answer = self._cluster.ask(lambda url: _of(url, "GET", key, query), None, patient=True)

@@ -1,4 +1,4 @@
-"""The members' API: `/v2/members`."""
+"""The v2 members API: `/v2/members`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ JSON = "application/json"
 
 
 class Member:
-    """A member.  `id` is hexadecimal; the name is empty until it has started."""
+    """A cluster member. `id` is hexadecimal, and `name` is empty until the member has started."""
 
     __slots__ = ("client_urls", "id", "name", "peer_urls")
 
@@ -28,7 +28,7 @@ class Member:
 
 
 def texts(value: object) -> list[str]:
-    """A list of strings as JSON holds it; anything else is none."""
+    """Convert a JSON array to a list of strings. Any other value gives an empty list."""
     return [str(item) for item in value] if isinstance(value, list) else []
 
 
@@ -40,12 +40,12 @@ def _request(url: Url, method: str, member: str = "", peer_urls: Sequence[str] =
 
 
 def json_body(fields: dict[str, object]) -> str:
-    """A JSON object without blanks."""
+    """Serialize a JSON object without whitespace."""
     return replace_surrogates(json.dumps(fields, ensure_ascii=False, separators=(",", ":")))
 
 
 def member_list(cluster: Cluster, until: float | None) -> list[Member]:
-    """All members.  Raises V2Failure."""
+    """List all members. Raises V2Failure."""
     answer = checked(cluster.ask(lambda url: _request(url, "GET"), until), 200)
     found = json_object(answer.body).get("members") or []
     if not isinstance(found, list):
@@ -54,18 +54,18 @@ def member_list(cluster: Cluster, until: float | None) -> list[Member]:
 
 
 def sync_endpoints(cluster: Cluster, until: float | None) -> None:
-    """Take the published client URLs for endpoints.  Raises V2Failure."""
+    """Replace the cluster's endpoints with the advertised client URLs. Raises V2Failure."""
     cluster.use([url for member in member_list(cluster, until) for url in member.client_urls])
 
 
 def member_leader(cluster: Cluster, until: float | None) -> Member:
-    """The member that leads.  Raises V2Failure."""
+    """Return the leader. Raises V2Failure."""
     answer = checked(cluster.ask(lambda url: _request(url, "GET", "leader"), until), 200)
     return Member(json_object(answer.body))
 
 
 def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
-    """Raises V2Failure; Refused with the server's reason."""
+    """Add a member. Raises V2Failure; `Refused` carries the server's reason."""
     urls = checked_urls([peer_url])
     answer = checked(cluster.ask(lambda url: _request(url, "POST", "", urls), until), 201, 409)
     if answer.status != 201:
@@ -76,7 +76,7 @@ def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
 def member_update(
     cluster: Cluster, member: str, peer_urls: Sequence[str], until: float | None
 ) -> None:
-    """Raises V2Failure; Refused with the server's reason."""
+    """Replace a member's peer URLs. Raises V2Failure; `Refused` carries the server's reason."""
     urls = checked_urls(peer_urls)
     answer = cluster.ask(lambda url: _request(url, "PUT", member, urls), until)
     if checked(answer, 204, 404, 409).status != 204:
@@ -84,17 +84,17 @@ def member_update(
 
 
 def member_remove(cluster: Cluster, member: str, until: float | None) -> None:
-    """Raises V2Failure."""
+    """Remove a member. Raises V2Failure."""
     checked(cluster.ask(lambda url: _request(url, "DELETE", member), until), 204, 410)
 
 
 def message(body: bytes) -> str:
-    """What the server said.  Raises InvalidAnswer."""
+    """Extract the server's message from an error response. Raises InvalidAnswer."""
     return str(json_object(body).get("message", ""))
 
 
 def checked_urls(texts: Sequence[str]) -> list[str]:
-    """Peer URLs in order; scheme, host and port must be there and no path.  Raises BadUrl."""
+    """Return the peer URLs, sorted. Raises BadUrl unless each is scheme://host:port."""
     try:
         return checked_peer_urls(texts)
     except BadPeerUrl as error:

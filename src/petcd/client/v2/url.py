@@ -1,7 +1,8 @@
-"""URLs of endpoints, and paths and forms as Go's client escapes them.
+"""Parses endpoint URLs, and escapes paths and forms like the Go client.
 
-An endpoint is `http://host:port`, maybe with a path that stands before `/v2/...`; without a scheme
-it is taken for http.  Text is escaped as the bytes it stands for (surrogate escapes included).
+An endpoint is `http://host:port`, optionally with a path that is prepended to `/v2/...`. The
+default scheme is http. Text is escaped as UTF-8, with surrogate escapes restored to their original
+bytes.
 """
 
 from __future__ import annotations
@@ -18,7 +19,7 @@ _OF_A_PATH = _UNRESERVED | frozenset(b"$&+,/:;=@")
 
 
 class Url:
-    """Where an endpoint is.  `shown` is how messages name it, `host` what the request names."""
+    """An endpoint URL. `shown` is used in messages, and `host` in the Host header."""
 
     __slots__ = ("host", "path", "scheme", "shown")
 
@@ -32,7 +33,7 @@ class Url:
         self.shown = f"{scheme}://{rest}"
 
     def endpoint(self) -> Endpoint:
-        """What is dialled.  Raises BadUrl."""
+        """Return the address to dial. Raises BadUrl."""
         if self.scheme in ("unix", "unixs"):
             return parse_endpoint(f"{self.scheme}://{self.host}{self.path}")
         if self.scheme not in PORTS:
@@ -46,18 +47,18 @@ class Url:
 
 
 def clean_path(path: str) -> str:
-    """Without empty parts, `.` and `..`; a slash at the end stays."""
+    """Normalize a path, resolving `.`, `..` and repeated slashes. A trailing slash is kept."""
     cleaned = posixpath.normpath("/" + path.lstrip("/"))
     return cleaned + "/" if path.endswith("/") and cleaned != "/" else cleaned
 
 
 def escape_path(path: str) -> str:
-    """A path as it stands in a request."""
+    """Percent-encode a path for the request line."""
     return _escaped(path, _OF_A_PATH)
 
 
 def escape_form(fields: Mapping[str, str]) -> str:
-    """Fields by name, as a query or the body of a form."""
+    """Encode fields, sorted by name, as a query string or form body."""
     return "&".join([f"{_field(name)}={_field(fields[name])}" for name in sorted(fields)])
 
 

@@ -1,17 +1,18 @@
-"""Recipes: what programs build of keys, leases and watches, ready to be used.
+"""Recipes: coordination primitives built from keys, leases and watches.
 
 ```
-  methods                                the recipes as methods of a client
-  lock      election                     one at a time
-  turns                                  places in a line, which those are made of
-  registry  balancer                     services: where they are, and which one is next
-  cache                                  a copy of some keys in memory
-  barrier   counter                      a gate, a number
-  queue     topic                        jobs for workers, messages for subscribers
-  writer                                 transactions that happen once each
-  kit                                    what a recipe needs of its client
+  methods                        the client methods that create recipes
+  lock, election                 mutexes, read-write locks, semaphores, leader election
+  lock_queue                     the waiter queue that locks and elections are built on
+  registry, balancer, service    service discovery and load balancing
+  cache                          a local copy of a key range
+  barrier, double_barrier        barriers
+  counter                        an atomic counter
+  queue, topic                   job queues and publish/subscribe
+  writer                         idempotent transactions
+  context                        access to the client, with retries and deadlines
 ```
 
-Whatever a recipe writes may be repeated: when an answer is lost it asks again, and nothing happens
-twice.
+Every write that a recipe makes is idempotent. If a response is lost, the recipe retries the write,
+and the write still takes effect only once.
 """

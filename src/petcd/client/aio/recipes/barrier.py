@@ -1,15 +1,8 @@
-"""A gate for programs on any machines: closed while its key is there.
+"""A distributed barrier, which blocks waiters while its key exists.
 
-```
-barrier = client.barrier("migration")
-await barrier.hold()                     # close it
-await barrier.wait(timeout=60)           # elsewhere: wait until it is open; False when time is up
-await barrier.release()                  # open it
-```
-
-The key is that of the `Barrier` of etcd's recipes in Go. Programs in Go can
-hold and release it, but not reliably wait for it: they miss its end when anything was written after
-it was closed. It stays closed when the program dies that closed it.
+The key is the same as in etcd's Go `recipe.Barrier`. Go clients can hold and release the barrier,
+but cannot reliably wait for it: they miss the release if anything was written after the barrier was
+held.
 
 `petcd.client.blocking.recipes.barrier` is generated from this file.
 """
@@ -26,19 +19,32 @@ from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 
 class Barrier:
-    """See `Client.barrier`."""
+    """A distributed barrier, returned by `client.barrier`.
+
+    The barrier has no lease: it stays held even if the process that held it dies.
+    """
 
     def __init__(self, context: RecipeContext[Any], name: str) -> None:
         self._context = context
         self._name = name
 
     async def hold(self) -> bool:
-        """Close it; False when it was closed already. Raises OutcomeUnknown when no member could
-        say in time whether it happened."""
+        """Hold the barrier, so that `wait` blocks in all clients.
+
+        Returns:
+            `True` if this call held the barrier, `False` if it was already held.
+
+        Raises:
+            OutcomeUnknown: The write could not be confirmed within the client's timeout.
+        """
         return await self._write(Txn([Key(self._name).version == 0], [Put(self._name, b"")]))
 
     async def release(self) -> None:
-        """Open it: all who wait go on. Raises as `hold`."""
+        """Release the barrier and unblock all waiters.
+
+        Raises:
+            OutcomeUnknown: The write could not be confirmed within the client's timeout.
+        """
         await self._write(Txn([], [Delete(self._name)]))
 
     async def _write(self, wanted: Txn) -> bool:
@@ -49,8 +55,16 @@ class Barrier:
             await writer.close()
 
     async def wait(self, timeout: float | None = None) -> bool:
-        """Wait until it is open; False when it is not for `timeout` seconds. Outages of the cluster
-        are waited out."""
+        """Wait until the barrier is not held.
+
+        During a cluster outage, the call keeps retrying, even past `timeout`.
+
+        Args:
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if the barrier is not held, `False` if the timeout expired first.
+        """
         until = self._context.until(timeout)
         while True:
             call = kv.page(self._context.raw, Get(start=self._name, end=self._name + "\0"))

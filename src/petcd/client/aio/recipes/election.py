@@ -1,16 +1,7 @@
-"""One leader among programs on any machines.
+"""Leader election, built on `lock_queue`.
 
-```
-election = client.election("scheduler", ttl=10)
-async with election:                                   # resigns behind it
-    await election.campaign("10.0.0.7")                # waits until this program leads
-    election.token, election.lost, election.guard
-kv = await election.leader()                           # None when nobody leads
-async for kv in election.observe(): ...                # each leader, and what it proclaims
-```
-
-Keys are those of Go's `concurrency.Election`, of etcd's election service and of `etcdctl elect`
-(`turns`), so all of them stand for the same office.
+The keys are the same as in Go's `concurrency.Election`, etcd's election service and `etcdctl
+elect`, so all of them can take part in one election.
 
 `petcd.client.blocking.recipes.election` is generated from this file.
 """
@@ -32,7 +23,11 @@ V = TypeVar("V")
 
 
 class Election(Holder, Generic[V]):
-    """See `Client.election`. One object is one candidate."""
+    """One candidate in, or observer of, a leader election. Returned by `client.election`.
+
+    Used as a context manager, it resigns on exit. While this candidate is the leader, use `guard`
+    or the fencing token `token` to protect its writes, and `lost` to detect lost leadership.
+    """
 
     def __init__(
         self,
@@ -46,12 +41,22 @@ class Election(Holder, Generic[V]):
         self._on_lost = on_lost
 
     async def campaign(self, value: V | str | bytes, timeout: float | None = None) -> bool:
-        """Wait until this program leads, known by `value`; False when others do for `timeout`
-        seconds. Raises RuntimeError when it leads already, and ClientError; an outage of the
-        cluster is waited out."""
+        """Wait until this candidate is elected leader. Transient errors are retried.
+
+        Args:
+            value: The value that observers see while this candidate leads, such as its address.
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if this candidate is the leader. `False` if the timeout expired; the candidate
+            has then withdrawn.
+
+        Raises:
+            RuntimeError: This candidate is already the leader.
+        """
         if not self.lost:
             raise RuntimeError(f"{self!r}: this candidate leads already; `proclaim` a new value")
-        await self.resign()  # what was lost
+        await self.resign()  # Clean up after lost leadership.
         waiter = Waiter(
             self._context, self._queue, self._context.view.codec.encode(value), self._notify
         )
@@ -59,19 +64,28 @@ class Election(Holder, Generic[V]):
         return self._ownership is not None
 
     async def proclaim(self, value: V | str | bytes) -> bool:
-        """Lead with another value; False when others may lead by now. Raises RuntimeError when this
-        program did not."""
+        """Change the leader's value without a new election.
+
+        Args:
+            value: The new value for observers to see.
+
+        Returns:
+            `True` if the value was changed, `False` if this candidate has lost leadership.
+
+        Raises:
+            RuntimeError: This candidate was not elected, or has resigned.
+        """
         ownership = self._held()
         data = self._context.view.codec.encode(value)
         put = Put(ownership.key, data, lease=ownership.lease)
         while True:
-            # The revision is for requests that arrive late, behind newer ones.
+            # Comparing the revision stops a delayed request from overwriting a newer value.
             change = Txn(
                 [Key(ownership.key).revision == ownership.revision], [put], [Get(ownership.key)]
             )
             try:
                 done = await self._context.send(txn.transaction(self._context.raw, change))
-            except e.NotFound:  # the lease
+            except e.NotFound:  # The lease has expired.
                 return False
             if done.succeeded:
                 ownership.revision = done.revision
@@ -80,17 +94,23 @@ class Election(Holder, Generic[V]):
             if current is None or current.create_revision != ownership.token:
                 return False
             ownership.revision = current.revision
-            if current.raw_value == data:  # by a try whose answer was lost
+            # An earlier attempt succeeded, but its response was lost.
+            if current.raw_value == data:
                 return True
 
     async def resign(self) -> None:
-        """Let the next one lead. It is no error when this one does not (any more)."""
+        """Give up leadership, if held, so that the next candidate is elected."""
         ownership, self._ownership = self._ownership, None
         if ownership is not None:
             await ownership.end()
 
     async def leader(self) -> KeyValue[V] | None:
-        """Who leads: `.value` is what it campaigned with."""
+        """Look up the current leader. During a cluster outage, the call retries indefinitely.
+
+        Returns:
+            The leader's key, whose `value` is what it campaigned with or last proclaimed, or `None`
+            if there is no leader.
+        """
         return (await self._first())[0]
 
     async def _first(self) -> tuple[KeyValue[V] | None, int]:
@@ -98,8 +118,19 @@ class Election(Holder, Generic[V]):
         return await self._context.send(lock_queue.leader(self._context.view, name))
 
     async def observe(self) -> AsyncIterator[KeyValue[V]]:
-        """The leader, then each new one or new value, until the client is closed. Of changes that
-        follow each other quickly some may be left out, never the last."""
+        """Follow the leader until the client is closed.
+
+        If changes happen in quick succession, some may be skipped, but never the latest.
+
+        Yields:
+            The current leader's key, then the key again for each new leader or proclaimed value.
+
+        Example:
+            ```python
+            async for leader in client.election("scheduler").observe():
+                print(leader.value)
+            ```
+        """
         try:
             while True:
                 leader, revision = await self._first()
@@ -118,7 +149,7 @@ class Election(Holder, Generic[V]):
             return
 
     async def _wait_for_candidate(self, revision: int) -> None:
-        """Wait until somebody stands."""
+        """Wait until a candidate joins after `revision`."""
         watch = self._context.client.watch(
             prefix=self._queue.name + b"/",
             revision=revision + 1,

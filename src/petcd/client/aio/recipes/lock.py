@@ -1,18 +1,7 @@
-"""A lock for programs on any machines.
+"""Distributed mutexes, read-write locks and semaphores, built on `lock_queue`.
 
-```
-async with client.lock("reports", ttl=10) as lock:     # waits until nobody else has it
-    lock.token, lock.lost, lock.guard
-lock = client.lock("reports", on_lost=stop_working)
-if await lock.acquire(timeout=5): ...                  # False when others have it for so long
-await lock.release()
-```
-
-The line is that of Go's `concurrency.Mutex`, of etcd's lock service and of `etcdctl lock`
-(`turns`), so they all exclude each other.
-
-A program that is paused or cut off for longer than `ttl` loses the lock. What it still does then is
-refused where it is guarded: by `guard` inside of etcd, by `token` elsewhere.
+The keys are the same as in Go's `concurrency.Mutex`, etcd's lock service and `etcdctl lock`, so all
+of them exclude each other.
 
 `petcd.client.blocking.recipes.lock` is generated from this file.
 """
@@ -28,8 +17,25 @@ from petcd.client.aio.recipes.lock_queue import Holder, LockQueue, Waiter
 
 
 class Lock(Holder):
-    """See `Client.lock`. One object is one holder: threads and tasks that share it exclude each
-    other, too."""
+    """A distributed lock, returned by `client.lock`, `read_lock`, `write_lock` and `semaphore`.
+
+    Used as a context manager, the lock is acquired on entry and released on exit. One object is one
+    holder: threads or tasks that share the object also exclude each other.
+
+    A process that is paused or partitioned for longer than the TTL loses the lock, possibly without
+    noticing in time. Protect writes to etcd with `guard`, and writes to other systems with the
+    fencing token `token`.
+
+    Example:
+        ```python
+        lock = client.lock("reports", ttl=10)
+        if await lock.acquire(timeout=5):
+            try:
+                print(lock.token)
+            finally:
+                await lock.release()
+        ```
+    """
 
     def __init__(
         self,
@@ -46,14 +52,23 @@ class Lock(Holder):
         self._is_reentrant = reentrant
         self._timeout = timeout
         self._local_lock = context.io.lock()
-        """Held by one of those who share the object."""
+        """Excludes the threads or tasks that share this object from each other."""
         self._owner: object = None
         self._depth = 0
 
     async def acquire(self, timeout: float | None = None) -> bool:
-        """Wait for the lock; False when others have it for `timeout` seconds, 0 to try only.
+        """Wait until the lock is acquired.
 
-        An outage of the cluster is waited out like others. Raises ClientError for anything else.
+        Transient errors are retried until `timeout`, and for at least the client's timeout.
+
+        Args:
+            timeout: Seconds to wait for other holders. 0 tries once, and `None` waits forever.
+
+        Returns:
+            `True` if the lock was acquired, `False` if it was still held by others at the timeout.
+
+        Raises:
+            ClientError: A request failed permanently, or the cluster was unavailable for too long.
         """
         owner = self._context.io.caller()
         if self._is_reentrant and self._depth and self._owner == owner:
@@ -73,8 +88,13 @@ class Lock(Holder):
         return self._ownership is not None
 
     async def release(self) -> None:
-        """Give it back; it is no error when it was lost. When no member can be reached it is free
-        after `ttl`. Raises RuntimeError when it is not held."""
+        """Release the lock. Releasing a lock whose lease was lost is not an error.
+
+        If the cluster is unreachable, the lock is released when its lease expires.
+
+        Raises:
+            RuntimeError: The lock was not acquired, or was already released.
+        """
         ownership = self._held()
         self._depth -= 1
         if self._depth:

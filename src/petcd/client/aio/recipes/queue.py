@@ -1,26 +1,17 @@
-"""A queue of jobs for workers on any machines.
+"""A distributed job queue with priorities, at-least-once delivery and a dead-letter queue.
 
-```
-async with client.queue("mails") as queue:
-    await queue.push({"to": "ann"}, priority=2)       # 0 comes first, 5 unless it says so
-    job = await queue.pull(timeout=30)                # None when there is none for so long
-    await job.done()                                  # or `await job.again()`
-    async for job in queue:                           # waits for ever
-        async with job: work(job.value)               # done, or given back when it raises
-await queue.size(), await queue.dead(), await queue.revive()
-```
+    NAME/jobs/PRIORITY/REVISION-ID   the job, encoded by the client's codec
+    NAME/claims/...                  a worker's claim on a job, attached to the worker's lease
+    NAME/dead/...                    a job that exceeded its delivery attempts
 
-    NAME/jobs/PRIORITY/REVISION-NAME  ->  the job, as the client's codec writes it
-    NAME/claims/...                       that a worker has it: goes with the worker's lease
-    NAME/dead/...                         given out too often without success
+A job is claimed by one worker at a time, in order of priority and then age. If the worker dies or
+is partitioned for `ttl` seconds, its claim expires and the job is redelivered. Once `done` has
+returned True, the job is never delivered again. Each claim rewrites the job's key, so the key's
+version counts the deliveries.
 
-A job is given to one worker at a time, the oldest of the best priority first. When its worker dies,
-or is cut off for `ttl` seconds, it is given out again. Once `done` has returned True nobody gets it
-any more. The version of a job's key counts how often it was given out.
-
-Jobs are ordered by the revision that the store had when they were pushed: who pushes after another
-push has returned comes behind it, whatever clocks say. They go after `max_age` seconds, and no more
-than `max_jobs` are taken, so a queue without workers does not fill the store.
+Jobs are ordered by the store's revision at the time of the push, not by a clock: a push that starts
+after another has returned is ordered after it. `max_age` and `max_jobs` keep a queue without
+workers from filling the store.
 
 `petcd.client.blocking.recipes.queue` is generated from this file.
 """
@@ -44,15 +35,23 @@ V = TypeVar("V")
 
 PRIORITY, PRIORITY_MAX = 5, 999
 EXTRA_CANDIDATES = 8
-"""So many jobs more are looked at than there are claims."""
+"""How many jobs to read beyond the number of claims when searching for an unclaimed job."""
 
 
 class Job(Generic[V]):
-    """A job that this worker has. `attempts` is how often it was given out, this time included."""
+    """A job that this worker has claimed, returned by `Queue.pull` or by iterating over a queue.
+
+    Used as a context manager, the job is acknowledged when the block exits, or requeued if the
+    block raises.
+
+    Attributes:
+        attempts (int): How many times the job has been delivered, including this time.
+        pair (KeyValue): The job's key and value in the store.
+    """
 
     def __init__(self, queue: Queue[V], pair: KeyValue[V], lease: AsyncLease, token: int) -> None:
         self.token = token
-        """Grows each time the job is given out."""
+        """A fencing token that increases each time the job is delivered."""
         self.attempts = pair.version - 1
         self.pair = pair
         self._queue = queue
@@ -60,27 +59,38 @@ class Job(Generic[V]):
 
     @property
     def value(self) -> V:
-        """What was pushed. Raises BadValue when the client's codec cannot read it."""
+        """The value that was pushed. Raises `BadValue` if the client's codec cannot decode it."""
         return self.pair.value
 
     @property
     def lost(self) -> bool:
-        """Whether others may have it by now."""
+        """Whether this worker's lease may have expired, so that another worker may have the job."""
         return self._lease.lost
 
     @property
     def guard(self) -> Comparison:
-        """A condition for transactions: this worker still has the job."""
+        """A transaction condition that holds only while this worker's claim on the job exists."""
         return Key(self._queue.claim_of(self.pair.key)).create_revision == self.token
 
     async def done(self) -> bool:
-        """Take it out of the queue: nobody gets it any more when this is True. False when it was
-        lost before, so that others may have it."""
+        """Acknowledge the job and remove it from the queue.
+
+        Returns:
+            `True` if the job was removed and will never be delivered again. `False` if the claim
+            had expired, so that another worker may have the job.
+
+        Raises:
+            OutcomeUnknown: The write could not be confirmed. It may have been applied.
+        """
         return await self._queue.finish(self, [Delete(self.pair.key)])
 
     async def again(self) -> bool:
-        """Give it back, for any worker; False when it was lost before, also because no member
-        answered for so long."""
+        """Requeue the job, so that any worker can pull it.
+
+        Returns:
+            `True` if the job was requeued. `False` if the claim had expired, or expired while the
+            cluster was unreachable; the job is redelivered in that case too.
+        """
         return await self._queue.give_back(self)
 
     async def __aenter__(self) -> Self:
@@ -95,12 +105,15 @@ class Job(Generic[V]):
         if kind is None:
             await self.done()
         else:
-            with suppress(e.ClientError):  # the error that there is says more
+            with suppress(e.ClientError):  # The block's own exception is more informative.
                 await self.again()
 
 
 class Queue(Generic[V]):
-    """See `Client.queue`. Tasks and threads may share it."""
+    """A job queue, returned by `client.queue`. Tasks or threads may share it.
+
+    Iterating over the queue pulls jobs, waiting for new ones until the client is closed.
+    """
 
     def __init__(
         self,
@@ -122,7 +135,7 @@ class Queue(Generic[V]):
         self._claims = f"{name}/claims/"
         self._dead = f"{name}/dead/"
         self._watched = (self._claims, self._jobs[:-1] + "0")
-        """Where something may happen that makes work."""
+        """The key range to watch for new jobs and released claims."""
         self.writer = Writer(context, name, ttl)
 
     # -- pushing -----------------------------------------------------------------------------------
@@ -130,10 +143,17 @@ class Queue(Generic[V]):
     async def push(
         self, value: V | str | bytes, *, priority: int = PRIORITY, timeout: float | None = None
     ) -> None:
-        """Add a job, once, also when answers are lost. Priorities are 0 to 999, 0 comes first.
+        """Add a job to the queue. Internal retries never create a duplicate.
 
-        Raises ResourceExhausted when the queue is full, and OutcomeUnknown when no member could say
-        in time whether it happened.
+        Args:
+            value: The job's payload, which the client's codec encodes.
+            priority: From 0 to 999. Jobs with lower numbers are delivered first.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Raises:
+            ResourceExhausted: The queue already holds `max_jobs` jobs.
+            InvalidArgument: `priority` is out of range.
+            OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         if not 0 <= priority <= PRIORITY_MAX:
             raise e.invalid(f"priority={priority}: it is 0 to {PRIORITY_MAX}, 0 comes first")
@@ -152,20 +172,36 @@ class Queue(Generic[V]):
         await self.writer.write(pushing, until)
 
     async def size(self) -> int:
-        """The number of jobs, those that workers have included."""
+        """Return the number of jobs, including claimed jobs but not dead-lettered jobs."""
         return (await self._page(Get(prefix=self._jobs, count_only=True))).count
 
     # -- pulling -----------------------------------------------------------------------------------
 
     async def pull(self, timeout: float | None = None) -> Job[V] | None:
-        """The next job, for this worker; None when there is none for `timeout` seconds, 0 to look
-        only. Outages of the cluster are waited out."""
+        """Claim the next job, waiting for one if necessary.
+
+        During a cluster outage, the call keeps retrying, even past `timeout`.
+
+        Args:
+            timeout: Seconds to wait for a job. 0 does not wait, and `None` waits forever.
+
+        Returns:
+            The claimed job, or `None` if none became available in time.
+
+        Example:
+            ```python
+            queue = client.queue("mails")
+            if job := await queue.pull(timeout=30):
+                print(job.value)
+                await job.done()
+            ```
+        """
         until = self._context.until(timeout)
         conflicts = 0
         while True:
             free, revision = await self._free()
             if free:
-                # After a defeat not all go for the same one again.
+                # After a conflict, choose at random so that workers do not collide again.
                 chosen = free[
                     int(
                         self._context.io.chance() * min(len(free), 1 + conflicts * EXTRA_CANDIDATES)
@@ -181,15 +217,15 @@ class Queue(Generic[V]):
                 await self._wait(revision + 1, until)
 
     async def _free(self) -> tuple[list[KeyValue[bytes]], int]:
-        """The first jobs that nobody has, without their values, and since when others may have
-        come."""
+        """Return the first unclaimed jobs (keys only), and the revision after which to watch."""
         start, limit, since = self._jobs, EXTRA_CANDIDATES, 0
         while True:
             claims = Get(prefix=self._claims, keys_only=True)
             jobs = Get(start=start, end=self._jobs[:-1] + "0", keys_only=True, limit=limit)
             call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
             result = await self._context.send(call)
-            since = since or result.revision  # what comes in front of a later page is in none
+            # Keep the first revision: later pages miss jobs that are added before their start key.
+            since = since or result.revision
             claimed, page = result.responses
             taken = {kv.key.removeprefix(self._claims) for kv in claimed}
             free = [kv for kv in page if kv.key.removeprefix(self._jobs) not in taken]
@@ -198,13 +234,13 @@ class Queue(Generic[V]):
             start, limit = page[-1].key + "\0", len(taken) + EXTRA_CANDIDATES
 
     async def _claim(self, found: KeyValue[bytes]) -> Job[V] | None:
-        """Have a job, unless others were faster or it has failed too often."""
+        """Claim a job. Return None if another worker was faster or the job was dead-lettered."""
         sent: list[tuple[AsyncLease, Txn]] = []
         try:
             return await self._take(found, sent)
-        except (e.ClientClosed, GeneratorExit):  # there is no way to the cluster any more
+        except (e.ClientClosed, GeneratorExit):  # The claim can no longer be undone from here.
             raise
-        except BaseException as error:  # whoever wanted the job waits no more
+        except BaseException as error:  # The caller will not get the job, so undo the claim.
             if sent and self.writer.is_on(sent[-1][0]):
                 self._context.io.spawn(lambda: self.writer.undo(*sent[-1]))
             if isinstance(error, e.OutcomeUnknown):
@@ -214,7 +250,7 @@ class Queue(Generic[V]):
     async def _take(
         self, found: KeyValue[bytes], sent: list[tuple[AsyncLease, Txn]]
     ) -> Job[V] | None:
-        """The same; `sent` gets the session of each claim, and what takes the claim back."""
+        """Write the claim. Append each attempt's session lease and undo transaction to `sent`."""
         key, claim = found.key, self.claim_of(found.key)
 
         def claiming(lease: AsyncLease) -> Txn:
@@ -230,16 +266,16 @@ class Queue(Generic[V]):
         except e.OutcomeUnknown:
             raise
         except e.ClientError:
-            sent.clear()  # refused: there is nothing to take back
+            sent.clear()  # The claim was rejected, so there is nothing to undo.
             raise
         lease = sent[-1][0]
-        if written is None or lease.lost:  # this program may have been paused meanwhile
+        if written is None or lease.lost:  # This process may have been paused since the write.
             return None
         if written.responses:
             pair = written.responses[2]
         else:
             pair = await self._context.send(kv.get(self._context.raw, key))
-            if pair is None:  # too old meanwhile
+            if pair is None:  # The job reached `max_age` in the meantime.
                 return None
         job = Job(self, self._context.with_codec(pair), lease, written.revision)
         if job.attempts <= self._attempts_max:
@@ -249,7 +285,7 @@ class Queue(Generic[V]):
         return None
 
     async def _wait(self, revision: int, until: float) -> None:
-        """Until there may be a job."""
+        """Wait until a job may be available."""
         start, end = self._watched
         watch = self._context.client.watch(
             start=start, end=end, revision=revision, compacted="relist"
@@ -263,25 +299,26 @@ class Queue(Generic[V]):
         return event.kind == "reset" or (event.kind == "delete" and is_claim)
 
     def claim_of(self, key: str) -> str:
-        """The key that says who has a job."""
+        """Return the claim key for a job key. For internal use."""
         return self._claims + key.removeprefix(self._jobs)
 
     async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
-        """End a claim and do something that ends the job, unless it was lost."""
+        """Delete a job's claim and run `then`, unless the claim is lost. For internal use."""
         try:
             return await self._end(job, then)
         except e.OutcomeUnknown:
-            if self.writer.is_on(job._lease):  # others do not have it
+            # The session is alive, so no other worker has the job.
+            if self.writer.is_on(job._lease):
                 raise
-        # The lease is lost here, perhaps not yet in the cluster. Without the claim, what is still
-        # under way changes nothing.
+        # The lease is lost locally, but may not have expired in the cluster yet. Deleting the claim
+        # ensures that a request still in flight has no effect.
         job_keys = [Get(job.pair.key), Get(self._dead_letter_key(job.pair.key))]
         leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], job_keys)
         left = await self._context.send(txn.transaction(self._context.raw, leaving))
         return not left.succeeded and left.responses == [None, None]
 
     async def give_back(self, job: Job[V]) -> bool:
-        """End a claim, unless it was lost: it ends with its lease while no member answers."""
+        """Delete a job's claim, retrying until its lease is lost. For internal use."""
         while not job.lost:
             with suppress(*TRANSIENT_ERRORS):
                 return await self._end(job, [], job._lease.remaining() + 2 * PAUSE_S)
@@ -297,12 +334,16 @@ class Queue(Generic[V]):
     # -- dead letters ------------------------------------------------------------------------------
 
     async def dead(self) -> list[KeyValue[V]]:
-        """Jobs that were given out too often without being done."""
+        """Return the dead-letter queue: the jobs that used all their attempts without success."""
         page = await self._page(Get(prefix=self._dead))
         return [self._context.with_codec(pair) for pair in page]
 
     async def revive(self) -> int:
-        """Give dead jobs out again, as if they were new: how many."""
+        """Move all dead-lettered jobs back to the queue, and reset their attempt counts.
+
+        Returns:
+            The number of jobs that were moved.
+        """
         revived = 0
         for pair in await self._page(Get(prefix=self._dead)):
             key = self._jobs + pair.key.removeprefix(self._dead)
@@ -319,7 +360,7 @@ class Queue(Generic[V]):
         return await self._context.send(kv.page(self._context.raw, wanted), until)
 
     async def close(self) -> None:
-        """Give back the jobs that this worker has."""
+        """Revoke this worker's session lease, which requeues all jobs that it has claimed."""
         await self.writer.close()
 
     def __aiter__(self) -> Self:

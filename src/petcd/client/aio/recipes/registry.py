@@ -1,20 +1,13 @@
-"""Which services there are, and where.
-
-```
-registry = client.registry()                               # below services/
-async with registry.register("web", "10.0.0.7:80", ttl=10, metadata={"weight": 2}): ...
-for service in await registry.discover("web"): ...         # service.name .address .metadata
-async for services in registry.watch("web"): ...           # all of them, at once and each time
-async with registry.balancer("web") as balancer: ...       # see `balancer`
-```
+"""Service registration and discovery.
 
     services/web/10.0.0.7:80  ->  {"Op":0,"Addr":"10.0.0.7:80","Metadata":{"weight":2}}
 
-That is what Go's `naming/endpoints` writes and reads, so gRPC clients in Go find these services
-under the target `services/web`, and theirs are found here.
+This is the format of etcd's Go package `naming/endpoints`. Go gRPC clients find these services
+under the target `services/web`, and this module finds services registered from Go.
 
-A registration goes with a lease: `ttl` seconds after its program died it is gone. It is made anew
-when it was lost and the program lives, for example because it was cut off.
+A registration is attached to a lease, so it disappears `ttl` seconds after its process dies. If the
+lease is lost while the process is alive, for example during a partition, the process registers
+again.
 
 `petcd.client.blocking.recipes.registry` is generated from this file.
 """
@@ -40,11 +33,15 @@ from petcd.client.results import KeyValue
 from petcd.client.transactions import Get
 
 CHECK_S = 5.0
-"""Between two health checks."""
+"""Default interval between health checks."""
 
 
 class Registry:
-    """See `Client.registry`."""
+    """A service registry, returned by `client.registry`.
+
+    Attributes:
+        prefix (str): The key prefix under which services are registered.
+    """
 
     def __init__(self, context: RecipeContext[Any], prefix: str) -> None:
         self.prefix = prefix
@@ -60,11 +57,29 @@ class Registry:
         check: Callable[[], Awaitable[bool]] | None = None,
         every: float = CHECK_S,
     ) -> Registration:
-        """A service at an address, registered while `with` lasts.
+        """Register an instance of a service for the duration of a block.
 
-        `metadata` is anything JSON can hold. With a `check` it is registered only while that
-        returns True; it is asked `every` so many seconds, and while it takes longer its last answer
-        counts. Registering the same address again replaces what is there.
+        Registering the same name and address again replaces the existing registration.
+
+        Args:
+            name: The service name.
+            address: The instance's address, usually `HOST:PORT`.
+            ttl: Lease TTL in seconds. A dead instance is removed after this long.
+            metadata: JSON-serializable data about the instance. The `"weighted"` balancer policy
+                reads its `weight` entry.
+            check: A health check; in the asyncio client, a coroutine function. The instance is
+                registered only while the check returns `True`, and an exception counts as `False`.
+                While a check is running, the previous result applies.
+            every: Seconds between health checks.
+
+        Returns:
+            A context manager that registers the instance on entry and deregisters it on exit.
+
+        Example:
+            ```python
+            async with client.registry().register("web", "10.0.0.7:80", metadata={"weight": 2}):
+                print("registered")
+            ```
         """
         service = Service(name, address, metadata or {}, self._key(name, address))
         return Registration(self._context, service, ttl=ttl, check=check, every=every)
@@ -73,15 +88,31 @@ class Registry:
         return f"{self.prefix}{name}/{address.replace('/', '%2F')}"
 
     async def discover(self, name: str = "") -> list[Service]:
-        """Where a service is; without a name all services. Raises ClientError."""
+        """List the registered instances of a service.
+
+        Args:
+            name: The service name. `""` lists the instances of all services.
+
+        Returns:
+            The instances, in key order.
+
+        Raises:
+            ClientError: The registry could not be read within the client's timeout.
+        """
         call = kv.page(self._context.raw, Get(prefix=self.below(name)))
         return services_of(
             self.prefix, name, await self._context.send(call, self._context.deadline(None))
         )
 
     async def watch(self, name: str = "") -> AsyncIterator[list[Service]]:
-        """What `discover` returns, at once and whenever it has changed, until the client is
-        closed."""
+        """Follow the instances of a service until the client is closed.
+
+        Args:
+            name: The service name. `""` follows all services.
+
+        Yields:
+            The full list of instances: once immediately, then after each change.
+        """
         async with self.cache(name) as cache:
             seen: list[Service] | None = None
             with suppress(e.ClientClosed):
@@ -94,24 +125,50 @@ class Registry:
                     await cache.changed(changes)
 
     def balancer(self, name: str, policy: Policy = "round robin") -> Balancer:
-        """Chooses one of a service's addresses for each request.
+        """Create a client-side load balancer for a service.
 
-        "round robin" takes one after the other, "weighted" too, but more often those with a higher
-        `weight` in their metadata (1 without it), "least used" the one with the fewest `using()`.
+        Args:
+            name: The service name.
+            policy: `"round robin"` picks the instances in rotation. `"weighted"` picks them in
+                proportion to the `weight` in their metadata (default 1). `"least used"` picks the
+                instance with the fewest active `Balancer.using()` blocks.
+
+        Returns:
+            The balancer. Enter it as a context manager before use.
+
+        Raises:
+            TypeError: `policy` is unknown.
         """
         return Balancer(name, policy, self.cache(name), partial(services_of, self.prefix, name))
 
     def cache(self, name: str) -> Cache[Any]:
-        """A fresh copy of the registrations of a service."""
+        """Create a local cache of a service's registration keys.
+
+        Args:
+            name: The service name. `""` selects all services.
+
+        Returns:
+            A cache that has not been entered yet.
+        """
         return Cache(self._context, self.below(name))
 
     def below(self, name: str) -> str:
-        """With what the keys of a service begin."""
+        """Return the key prefix of a service's registrations.
+
+        Args:
+            name: The service name. `""` returns the registry's own prefix.
+        """
         return f"{self.prefix}{name}/" if name else self.prefix
 
 
 class Registration:
-    """See `Registry.register`."""
+    """A context manager that keeps one instance registered. Returned by `Registry.register`.
+
+    If the lease is lost, the instance is registered again as soon as the cluster is reachable.
+
+    Attributes:
+        service (Service): The instance being registered.
+    """
 
     def __init__(
         self,
@@ -134,7 +191,7 @@ class Registration:
 
     @property
     def is_registered(self) -> bool:
-        """Whether others find it now, as far as anybody can tell from here."""
+        """Whether the instance is registered and its lease is not lost. This makes no request."""
         return self._lease is not None and not self._lease.lost
 
     async def __aenter__(self) -> Self:
@@ -159,7 +216,7 @@ class Registration:
             await self._context.revoke(lease)
 
     async def _keep(self) -> None:
-        """Check again and again, and register anew what was lost."""
+        """Run the health checks, and register again after the lease is lost."""
         while not self._is_stopped:
             due = self._context.until(self._every if self._check is not None else None)
             await self._context.wait(self._wake, due)
@@ -169,12 +226,13 @@ class Registration:
                     await self._adjust()
                 except e.ClientClosed:
                     return
-                except e.ClientError:  # of whatever kind: it may be right later
+                # Retry after any error, because its cause may be fixed later.
+                except e.ClientError:
                     await self._context.wait(self._wake, self._context.until(1.0))
                     self._wake.set()
 
     async def _adjust(self) -> None:
-        """Register it or take it out, as it should be."""
+        """Register or deregister the instance according to its health."""
         is_healthy = self._check is None or await self._run_check(self._check)
         if is_healthy and not self.is_registered:
             until = self._context.deadline(None)
@@ -195,7 +253,7 @@ class Registration:
     async def _run_check(self, check: Callable[[], Awaitable[bool]]) -> bool:
         try:
             return await check()
-        except Exception:  # a check that fails says no
+        except Exception:  # A check that raises counts as unhealthy.
             return False
 
 
@@ -205,7 +263,7 @@ def _value(service: Service) -> bytes:
 
 
 def services_of(prefix: str, name: str, pairs: Iterable[KeyValue[Any]]) -> list[Service]:
-    """The services that some keys stand for, all or those of a name; other keys are left out."""
+    """Decode the instances of service `name` (`""` for all). Skip keys that are not valid."""
     found = [_service(prefix, pair) for pair in pairs]
     return [each for each in found if each is not None and name in ("", each.name)]
 

@@ -10,7 +10,14 @@ from typing import Any
 
 @dataclass(frozen=True, slots=True)
 class Service:
-    """One address where a service is found. `key` is that of its registration."""
+    """One registered instance of a service.
+
+    Attributes:
+        name: The service name.
+        address: The instance's address, usually `HOST:PORT`.
+        metadata: The JSON data that the instance registered.
+        key: The key that stores the registration.
+    """
 
     name: str
     address: str

@@ -1,11 +1,11 @@
-"""Writes transactions that happen once each, however often they have to be sent.
+"""Idempotent transactions, which take effect once no matter how often they are retried.
 
-    NAME/writers/<lease in hex>  ->  the number of the last write
+    NAME/writers/<lease in hex>  ->  the sequence number of the last write
 
-Each transaction also puts this key, and demands that it was put as often as the writer knows. So
-one whose answer was lost can be sent again: if it had happened the key tells, and a request that
-arrives late changes nothing any more. The key goes with a lease, the writer's session, when its
-program ends.
+Each transaction also writes this marker key, on condition that the marker's version equals the
+writer's count of applied writes. A transaction whose response was lost can therefore be resent: the
+marker shows whether the first attempt was applied, and a delayed duplicate fails its condition. The
+marker is attached to the writer's session lease, so it is deleted after the process exits.
 
 `petcd.client.blocking.recipes.writer` is generated from this file.
 """
@@ -25,18 +25,19 @@ from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 
 AGE_SHARE = 0.1
-"""Keys that are to go by their age share a lease for this part of it, and so live longer by it."""
+"""Keys with a maximum age share a lease for this fraction of the age, and can outlive it by as
+much."""
 
 
 class Written(NamedTuple):
-    """A write at a revision; no `responses` when its answer was lost."""
+    """An applied write. `responses` is empty if the original response was lost."""
 
     revision: int
     responses: list[Any]
 
 
 class Writer:
-    """See the module. Tasks and threads may share it: they write one after the other."""
+    """Sends idempotent transactions. Tasks or threads may share it; their writes are serialized."""
 
     def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
         self._context = context
@@ -45,13 +46,13 @@ class Writer:
         self._busy = context.io.lock()
         self._lease: AsyncLease | None = None
         self._process = 0
-        """That of the session: a child has one of its own."""
+        """The PID that owns the session. A forked child starts its own session."""
         self._count = 0
-        """How often the key of this lease was put."""
+        """How many times the session's marker key has been written."""
         self._number = 0
 
     async def _session(self, until: float) -> AsyncLease:
-        """The lease of this writer, a new one when the last was lost."""
+        """Return the session lease, granting a new one if the previous one was lost."""
         if self._lease is None or self._lease.lost or self._process != os.getpid():
             self._lease, self._process = None, os.getpid()
             self._lease, self._count = await self._context.lease(self._ttl, None, until), 0
@@ -60,8 +61,11 @@ class Writer:
     async def write(
         self, wanted: Txn | Callable[[AsyncLease], Txn], until: float = inf
     ) -> Written | None:
-        """Do it once, or what it says for a session; None when its conditions do not hold. Raises
-        OutcomeUnknown when time or the session ended before the outcome was known."""
+        """Apply a transaction once. Return None if its conditions do not hold.
+
+        `wanted` is the transaction, or a function that builds it for a session lease. Raises
+        OutcomeUnknown if the deadline passes or the session ends before the outcome is known.
+        """
         if not await self._busy.acquire(self._context.finite(until)):
             raise e.DeadlineExceeded("others are writing", local=True)
         try:
@@ -83,9 +87,10 @@ class Writer:
             try:
                 once = wanted if isinstance(wanted, Txn) else wanted(lease)
                 result = await self._context.once(self._call(once, lease), until)
-            except e.NotFound:  # a lease: this one did not happen
+            except e.NotFound:  # A lease is missing, so this attempt was not applied.
                 self._lease = None
-                if has_failed:  # so it was another one, for keys that are to last
+                # It failed with a new session too, so the missing lease is an expiry lease.
+                if has_failed:
                     self._context.expiry_leases.clear()
                     if unknown_outcome is None:
                         raise
@@ -113,7 +118,7 @@ class Writer:
                     try:
                         await self._write_with_retries(
                             Txn(), until
-                        )  # the one that was lost can come no more
+                        )  # Advance the marker, so that the lost attempt can no longer be applied.
                     except e.ClientError as error:
                         raise unknown_outcome from error
                 return written
@@ -127,9 +132,13 @@ class Writer:
         return txn.transaction(self._context.raw, once)
 
     def _is_current(self, result: TransactionResult[bytes]) -> bool:
-        """Whether the count was right, or this write is why it was not; otherwise it is now."""
+        """Update the count from the marker. Return False if the write must be resent.
+
+        True means that the count was correct, or differed only because this write was already
+        applied.
+        """
         marker = result.responses[0]
-        if marker is None and self._count:  # gone with its lease
+        if marker is None and self._count:  # The marker was deleted with its lease.
             self._lease = None
             return False
         version = 0 if marker is None else marker.version
@@ -138,35 +147,41 @@ class Writer:
         return is_current
 
     def _earlier_write(self, result: TransactionResult[bytes]) -> Written | None:
-        """The write as it happened at an earlier try, if it did."""
+        """Return the write if the marker shows that an earlier attempt applied it."""
         marker = result.responses[0]
         if marker is None or marker.raw_value != b"%d" % self._number:
             return None
         return Written(marker.revision, [])
 
     def is_on(self, lease: AsyncLease) -> bool:
-        """Whether this is the lease of the session, which goes on."""
+        """Return whether `lease` is the current session lease and is not lost."""
         return self._lease is lease and not lease.lost
 
     async def undo(self, lease: AsyncLease, undoing: Txn) -> None:
-        """Take back a write of a session that nobody waits for any more. If it is still under way
-        it can come no more behind this one."""
+        """Undo an abandoned write that was made under the session `lease`.
+
+        The undo advances the marker, so the original write cannot be applied afterwards if it is
+        still in flight.
+        """
         try:
             if self.is_on(lease):
                 await self.write(Txn([], [undoing]))
         except e.ClientClosed:
             pass
-        except e.ClientError:  # refused: it goes with the session
+        except e.ClientError:  # The undo failed: let the session expire, which deletes its keys.
             if self._lease is lease:
                 self._lease = None
             await lease.stop()
 
     def new_name(self, lease: AsyncLease) -> str:
-        """Something that no other write calls anything, for the one that is being made."""
+        """Return an ID for the current write that is unique across all writers."""
         return f"{lease.id:x}-{self._number}"
 
     async def expiry_lease(self, age_s: int, until: float = inf) -> int:
-        """The ID of a lease for keys that are to go at this age, whoever lives then."""
+        """Return the ID of a lease for keys that should expire after `age_s` seconds.
+
+        The lease is never renewed or revoked, so it does not depend on this process.
+        """
         lease_id, good_until = self._context.expiry_leases.get(age_s, (0, 0.0))
         if self._context.io.now() >= good_until:
             good_until = self._context.io.now() + age_s * AGE_SHARE
@@ -176,7 +191,7 @@ class Writer:
         return lease_id
 
     async def close(self) -> None:
-        """End the session, and what goes with its lease."""
+        """Revoke the session lease, which deletes the keys attached to it."""
         lease, self._lease = self._lease, None
         if lease is not None and self._process == os.getpid():
             await self._context.revoke(lease)

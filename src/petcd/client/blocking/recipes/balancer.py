@@ -1,15 +1,9 @@
 # Generated from petcd/client/aio/recipes/balancer.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Chooses one of the addresses of a service for each request.
+"""Client-side load balancing over the registered instances of a service.
 
-```
-with registry.balancer("web") as balancer:
-    service = balancer.pick()                        # costs no call
-    with balancer.using() as service: ...            # counted, for "least used"
-```
-
-Services whose lease has ended are chosen no more as soon as the event arrives: that is their time
-to live after they died.
+The balancer reads a local cache of the registry. It stops picking a dead instance when the watch
+reports that the instance's lease has expired, one TTL after the instance died.
 """
 
 from __future__ import annotations
@@ -31,7 +25,11 @@ Policy = Literal["round robin", "least used", "weighted"]
 
 
 class Balancer:
-    """See `Registry.balancer`. Threads may share it."""
+    """A client-side load balancer, returned by `Registry.balancer`.
+
+    Enter it as a context manager before use. Picking an instance makes no request and is
+    thread-safe.
+    """
 
     def __init__(
         self,
@@ -50,23 +48,46 @@ class Balancer:
         self._seen = -1
         self._services: list[Service] = []
         self._credit: dict[str, float] = {}
-        """How much longer than the others each has waited for its share."""
+        """Smooth weighted round-robin credit by instance key. The highest credit is picked next."""
         self._used: Counter[str] = Counter()
 
     @property
     def services(self) -> list[Service]:
-        """Those that it chooses from."""
+        """The instances that the balancer currently chooses from."""
         with self._choosing:
             return list(self._known())
 
     def pick(self) -> Service:
-        """The next one. Raises NotFound when there is none."""
+        """Pick the next instance according to the policy.
+
+        Returns:
+            The chosen instance.
+
+        Raises:
+            NotFound: No instance of the service is registered.
+        """
         with self._choosing:
             return self._next()
 
     @contextmanager
     def using(self) -> Iterator[Service]:
-        """The next one, which counts as used while this `with` lasts. Raises as `pick`."""
+        """Pick an instance and count it as in use until the block exits.
+
+        The `"least used"` policy relies on these counts.
+
+        Yields:
+            The chosen instance.
+
+        Raises:
+            NotFound: No instance of the service is registered.
+
+        Example:
+            ```python
+            with client.registry().balancer("web", "least used") as balancer:
+                with balancer.using() as service:
+                    print(service.address)
+            ```
+        """
         with self._choosing:
             service = self._next()
             self._used[service.key] += 1

@@ -1,19 +1,6 @@
 # Generated from petcd/client/aio/recipes/cache.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""A copy of the keys with a prefix in the program's memory, kept fresh by a watch.
-
-```
-with client.cache(prefix="config/") as config:      # entered when it holds all keys
-    config["config/colour"], config.get("config/size", "1"), len(config), list(config)
-    config.revision                                       # it is as the store was then
-    config.reached(put.revision)                    # wait until it has seen one
-    config.changed(config.changes, timeout=60)      # wait for the next change
-```
-
-Reading costs no call. Changes arrive in order, some milliseconds after they were made; while the
-cluster cannot be reached the copy stays as it was, and behind the `with`. When the watch ends for
-good, because the user may not read the keys any more or the client was closed, reading raises why.
-"""
+"""An in-memory copy of the keys with a prefix, kept up to date by a watch."""
 
 from __future__ import annotations
 
@@ -33,18 +20,34 @@ V = TypeVar("V")
 
 
 class Cache(Mapping[str, V], Generic[V]):
-    """See `Client.cache`."""
+    """A read-only mapping of the keys with a prefix, returned by `client.cache`.
+
+    Entering the cache as a context manager loads all keys and starts a watch. Reads make no
+    request. Changes arrive in order, typically a few milliseconds after they are made. While the
+    cluster is unreachable, and after the block exits, the cache keeps its last contents.
+
+    If the watch fails permanently, reading the cache raises the cause: for example,
+    `PermissionDenied` if the user can no longer read the keys, or `ClientClosed`.
+
+    Example:
+        ```python
+        with client.cache(prefix="config/") as config:
+            put = client.put("config/color", "red")
+            config.reached(put.revision)
+            print(config["config/color"], len(config))
+        ```
+    """
 
     def __init__(self, context: RecipeContext[V], prefix: str | bytes) -> None:
         self.revision = 0
-        """All changes up to this one have been seen."""
+        """The revision up to which all changes have been applied to the cache."""
         self.changes = 0
-        """The number of changes that have been seen."""
+        """The number of events applied so far. Pass it to `changed` to wait for the next one."""
         self._context = context
         self._prefix = prefix
         self._pairs: dict[str, KeyValue[V]] = {}
         self._relisted: dict[str, KeyValue[V]] | None = None
-        """Keys that come again behind a compaction, until all are there."""
+        """Keys collected during a relist after a compaction, until the list is complete."""
         self._relisted_at = 0
         self._error: e.ClientError | None = None
         self._changed = context.io.event()
@@ -54,7 +57,7 @@ class Cache(Mapping[str, V], Generic[V]):
     # -- reading -----------------------------------------------------------------------------------
 
     def pairs(self) -> list[KeyValue[V]]:
-        """All of it in order of the keys, with revisions and leases."""
+        """Return all cached keys in key order, with their revisions and leases."""
         pairs = self._known().copy()
         return [pairs[key] for key in sorted(pairs)]
 
@@ -76,18 +79,44 @@ class Cache(Mapping[str, V], Generic[V]):
         return self._pairs
 
     def reached(self, revision: int, timeout: float | None = None) -> bool:
-        """Wait until changes up to a revision have been seen; False when time is up. One that
-        touched none of these keys may take long to show."""
+        """Wait until the cache reflects a revision, for example to read your own write.
+
+        A revision that changed none of the cached keys may take a long time to be reported.
+
+        Args:
+            revision: The revision to wait for.
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if the cache has reached the revision, `False` if the timeout expired first.
+
+        Raises:
+            ClientClosed: The client is closed, or the call would have to wait outside the cache's
+                block.
+        """
         return self._wait(lambda: self.revision >= revision, timeout)
 
     def changed(self, since: int, timeout: float | None = None) -> bool:
-        """Wait until there are more `changes` than that; False when time is up."""
+        """Wait for the cache to change.
+
+        Args:
+            since: An earlier value of `changes`. The call returns once `changes` exceeds it.
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if the cache has changed, `False` if the timeout expired first.
+
+        Raises:
+            ClientClosed: The client is closed, or the call would have to wait outside the cache's
+                block.
+        """
         return self._wait(lambda: self.changes > since, timeout)
 
     def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
         until = self._context.until(timeout)
         while True:
-            changed = self._changed  # first: nothing is missed that comes behind the question
+            # Take the event before testing the condition, so that no change in between is missed.
+            changed = self._changed
             self._known()
             if condition():
                 return True
@@ -96,14 +125,14 @@ class Cache(Mapping[str, V], Generic[V]):
             if not self._context.wait(changed, until):
                 return False
 
-    # -- following ---------------------------------------------------------------------------------
+    # -- watching ----------------------------------------------------------------------------------
 
     def __enter__(self) -> Self:
         while True:
             try:
                 self._read()
                 break
-            except e.Compacted:  # between two pages
+            except e.Compacted:  # The revision was compacted between two pages.
                 continue
         self._error = self._relisted = None
         watch = self._watch = self._context.client.watch(
@@ -144,7 +173,7 @@ class Cache(Mapping[str, V], Generic[V]):
                 self._notify()
         except e.ClientError as error:
             failure = error
-        if self._watch is watch:  # nobody has left the `with`
+        if self._watch is watch:  # The watch ended while the block is still active.
             self._error = failure
             self.changes += 1
             self._notify()

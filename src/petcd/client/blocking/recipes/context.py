@@ -1,6 +1,9 @@
 # Generated from petcd/client/aio/recipes/context.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""What a recipe needs of its client, and how it waits and insists."""
+"""The recipes' access to their client, with deadlines and retries.
+
+`until` is always a deadline on the `Io` clock. `math.inf` means no deadline.
+"""
 
 from __future__ import annotations
 
@@ -24,9 +27,9 @@ from petcd.client.results import DeleteResult, Event, KeyValue
 T = TypeVar("T")
 V = TypeVar("V")
 PAUSE_S = 0.1
-"""Before a call is repeated that failed although it was tried until its deadline."""
+"""Delay before retrying a request that failed after the channel's own retries."""
 TRANSIENT_ERRORS = (e.Unavailable, e.DeadlineExceeded, e.OutcomeUnknown)
-"""What may be right at another try."""
+"""Errors after which a retry may succeed."""
 
 
 class RecipeClient(Protocol[V]):
@@ -55,7 +58,7 @@ class RecipeClient(Protocol[V]):
 
 
 class RecipeContext(Generic[V]):
-    """See the module. `view` has the client's codec, `raw` takes bytes as they are."""
+    """Sends requests for recipes. `view` uses the client's codec, and `raw` uses plain bytes."""
 
     def __init__(
         self,
@@ -72,28 +75,30 @@ class RecipeContext(Generic[V]):
         self._calls = calls
 
     def until(self, timeout: float | None) -> float:
-        """When so many seconds are over; None is for ever."""
+        """Return the deadline `timeout` seconds from now. `None` means no deadline."""
         return inf if timeout is None else self.io.now() + timeout
 
     def deadline(self, timeout: float | None) -> float:
-        """The same for a call, which has the client's timeout unless it brings its own."""
+        """Return the deadline for a request. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
     def with_codec(self, pair: KeyValue[bytes]) -> KeyValue[V]:
-        """A pair with its value as the client's codec reads it."""
+        """Return a copy of `pair` that decodes its value with the client's codec."""
         return KeyValue(pair._pair, self.view.codec)
 
     def finite(self, until: float) -> float | None:
-        """The same for locks and events, which know None instead of infinity."""
+        """Convert a deadline for locks and events, which use `None` instead of infinity."""
         return None if until == inf else until
 
     def wait(self, signal: Signal, until: float = inf) -> bool:
-        """Wait until something is set; False when time is up."""
+        """Wait until `signal` is set. Return False if the deadline passes first."""
         return signal.wait(self.finite(until))
 
     def send(self, call: Call[T], until: float = inf) -> T:
-        """The result of a call that may be repeated, which it is while the cluster has no leader or
-        answers are lost. Raises ClientError for anything else, and when time is up."""
+        """Send an idempotent request, and retry it on transient errors until the deadline.
+
+        Raises ClientError for any other error, or the last transient error at the deadline.
+        """
         while True:
             try:
                 return self.once(call, until)
@@ -103,21 +108,24 @@ class RecipeContext(Generic[V]):
             self.io.sleep(PAUSE_S)
 
     def once(self, call: Call[T], until: float = inf) -> T:
-        """The result of a call that is tried once. Raises ClientError."""
+        """Send a request without the retries of `send`. Raises ClientError."""
         return self._calls.send(call, self._left(until))
 
     def is_late(self, until: float) -> bool:
-        """Whether there is no time for another try."""
+        """Return whether the deadline is too close for another attempt."""
         return self.io.now() + PAUSE_S >= until
 
     def _left(self, until: float) -> float:
-        """Seconds that one try may take: the client's timeout, but not beyond `until`."""
+        """Return the time limit for one attempt: the client's timeout, capped at the deadline."""
         return min(self._calls.timeout_s, until - self.io.now())
 
     def lease(
         self, ttl: int, on_lost: Callable[[Lease], object] | None = None, until: float = inf
     ) -> Lease:
-        """A lease that is renewed. One whose answer was lost ends by itself. Raises as `send`."""
+        """Grant a lease and keep it alive, retrying like `send`.
+
+        A lease whose grant response was lost is never renewed, so it expires.
+        """
         while True:
             try:
                 return self.client.lease(ttl, on_lost=on_lost, timeout=self._left(until))
@@ -127,8 +135,7 @@ class RecipeContext(Generic[V]):
             self.io.sleep(PAUSE_S)
 
     def revoke(self, lease: Lease) -> None:
-        """Renew a lease no more and delete its keys; they go by themselves when nobody can be
-        told."""
+        """Stop renewing a lease and revoke it. If that fails, the lease is left to expire."""
         with suppress(e.ClientError):
             until = max(self.until(lease.remaining()), self.deadline(None))
             lease.stop()
@@ -138,8 +145,10 @@ class RecipeContext(Generic[V]):
     def next_event(
         self, watch: Watch[T], until: float = inf, wanted: Callable[[T], bool] = lambda event: True
     ) -> T | None:
-        """What a watch brings next that is wanted, and its end; None when time is up, or it was
-        cancelled."""
+        """Return the next event that `wanted` accepts, and cancel the watch.
+
+        Return None if the deadline passes or the watch is cancelled first.
+        """
         done = self.io.event()
         if until < inf:
             self.io.spawn(lambda: _cancel_at(watch, until, done))
@@ -154,7 +163,7 @@ class RecipeContext(Generic[V]):
 
 
 def check_limits(**limits: int) -> None:
-    """Raises InvalidArgument for a limit that lets nothing through: 0 is not "no limit"."""
+    """Raise InvalidArgument for any limit below 1. In recipes, 0 does not mean "unlimited"."""
     for name, limit in limits.items():
         if limit < 1:
             raise e.invalid(f"{name}={limit}: it must be at least 1")

@@ -1,13 +1,9 @@
 # Generated from petcd/client/aio/recipes/counter.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""A number that programs on any machines count up and down.
+"""An atomic distributed counter, stored in one key as decimal text.
 
-```
-counter = client.counter("visitors")
-counter.add(), counter.add(-3), counter.value()
-```
-
-The key has the number as text. Each `add` happens once, also when its answer is lost (`writer`).
+`add` is a compare-and-swap loop. It writes through `Writer`, so a retry after a lost response does
+not count twice.
 """
 
 from __future__ import annotations
@@ -25,7 +21,7 @@ from petcd.client.transactions import Key, Put, Txn
 
 
 class Counter:
-    """See `Client.counter`. Tasks and threads may share it."""
+    """An atomic counter, returned by `client.counter`. Tasks or threads may share it."""
 
     def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
         self._context = context
@@ -33,8 +29,19 @@ class Counter:
         self._writer = Writer(context, name, ttl)
 
     def add(self, number: int = 1, *, timeout: float | None = None) -> int:
-        """Add a number, once: the sum. Raises OutcomeUnknown when no member could say in time
-        whether it happened, and BadValue when the key holds something else."""
+        """Atomically add to the counter. Internal retries never count twice.
+
+        Args:
+            number: The amount to add, which may be negative.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The new value.
+
+        Raises:
+            OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
+            BadValue: The key does not hold an integer.
+        """
         until = self._context.deadline(timeout)
         while True:
             now = self._read(until)
@@ -45,14 +52,21 @@ class Counter:
                 return total
 
     def value(self) -> int:
-        """The number, 0 before the first `add`. Raises as `add`."""
+        """Read the counter. During a cluster outage, the call retries indefinitely.
+
+        Returns:
+            The current value, or 0 before the first `add`.
+
+        Raises:
+            BadValue: The key does not hold an integer.
+        """
         return _number(self._read())
 
     def _read(self, until: float = inf) -> KeyValue[bytes] | None:
         return self._context.send(kv.get(self._context.raw, self._name), until)
 
     def close(self) -> None:
-        """End the session of this program."""
+        """Revoke this object's session lease. The counter keeps its value."""
         self._writer.close()
 
     def __enter__(self) -> Self:

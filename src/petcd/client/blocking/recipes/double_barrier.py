@@ -1,20 +1,15 @@
 # Generated from petcd/client/aio/recipes/double_barrier.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Programs that begin together and end together.
+"""A double barrier: participants enter together and leave together.
 
-```
-with client.double_barrier("step", 3):     # waits until three are here
-    ...                                          # waits until all have done it
-```
+    NAME/waiters/<lease in hex>   one key per participant, ordered by create revision
+    NAME/ready                    written by the participant that completes the group
 
-    NAME/waiters/<lease in hex>   who is here, in the order in which they came
-    NAME/ready                    put by the one who makes them complete
+The first participant to enter is the last to leave: its key tells the others that some participant
+is still working. It finally deletes `ready`, so that the barrier can be reused.
 
-Of those who leave the first who came stays to the last: its key tells the others that somebody is
-still busy. Then it deletes `ready`, and the barrier can be used again.
-
-Those are the keys of the `DoubleBarrier` of etcd's recipes in Go, and programs in Go take part.
-Each place goes with a lease, so whoever dies is waited for no more.
+The keys are the same as in etcd's Go `recipe.DoubleBarrier`, so Go clients can take part. Each
+waiter key has a lease, so the others stop waiting for a participant that dies.
 """
 
 from __future__ import annotations
@@ -32,7 +27,10 @@ from petcd.client.transactions import Delete, Get, Key, Put, Txn
 
 
 class DoubleBarrier:
-    """See `Client.double_barrier`. Each who takes part has one."""
+    """One participant in a double barrier, returned by `client.double_barrier`.
+
+    Used as a context manager, it calls `enter` on entry and `leave` on exit.
+    """
 
     def __init__(self, context: RecipeContext[Any], name: str, *, count: int, ttl: int) -> None:
         check_limits(count=count)
@@ -42,12 +40,23 @@ class DoubleBarrier:
         self._ttl = ttl
         self._lease: Lease | None = None
         self._ready_at = 0
-        """The revision at which all were here, 0 while we are not inside."""
+        """The revision at which the group became complete, or 0 outside the barrier."""
         self._watch: Watch[Any] | None = None
 
     def enter(self, timeout: float | None = None) -> bool:
-        """Wait until all are here; False when they are not for `timeout` seconds. Raises
-        ResourceExhausted when they are without this one."""
+        """Join the barrier and wait until all participants have joined.
+
+        Args:
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if all have joined. `False` if the timeout expired; this participant has then
+            withdrawn.
+
+        Raises:
+            ResourceExhausted: The barrier is already full.
+            RuntimeError: This participant has already entered.
+        """
         if self._ready_at:
             raise RuntimeError(f"{self!r} was entered already")
         until = self._context.until(timeout)
@@ -55,7 +64,7 @@ class DoubleBarrier:
             lease = self._context.lease(self._ttl, self._lost, self._request_deadline(until))
             try:
                 self._ready_at = self._wait_with(lease, until)
-            except e.NotFound:  # the lease is lost: come again
+            except e.NotFound:  # The lease was lost: join again with a new one.
                 pass
             finally:
                 if not self._ready_at:
@@ -67,7 +76,7 @@ class DoubleBarrier:
                 return False
 
     def _wait_with(self, lease: Lease, until: float) -> int:
-        """When all were here; 0 when the lease is lost or time is up."""
+        """Return the revision at which the group became complete, or 0 on lease loss or timeout."""
         key, ready = self._waiter_key(lease), f"{self._name}/ready"
         since = self._context.send(
             lock_queue.join(self._context.raw.key(key), b"", lease.id),
@@ -95,14 +104,22 @@ class DoubleBarrier:
             self._watch = self._context.client.watch(
                 ready, revision=page.revision + 1, only="put", compacted="relist"
             )
-            if not lease.lost:  # whoever loses it from now on finds the watch
+            if not lease.lost:  # If the lease is lost after this check, `_lost` cancels the watch.
                 event = self._context.next_event(self._watch, until)
                 if event is not None and event.kind == "put" and event.revision > since:
-                    return event.revision  # the key may be gone by now
+                    return event.revision  # The `ready` key may already have been deleted again.
 
     def leave(self, timeout: float | None = None) -> bool:
-        """Wait until all are done; False when they are not for `timeout` seconds. This one is in
-        any case, unless it came first: it may ask again."""
+        """Mark this participant as finished and wait until all participants have finished.
+
+        Args:
+            timeout: Seconds to wait. `None` waits forever.
+
+        Returns:
+            `True` if all have finished, `False` if the timeout expired. After a timeout, this
+            participant still counts as finished, unless it was the first to enter; call `leave`
+            again to keep waiting.
+        """
         until = self._context.until(timeout)
         while self._ready_at:
             call = kv.page(self._context.raw, Get(prefix=f"{self._name}/waiters/"))
@@ -128,7 +145,7 @@ class DoubleBarrier:
         return True
 
     def give_up(self) -> None:
-        """Be waited for no more, and wait for nobody."""
+        """Leave the barrier immediately. The other participants stop waiting for this one."""
         self._ready_at = 0
         self._end()
 
@@ -140,7 +157,7 @@ class DoubleBarrier:
     def _write(
         self, waiter_key: str, wanted: Put | Delete, until: float
     ) -> TransactionResult[bytes]:
-        """Only while the place is there: what arrives late must not open the next round."""
+        """Write only if the waiter key exists, so a late request cannot affect the next round."""
         once = Txn([Key(waiter_key).version > 0], [wanted])
         return self._context.send(
             txn.transaction(self._context.raw, once), self._request_deadline(until)
@@ -150,7 +167,7 @@ class DoubleBarrier:
         return f"{self._name}/waiters/{lease.id:x}"
 
     def _request_deadline(self, until: float) -> float:
-        """A timeout is for waiting for others; requests have the client's at least."""
+        """Extend `until` to at least the client's timeout: it limits waiting, not requests."""
         return max(until, self._context.deadline(None))
 
     def _lost(self, lease: Lease) -> None:
@@ -170,7 +187,8 @@ class DoubleBarrier:
         try:
             if error is None:
                 self.leave()
-        finally:  # also when this program waits no more: the others would wait for it
+        # Also on an exception or cancellation, or the other participants would wait forever.
+        finally:
             self.give_up()
 
     def __repr__(self) -> str:

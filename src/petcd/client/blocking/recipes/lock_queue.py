@@ -1,17 +1,17 @@
 # Generated from petcd/client/aio/recipes/lock_queue.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""A place in a line: what locks and elections are made of.
+"""The waiter queue that locks, semaphores and elections are built on.
 
-    NAME/<lease in hex>     the oldest key below NAME/ has the turn; the others watch the one before
+    NAME/<lease in hex>     one key per waiter
 
-So nothing else may have keys there: who waits would take them for places.
+The oldest key under `NAME/` owns the lock, and every other waiter watches its predecessor. Any
+other key under `NAME/` would be mistaken for a waiter. Go's `concurrency` package, etcd's lock and
+election services and `etcdctl lock` use the same keys.
 
-Go's `concurrency` package, the services of etcd and `etcdctl lock` queue up by the same keys.
-
-Each place has a lease of its own, which is revoked with it. So a request that was thought lost and
-arrives late finds no lease, and cannot take the place again. A place that was lost while its owner
-waited is taken anew, at the end. `token` is the revision of the place: it grows from holder to
-holder, and `guard` is true in a transaction exactly as long as the place is there.
+Each waiter key has its own lease, and is deleted by revoking that lease. A delayed request that was
+presumed lost therefore finds no lease and cannot recreate the key. A waiter that loses its key
+rejoins at the end of the queue. The key's create revision is the fencing token, which increases
+from holder to holder. `guard` is true in a transaction exactly as long as the key exists.
 """
 
 from __future__ import annotations
@@ -29,12 +29,15 @@ from petcd.client.transactions import Comparison, Key
 from petcd.wire.queue_requests import place_of
 
 TTL_S = 10
-"""So long the line stands still when a holder dies, unless it says something else."""
+"""Default lease TTL: how long waiters stay blocked after a holder dies."""
 
 
 class LockQueue(NamedTuple):
-    """Where to queue up: below `name`, behind the keys below `before`, while there are `seats` of
-    them."""
+    """Where a waiter queues, and which keys block it.
+
+    The waiter's key goes under `name`. The waiter is blocked while at least `seats` older keys
+    exist under `before`.
+    """
 
     name: bytes
     before: bytes
@@ -42,7 +45,7 @@ class LockQueue(NamedTuple):
 
 
 class Ownership:
-    """The turn of one holder."""
+    """A waiter key that has reached the front of the queue, with its lease."""
 
     def __init__(
         self, context: RecipeContext[Any], lease: Lease, key: bytes, revision: int
@@ -50,22 +53,22 @@ class Ownership:
         self.lease = lease
         self.token = revision
         self.revision = revision
-        """Since when the key has its value, as far as is known here."""
+        """The key's last known modification revision."""
         self.key = to_text(context.raw.inner(key))
         self._context = context
 
     @property
     def guard(self) -> Comparison:
-        """Holds as long as the turn does."""
+        """A transaction condition that holds as long as the waiter key exists."""
         return Key(self.key).create_revision == self.token
 
     def end(self) -> None:
-        """Let the next one have it."""
+        """Revoke the lease, which deletes the key and unblocks the next waiter."""
         self._context.revoke(self.lease)
 
 
 class Waiter:
-    """Waits for one turn in a line, with `value` at its key."""
+    """One attempt to reach the front of a queue. `value` is stored in the waiter key."""
 
     def __init__(
         self,
@@ -81,16 +84,16 @@ class Waiter:
         self._watch: Watch[Any] | None = None
         self._is_acquired = False
         self._lost_lease: Lease | None = None
-        """The lease that was lost last."""
+        """The most recently lost lease."""
 
     def take(self, ttl: int, until: float) -> Ownership | None:
-        """The turn; None when others have it until then. Raises ClientError."""
+        """Wait for ownership. Return None if the deadline passes first. Raises ClientError."""
         while True:
             ownership = None
             lease = self._context.lease(ttl, self._lost, self._request_deadline(until))
             try:
                 ownership = self._wait_with_lease(lease, until)
-            except e.NotFound:  # the lease is lost: queue up again
+            except e.NotFound:  # The lease was lost: rejoin with a new one.
                 pass
             finally:
                 if ownership is None:
@@ -99,11 +102,11 @@ class Waiter:
                 return ownership
 
     def _request_deadline(self, until: float) -> float:
-        """A timeout is for waiting for others; requests have the client's at least."""
+        """Extend `until` to at least the client's timeout: it limits waiting, not requests."""
         return max(until, self._context.deadline(None))
 
     def _wait_with_lease(self, lease: Lease, until: float) -> Ownership | None:
-        """None when the lease is lost or time is up."""
+        """Join the queue under `lease` and wait. Return None on lease loss or timeout."""
         key = place_of(self._context.raw.key(self._queue.name), lease.id)
         before = self._context.raw.key(self._queue.before)
         since = self._context.send(
@@ -113,7 +116,8 @@ class Waiter:
             call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
             found = self._context.send(call, self._request_deadline(until))
             if found.is_queued and len(found.keys) < self._queue.seats:
-                self._is_acquired = True  # first: of a loss from now on the holder hears
+                # Set before checking the lease, so that any later loss is reported to the holder.
+                self._is_acquired = True
                 if self._lost_lease is not lease and not lease.lost:
                     return Ownership(self._context, lease, key, since)
                 self._is_acquired = False
@@ -123,7 +127,7 @@ class Waiter:
             self._wait_for(found, lease, until)
 
     def _wait_for(self, found: lock_queue.Predecessors, lease: Lease, until: float) -> None:
-        """Until one of those before has gone, or may have."""
+        """Wait until a predecessor's key is, or may have been, deleted."""
         is_one = self._queue.seats == 1
         self._watch = self._context.client.watch(
             self._context.raw.inner(found.keys[0]) if is_one else None,
@@ -132,7 +136,7 @@ class Waiter:
             only="delete",
             compacted="relist",
         )
-        if not lease.lost:  # whoever loses it from now on finds the watch
+        if not lease.lost:  # If the lease is lost after this check, `_lost` cancels the watch.
             self._context.next_event(self._watch, until)
 
     def _lost(self, lease: Lease) -> None:
@@ -144,7 +148,7 @@ class Waiter:
 
 
 class Holder:
-    """Something that is held by one program at a time, or by a few."""
+    """The base class of `Lock` and `Election`: ownership state and fencing."""
 
     def __init__(self, context: RecipeContext[Any], queue: LockQueue, ttl: int) -> None:
         self._context = context
@@ -159,26 +163,40 @@ class Holder:
 
     @property
     def lost(self) -> bool:
-        """Whether others may have it: it was not taken, was given back, or its lease is over. Right
-        also in a process that was paused, but what it begins then may come too late: see `guard`.
+        """Whether this object can no longer rely on holding the lock or the leadership.
+
+        True before acquisition, after release, and once the lease may have expired. The value is
+        correct immediately after a process pause, but ownership can end right after you check it.
+        Use `guard` or `token` to protect writes.
         """
         return self._ownership is None or self._ownership.lease.lost
 
     @property
     def token(self) -> int:
-        """A number that grows from holder to holder. A service that remembers the highest one can
-        refuse those who have lost it without noticing. Raises RuntimeError when it is not held."""
+        """A fencing token: a number that increases with each new holder.
+
+        Pass it to other services, so that they can reject requests with a lower token than the
+        highest they have seen.
+
+        Raises:
+            RuntimeError: The lock or the leadership was not acquired, or was released.
+        """
         return self._held().token
 
     @property
     def guard(self) -> Comparison:
-        """A condition for transactions that holds as long as this does, whatever clocks say.
+        """A transaction condition that holds only while this object is the holder.
 
-        ```
-        client.transaction(when=[lock.guard], then=[petcd.Put("balance", "7")])
-        ```
+        The server evaluates the condition, so it does not depend on any clock.
 
-        Raises RuntimeError when it is not held.
+        Raises:
+            RuntimeError: The lock or the leadership was not acquired, or was released.
+
+        Example:
+            ```python
+            with client.lock("account") as lock:
+                client.transaction(when=[lock.guard], then=[petcd.Put("balance", "7")])
+            ```
         """
         return self._held().guard
 

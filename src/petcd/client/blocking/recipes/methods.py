@@ -1,6 +1,6 @@
 # Generated from petcd/client/aio/recipes/methods.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""The recipes as methods of a client, loaded when they are used."""
+"""The client methods that create recipes. Each recipe's module is imported on first use."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ Text = str | bytes
 
 
 class Recipes(Generic[V]):
-    """What a client has of them."""
+    """A mixin that gives the client its recipe methods."""
 
     def _recipe_context(self) -> RecipeContext[V]:
         raise NotImplementedError
@@ -43,18 +43,30 @@ class Recipes(Generic[V]):
         reentrant: bool = False,
         timeout: float | None = None,
     ) -> Lock:
-        """A lock that one program has at a time, on whatever machine.
+        """Create a distributed mutex.
 
-        ```
-        with client.lock("reports") as lock:
-            client.transaction(when=[lock.guard], then=[petcd.Put("report", "7")])
-        ```
+        Waiters acquire the lock in the order in which they arrived. The lock is compatible with
+        Go's `concurrency.Mutex` and with `etcdctl lock`.
 
-        Whoever dies or is cut off loses it after `ttl` seconds; then `on_lost` is called. With
-        `reentrant` its owner, a thread or task, may take it again. `timeout` is how long `with`
-        waits before it raises TimeoutError, None for ever. Go's `concurrency.Mutex` and
-        `etcdctl lock` use the same locks. No other recipe may have this name, and no other key may
-        be below it: the lock would wait for that.
+        Args:
+            name: The lock's name. Store no other keys under `name/`, and give no other recipe this
+                name: every key there is treated as a waiter.
+            ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
+                lock is released after this long.
+            on_lost: A plain function, called with the lock if its lease is lost while the lock is
+                held.
+            reentrant: Allow the thread or task that holds the lock to acquire it again.
+            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
+                `None` waits forever.
+
+        Returns:
+            A lock that has not been acquired yet.
+
+        Example:
+            ```python
+            with client.lock("reports") as lock:
+                client.transaction(when=[lock.guard], then=[petcd.Put("report", "7")])
+            ```
         """
         return self._lock(
             _lock_queue(name), ttl, on_lost=on_lost, reentrant=reentrant, timeout=timeout
@@ -68,10 +80,29 @@ class Recipes(Generic[V]):
         on_lost: Callable[[Lock], object] | None = None,
         timeout: float | None = None,
     ) -> Lock:
-        """A lock that many programs have at a time, while none has the `write_lock` of that name.
+        """Create the shared side of a distributed read-write lock.
 
-        Whoever waits for that one comes before later readers. Otherwise as `lock`. Go's
-        `recipe.RWMutex` uses the same locks.
+        Any number of readers can hold the lock while no client holds the `write_lock` of the same
+        name. A waiting writer goes before readers that arrive later. The lock is compatible with
+        Go's `recipe.RWMutex`.
+
+        Args:
+            name: The lock's name, shared with `write_lock`. Store no other keys under `name/`.
+            ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
+                lock is released after this long.
+            on_lost: A plain function, called with the lock if its lease is lost while the lock is
+                held.
+            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
+                `None` waits forever.
+
+        Returns:
+            A lock that has not been acquired yet.
+
+        Example:
+            ```python
+            with client.read_lock("catalog"):
+                page = client.range(prefix="products/")
+            ```
         """
         queue = _lock_queue(name, "/read", before="/write")
         return self._lock(queue, ttl, on_lost=on_lost, timeout=timeout)
@@ -84,9 +115,23 @@ class Recipes(Generic[V]):
         on_lost: Callable[[Lock], object] | None = None,
         timeout: float | None = None,
     ) -> Lock:
-        """A lock that one program has at a time, while none has the `read_lock` of that name.
+        """Create the exclusive side of a distributed read-write lock.
 
-        Otherwise as `lock`, with which it shares no names.
+        One writer at a time holds the lock, and only while no client holds the `read_lock` of the
+        same name.
+
+        Args:
+            name: The lock's name, shared with `read_lock`. Do not use the name for `lock`, and
+                store no other keys under `name/`.
+            ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
+                lock is released after this long.
+            on_lost: A plain function, called with the lock if its lease is lost while the lock is
+                held.
+            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
+                `None` waits forever.
+
+        Returns:
+            A lock that has not been acquired yet.
         """
         return self._lock(_lock_queue(name, "/write"), ttl, on_lost=on_lost, timeout=timeout)
 
@@ -99,13 +144,29 @@ class Recipes(Generic[V]):
         on_lost: Callable[[Lock], object] | None = None,
         timeout: float | None = None,
     ) -> Lock:
-        """A lock that `seats` programs have at a time; all must name the same number.
+        """Create a distributed semaphore: a lock with up to `seats` holders at a time.
 
-        ```
-        with client.semaphore("licences", 3): ...
-        ```
+        Args:
+            name: The semaphore's name. Store no other keys under `name/`.
+            seats: Maximum number of holders. All clients must pass the same number.
+            ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
+                lock is released after this long.
+            on_lost: A plain function, called with the lock if its lease is lost while the lock is
+                held.
+            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
+                `None` waits forever.
 
-        Otherwise as `lock`.
+        Returns:
+            A lock that has not been acquired yet.
+
+        Raises:
+            InvalidArgument: `seats` is less than 1.
+
+        Example:
+            ```python
+            with client.semaphore("licenses", 3):
+                print("one of at most three holders")
+            ```
         """
         if seats < 1:
             raise invalid(f"seats={seats}: at least one program has a semaphore")
@@ -132,40 +193,75 @@ class Recipes(Generic[V]):
         )
 
     def barrier(self, name: str) -> Barrier:
-        """A gate that one program closes and others wait for.
+        """Create a barrier, which blocks waiting clients while it is held.
 
-        ```
-        client.barrier("migration").hold()          # ... and .release()
-        client.barrier("migration").wait()          # elsewhere
-        ```
+        Go's `recipe.Barrier` can hold and release the same barrier, but cannot reliably wait for
+        it.
 
-        Go's `recipe.Barrier` can hold and release the same ones, but not reliably wait for them.
+        Args:
+            name: The key that exists while the barrier is held.
+
+        Returns:
+            The barrier. Creating it does not hold it.
+
+        Example:
+            ```python
+            barrier = client.barrier("migration")
+            barrier.hold()
+            barrier.release()
+
+            # In other processes:
+            client.barrier("migration").wait()
+            ```
         """
         from petcd.client.blocking.recipes.barrier import Barrier
 
         return Barrier(self._recipe_context(), name)
 
     def double_barrier(self, name: str, count: int, *, ttl: int = 10) -> DoubleBarrier:
-        """A piece of work that `count` programs begin together and end together.
+        """Create a double barrier, which makes `count` clients start and finish a step together.
 
-        ```
-        with client.double_barrier("step", 3): ...
-        ```
+        Entering the block waits until all participants have entered, and leaving it waits until all
+        have finished. If the block raises, this participant leaves without waiting. The barrier is
+        compatible with Go's `recipe.DoubleBarrier`.
 
-        Whoever dies inside is waited for no more after `ttl` seconds. When the block raises, this
-        program waits for nobody. Go's `recipe.DoubleBarrier` takes part in the same ones.
+        Args:
+            name: The barrier's name. Store no other keys under `name/`.
+            count: The number of participants.
+            ttl: Lease TTL in seconds. The others stop waiting for a dead participant after this
+                long.
+
+        Returns:
+            One participant's handle on the barrier.
+
+        Raises:
+            InvalidArgument: `count` is less than 1.
+
+        Example:
+            ```python
+            with client.double_barrier("step", 3):
+                print("all three participants have entered")
+            ```
         """
         from petcd.client.blocking.recipes.double_barrier import DoubleBarrier
 
         return DoubleBarrier(self._recipe_context(), name, count=count, ttl=ttl)
 
     def counter(self, name: str, *, ttl: int = 10) -> Counter:
-        """A number that many programs count up and down, each step once.
+        """Create an atomic distributed counter.
 
-        ```
-        with client.counter("visitors") as counter:
-            print(counter.add())
-        ```
+        Args:
+            name: The key that stores the count, as decimal text.
+            ttl: TTL in seconds of the session lease that makes retried writes idempotent.
+
+        Returns:
+            The counter. Close it, or use it as a context manager, to revoke the session lease.
+
+        Example:
+            ```python
+            with client.counter("visitors") as counter:
+                print(counter.add())
+            ```
         """
         from petcd.client.blocking.recipes.counter import Counter
 
@@ -178,47 +274,73 @@ class Recipes(Generic[V]):
         ttl: int = 10,
         on_lost: Callable[[Election[V]], object] | None = None,
     ) -> Election[V]:
-        """An election: one of its candidates leads at a time.
+        """Create a leader election, to campaign in or to observe.
 
-        ```
-        with client.election("scheduler") as election:
-            election.campaign("10.0.0.7")
-            while not election.lost: ...
-        ```
+        The election is compatible with Go's `concurrency.Election` and with `etcdctl elect`.
 
-        When the leader dies or is cut off another one leads after `ttl` seconds, and `on_lost` is
-        called here. Go's `concurrency.Election` and `etcdctl elect` use the same elections. The
-        name is for this alone, as that of a `lock`.
+        Args:
+            name: The election's name. Store no other keys under `name/`, and give no other recipe
+                this name: every key there is treated as a candidate.
+            ttl: Lease TTL in seconds. If the leader dies or loses contact with the cluster, the
+                next candidate takes over after this long.
+            on_lost: A plain function, called with the election if this candidate's lease is lost
+                while it is the leader.
+
+        Returns:
+            One candidate's handle on the election. Used as a context manager, it resigns on exit.
+
+        Example:
+            ```python
+            with client.election("scheduler") as election:
+                election.campaign("10.0.0.7")
+                print("elected with fencing token", election.token)
+            ```
         """
         from petcd.client.blocking.recipes.election import Election
 
         return Election(self._recipe_context(), _lock_queue(name), ttl, on_lost=on_lost)
 
     def registry(self, prefix: str = "services/") -> Registry:
-        """Which services there are, and where: below a prefix.
+        """Create a registry for service registration, discovery and load balancing.
 
-        ```
-        with client.registry().register("web", "10.0.0.7:80", ttl=10): ...
-        services = client.registry().discover("web")
-        with client.registry().balancer("web") as balancer:
-            address = balancer.pick().address
-        ```
+        The keys are compatible with etcd's gRPC name resolver for Go (`naming/endpoints`).
 
-        A service is gone `ttl` seconds after its program died. gRPC clients in Go find it, too.
+        Args:
+            prefix: The key prefix under which services are registered.
+
+        Returns:
+            The registry.
+
+        Example:
+            ```python
+            registry = client.registry()
+            with registry.register("web", "10.0.0.7:80", ttl=10):
+                print(registry.discover("web"))
+                with registry.balancer("web") as balancer:
+                    print(balancer.pick().address)
+            ```
         """
         from petcd.client.blocking.recipes.registry import Registry
 
         return Registry(self._recipe_context(), prefix)
 
     def cache(self, *, prefix: Text) -> Cache[V]:
-        """The keys with a prefix as a mapping in memory, which follows their changes.
+        """Create a local cache of the keys with a prefix, kept up to date by a watch.
 
-        ```
-        with client.cache(prefix="config/") as config:
-            colour = config["config/colour"]        # costs no call
-        ```
+        Reading the cache makes no request. While the cluster is unreachable, the cache keeps
+        serving its last known contents.
 
-        While the cluster cannot be reached it stays as it was.
+        Args:
+            prefix: The prefix of the keys to cache.
+
+        Returns:
+            A read-only mapping from full keys to values. Enter it as a context manager to load it.
+
+        Example:
+            ```python
+            with client.cache(prefix="config/") as config:
+                print(config.get("config/color", "blue"))
+            ```
         """
         from petcd.client.blocking.recipes.cache import Cache
 
@@ -233,19 +355,33 @@ class Recipes(Generic[V]):
         max_jobs: int = 100_000,
         max_age: int = WEEK_S,
     ) -> Queue[V]:
-        """A queue of jobs for workers on any machines, with priorities.
+        """Create a distributed job queue with priorities and at-least-once delivery.
 
-        ```
-        with client.queue("mails") as queue:
-            queue.push("to ann")
-            for job in queue:
-                with job:                     # done behind it, given back if it raises
-                    print(job.value, job.attempts)
-        ```
+        A job can be delivered more than once, so job handlers should be idempotent.
 
-        A job whose worker dies is given out again after `ttl` seconds, `attempts` times in all;
-        then it is among `queue.dead()`. `push` refuses more than `max_jobs`, and jobs go when they
-        are older than `max_age` seconds.
+        Args:
+            name: The queue's name. Store no other keys under `name/`.
+            ttl: Lease TTL in seconds. If a worker dies or loses contact with the cluster, its jobs
+                are redelivered after this long.
+            attempts: Maximum number of deliveries of a job. After that, the job moves to the
+                dead-letter queue (`Queue.dead`).
+            max_jobs: Maximum number of jobs in the queue. `push` fails when the queue is full.
+            max_age: Seconds to keep a job, one week by default. Jobs expire up to 10% later.
+
+        Returns:
+            The queue. Close it, or use it as a context manager, to requeue unfinished jobs.
+
+        Raises:
+            InvalidArgument: `attempts`, `max_jobs` or `max_age` is less than 1.
+
+        Example:
+            ```python
+            with client.queue("mails") as queue:
+                queue.push("to ann")
+                for job in queue:
+                    with job:  # acknowledged on exit, requeued on an exception
+                        print(job.value, job.attempts)
+            ```
         """
         from petcd.client.blocking.recipes.queue import Queue
 
@@ -261,19 +397,33 @@ class Recipes(Generic[V]):
     def topic(
         self, name: str, *, ttl: int = 10, max_messages: int = 10_000, max_age: int = WEEK_S
     ) -> Topic[V]:
-        """Messages that every subscriber gets, in the same order, also those of the past.
+        """Create a publish/subscribe topic that retains its messages.
 
-        ```
-        with client.topic("news") as topic:
-            position = topic.publish("hello")
-            for message in topic.subscribe(after=0):   # from now on without `after`
-                print(message.position, message.value)
-        ```
+        Every subscriber receives the messages in the same order, and can replay retained messages.
+        The members of a consumer group (`Topic.group`) share the messages instead.
 
-        Members of `topic.group("billing")` share the messages instead, as jobs of a queue, which
-        are given out again when a member dies (after `ttl` seconds). Whoever publishes deletes the
-        oldest messages when there are more than its own `max_messages`: all must name the same
-        number. They go after `max_age` seconds.
+        Args:
+            name: The topic's name. Store no other keys under `name/`.
+            ttl: Lease TTL in seconds. If a member of a consumer group dies, its messages are
+                redelivered after this long.
+            max_messages: The number of messages to retain. Each publisher deletes the oldest
+                messages beyond its own limit, so all publishers must pass the same number.
+            max_age: Seconds to keep a message, one week by default. Messages expire up to 10%
+                later.
+
+        Returns:
+            The topic. Close it, or use it as a context manager, to revoke its session lease.
+
+        Raises:
+            InvalidArgument: `max_messages` or `max_age` is less than 1.
+
+        Example:
+            ```python
+            with client.topic("news") as topic:
+                topic.publish("hello")
+                for message in topic.subscribe(after=0):
+                    print(message.position, message.value)
+            ```
         """
         from petcd.client.blocking.recipes.topic import Topic
 

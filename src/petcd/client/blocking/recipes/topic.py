@@ -1,24 +1,15 @@
 # Generated from petcd/client/aio/recipes/topic.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Messages that every subscriber gets, also those of the past.
+"""Publish/subscribe with retained messages and consumer groups.
 
-```
-with client.topic("news") as topic:
-    position = topic.publish("hello")
-    for message in topic.subscribe(): ...            # from now on
-    for message in topic.subscribe(after=position): ...   # what came behind it; 0: all
-    with topic.group("billing") as group:            # a queue: each message for one member
-        for message in group:
-            with message: work(message.value)
-```
+    NAME/messages/REVISION-ID    the message, encoded by the client's codec
+    NAME/groups/GROUP/position   the position of the last message copied to the group's queue
+    NAME/groups/GROUP/...        the group's job queue, laid out as in `queue`
 
-    NAME/messages/REVISION-NAME  ->  the message, as the client's codec writes it
-    NAME/groups/GROUP/position       up to where messages have become jobs of the group's queue
-    NAME/groups/GROUP/...            that queue, see `queue`
-
-The position of a message is the revision that its key was put at: it grows, and all subscribers see
-the same order. A group's position and jobs move in one transaction, when a member finds nothing to
-do; so a group that is forgotten holds next to nothing.
+A message's position is the create revision of its key, so positions increase and all subscribers
+see the same order. When a group member finds the group's queue empty, it copies the next messages
+into the queue and advances the position in one transaction. An abandoned group therefore uses
+almost no space.
 """
 
 from __future__ import annotations
@@ -41,15 +32,21 @@ from petcd.client.transactions import Get, Key, Put, Txn
 V = TypeVar("V")
 
 PAGE_MESSAGES = 500
-"""Read at a time when a subscriber begins in the past."""
+"""Messages per page when a subscriber replays retained messages."""
 MOVED_MESSAGES, MOVED_BYTES = 50, 500_000
-"""Become jobs of a group at a time; a transaction takes 128 operations and 1.5 MB."""
+"""Limits on one copy to a group's queue. A transaction allows 128 operations and 1.5 MB."""
 SPARE_SHARE = 0.02
-"""The oldest messages go when there are so many more than wanted: not with each new one."""
+"""Trim only when the topic exceeds its limit by this fraction, instead of on every publish."""
 
 
 class Message(Generic[V]):
-    """What was published; `position` grows from message to message."""
+    """A message yielded by `Topic.subscribe`.
+
+    Attributes:
+        position (int): The message's position, which increases with each message. Pass it as
+        `after` to resume a subscription.
+        pair (KeyValue): The message's key and value in the store.
+    """
 
     def __init__(self, pair: KeyValue[V]) -> None:
         self.position = pair.create_revision
@@ -57,7 +54,7 @@ class Message(Generic[V]):
 
     @property
     def value(self) -> V:
-        """What was published. Raises BadValue when the client's codec cannot read it."""
+        """The published value. Raises `BadValue` if the client's codec cannot decode it."""
         return self.pair.value
 
     def __repr__(self) -> str:
@@ -65,7 +62,7 @@ class Message(Generic[V]):
 
 
 class Topic(Generic[V]):
-    """See `Client.topic`. Tasks and threads may share it."""
+    """A publish/subscribe topic, returned by `client.topic`. Tasks or threads may share it."""
 
     def __init__(
         self, context: RecipeContext[V], name: str, *, ttl: int, max_messages: int, max_age: int
@@ -77,12 +74,22 @@ class Topic(Generic[V]):
         self._messages_max = max_messages
         self._age_s = max_age
         self.messages = f"{name}/messages/"
-        """With what the keys of messages begin."""
+        """The key prefix of the topic's messages."""
         self._writer = Writer(context, name, ttl)
 
     def publish(self, value: V | str | bytes, *, timeout: float | None = None) -> int:
-        """Add a message, once, also when answers are lost: its position. Raises OutcomeUnknown when
-        no member could say in time whether it happened."""
+        """Publish a message. Internal retries never create a duplicate.
+
+        Args:
+            value: The message's payload, which the client's codec encodes.
+            timeout: Time limit in seconds. `None` uses the client's timeout.
+
+        Returns:
+            The message's position.
+
+        Raises:
+            OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
+        """
         until = self._context.deadline(timeout)
         data = self._context.view.codec.encode(value)
         before = self._page(Get(prefix=self.messages, count_only=True), until)
@@ -98,21 +105,32 @@ class Topic(Generic[V]):
         return written.revision
 
     def _trim(self, count: int, until: float) -> None:
-        """Delete the oldest of so many messages; what goes wrong is left to the next time."""
+        """Delete the oldest of `count` messages if over the limit. Errors are ignored."""
         if count <= self._messages_max * (1 + SPARE_SHARE):
             return
         with suppress(e.ClientError):
             wanted = Get(prefix=self.messages, limit=count - self._messages_max, keys_only=True)
             oldest = self._page(wanted, until)
-            extra = min(oldest.count - self._messages_max, len(oldest))  # others may be at it
+            # Another publisher may have trimmed already.
+            extra = min(oldest.count - self._messages_max, len(oldest))
             if extra > 0:
                 end = oldest[extra - 1].key + "\0"
                 left = until - self._context.io.now()
                 self._context.client.delete(start=self.messages, end=end, timeout=left)
 
     def subscribe(self, after: int | None = None) -> Iterator[Message[V]]:
-        """The messages from now on, or those behind a position, 0 for all that are kept; until the
-        client is closed. None comes twice, none is left out unless it has gone meanwhile."""
+        """Receive the topic's messages in order, until the client is closed.
+
+        No message is delivered twice. A message is skipped only if it was trimmed or expired before
+        the subscriber read it.
+
+        Args:
+            after: Start after this position. 0 replays all retained messages. `None` delivers only
+                the messages published after iteration begins.
+
+        Yields:
+            Each message, with its position.
+        """
         try:
             if after is None:
                 after = (self._page(Get(prefix=self.messages, count_only=True))).revision
@@ -132,13 +150,14 @@ class Topic(Generic[V]):
                             after = event.revision
                             yield Message(event.kv)
                     return
-                except e.Compacted:  # this subscriber was slow, and finds the rest among the keys
+                # The watch fell behind a compaction: read the retained keys instead.
+                except e.Compacted:
                     continue
         except e.ClientClosed:
             return
 
     def behind(self, position: int, limit: int) -> Page[bytes]:
-        """The next messages behind a position."""
+        """Read up to `limit` undecoded messages after `position`. For internal use."""
         wanted = Get(
             prefix=self.messages,
             min_create_revision=position + 1,
@@ -151,10 +170,25 @@ class Topic(Generic[V]):
         return self._context.send(kv.page(self._context.raw, wanted), until)
 
     def group(self, name: str, *, after: int | None = None, attempts: int = 5) -> Group[V]:
-        """Subscribers that share the messages: each is a job for one of them, see `Client.queue`.
+        """Join a consumer group. Each message is delivered to one member of the group.
 
-        The first member decides where the group begins: with what is published from then on, or
-        behind a position, 0 for all that is kept.
+        Args:
+            name: The group's name.
+            after: The position after which a new group starts. 0 includes all retained messages,
+                and `None` only those published after the first pull. Ignored if the group already
+                exists.
+            attempts: Maximum number of deliveries of a message before it is dead-lettered.
+
+        Returns:
+            A queue whose jobs are the topic's messages, with at-least-once delivery.
+
+        Example:
+            ```python
+            with client.topic("news").group("billing", after=0) as group:
+                for message in group:
+                    with message:
+                        print(message.value)
+            ```
         """
         queue = f"{self._name}/groups/{name}"
         return Group(
@@ -167,7 +201,7 @@ class Topic(Generic[V]):
         ).feed_from(self, after)
 
     def close(self) -> None:
-        """End the session of this publisher."""
+        """Revoke this publisher's session lease. Published messages are kept."""
         self._writer.close()
 
     def __enter__(self) -> Self:
@@ -186,13 +220,13 @@ class Topic(Generic[V]):
 
 
 class Group(Queue[V]):
-    """See `Topic.group`."""
+    """A consumer group, returned by `Topic.group`: a `Queue` whose jobs are a topic's messages."""
 
     _topic: Topic[V]
     _after: int | None
 
     def feed_from(self, topic: Topic[V], after: int | None) -> Self:
-        """Have the messages of a topic as jobs."""
+        """Use the messages of `topic`, starting `after` a position, as jobs. For internal use."""
         self._topic, self._after = topic, after
         self._watched = (self._watched[0], topic.messages[:-1] + "0")
         return self
@@ -204,8 +238,10 @@ class Group(Queue[V]):
                 return free, revision
 
     def _feed(self) -> bool:
-        """Make the next messages jobs; False when there are none. Members may do so at a time: the
-        position changes once."""
+        """Copy the next messages to the queue. Return False if there are none.
+
+        Members may do this concurrently: a compare-and-swap on the position lets only one succeed.
+        """
         key = f"{self._name}/position"
         position = self._context.send(kv.get(self._context.raw, key))
         if position is None:
@@ -223,7 +259,7 @@ class Group(Queue[V]):
             jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
         if jobs:
             moved = Txn([Key(key).revision == position.revision], [*jobs, Put(key, b"%d" % last)])
-            with suppress(e.OutcomeUnknown):  # the position will tell
+            with suppress(e.OutcomeUnknown):  # The next read of the position shows the outcome.
                 self.writer.write(moved)
         return bool(jobs)
 
