@@ -18,7 +18,7 @@ def members_up(client: petcd.Client[str]) -> int:
             client.maintenance.status(endpoint, timeout=0.3)
             count += 1
         except petcd.errors.ClientError:
-            print(f"leader: {endpoint} does not answer")
+            print(f"leader: {endpoint} does not respond")
     return count
 
 

@@ -37,7 +37,9 @@ class Counting:
         """Check that the total lies between the acknowledged count and that count plus the
         unknowns."""
         world = self._world
-        world.until(LIVENESS_S, "somebody counts on", lambda: not self._counting)
+        world.until(
+            LIVENESS_S, "a client is still incrementing the counter", lambda: not self._counting
+        )
         found: list[int] = []
 
         async def read() -> None:
@@ -46,7 +48,7 @@ class Counting:
         world.observer.io.spawn(read)
         world.until(LIVENESS_S, "no sum", lambda: bool(found))
         if not self._added <= found[0] <= self._added + self._unknown:
-            known = f"{self._added} and {self._unknown} perhaps"
+            known = f"{self._added} plus up to {self._unknown} of unknown outcome"
             raise Failed(f"the sum is {found[0]}, not {known}")
 
     def seen(self) -> dict[str, int]:

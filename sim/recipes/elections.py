@@ -51,7 +51,7 @@ class Elections:
         observer = self._world.observer
         observer.io.spawn(partial(self._lead_at_last, observer))
         everybody = self._leaders.values()
-        failure_message = "not everybody sees the last leader"
+        failure_message = "an observer does not see the final leader"
         self._world.until(
             LIVENESS_S, failure_message, lambda: all(x[-1:] == [LAST] for x in everybody)
         )

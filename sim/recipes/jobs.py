@@ -27,7 +27,7 @@ class Work:
         """Process jobs until the client is closed."""
         async for job in queue:
             if job.token > self.done.get(job.value, job.token):
-                raise Failed(f"{job.value} was given out after it was done")
+                raise Failed(f"{job.value} was delivered after it was acknowledged")
             await client.io.sleep(0.2)
             try:
                 was_ended = await job.done()

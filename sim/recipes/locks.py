@@ -63,9 +63,9 @@ class LockChecker:
     def _check(self, token: int, queue: LockQueue) -> None:
         self.writes += 1
         if token not in self._below(queue.name):
-            raise Failed(f"who had lost {queue.name} wrote all the same")
+            raise Failed(f"a guarded write succeeded after {queue.name} was lost")
         if sum(created < token for created in self._below(queue.before)) >= queue.seats:
-            raise Failed(f"somebody wrote who had to wait for {queue.name}")
+            raise Failed(f"a guarded write succeeded while still waiting for {queue.name}")
 
     def _below(self, name: str) -> list[int]:
         return [created for key, created in self._waiters.items() if key.startswith(f"{name}/")]

@@ -51,5 +51,7 @@ def _play(world: RecipeWorld, play: Play) -> dict[str, int]:
     everybody = [*world.players, world.observer]
     for client in everybody:
         client.io.spawn(client.close)
-    world.until(LIVENESS_S, "clients do not end", lambda: not any(x.io.tasks for x in everybody))
+    world.until(
+        LIVENESS_S, "clients do not shut down", lambda: not any(x.io.tasks for x in everybody)
+    )
     return {what: count for scenario in scenarios for what, count in scenario.seen().items()}

@@ -57,7 +57,7 @@ class Services:
             until(GONE_S, f"a balancer has a service that is dead for {GONE_S} s", known)
             self._deaths += 1
             player.io.process.resume()
-            until(LIVENESS_S, "a service is not back", lambda: self._all_know(everybody))
+            until(LIVENESS_S, "a service did not register again", lambda: self._all_know(everybody))
         self._is_over = True
 
     def _all_know(self, addresses: set[str], dead: SimClient | None = None) -> bool:

@@ -58,7 +58,7 @@ class Topics:
             async with aclosing(messages):
                 async for message in messages:
                     if heard and message.position <= heard[-1][0]:
-                        raise Failed(f"{message} came behind {heard[-1]}")
+                        raise Failed(f"{message} arrived after {heard[-1]}")
                     heard.append((message.position, message.value))
                     if client.io.chance() < LEAVES:
                         has_left = True
@@ -67,8 +67,8 @@ class Topics:
     def end(self) -> None:
         """Check that all subscribers received every message, and the group processed all."""
         until, published = self._world.until, self._published
-        until(LIVENESS_S, "somebody publishes on", lambda: not self._publishing)
-        until(LIVENESS_S, "subscribers have not heard the same", self._have_heard_all)
+        until(LIVENESS_S, "a client is still publishing", lambda: not self._publishing)
+        until(LIVENESS_S, "subscribers received different messages", self._have_heard_all)
         done = self._work.done.keys()
         until(3 * LIVENESS_S, "the group misses messages", lambda: set(published.values()) <= done)
 

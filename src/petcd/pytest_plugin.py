@@ -39,7 +39,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     parser.getgroup("petcd").addoption(
         "--petcd-server",
         metavar="PATH",
-        help="an etcd program for the petcd fixtures to start, instead of petcd's own server",
+        help="run this etcd binary for the petcd fixtures instead of the in-process server",
     )
     hook = pluginmanager.rewrite_hook
     marked = getattr(hook, "_must_rewrite", None)

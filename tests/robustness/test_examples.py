@@ -52,5 +52,5 @@ def test_examples_outlive_the_loss_of_the_leader(tmp_path: Path, capsys) -> None
     assert {path.stem for path in EXAMPLES} == set(PRINTED)
     for name, expected in PRINTED.items():
         printed = [line.partition(": ")[2] for line in lines if line.startswith(f"{name}: ")]
-        seen = [line for line in printed if "does not answer" not in line]
+        seen = [line for line in printed if "does not respond" not in line]
         assert seen == expected, name

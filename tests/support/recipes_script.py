@@ -70,7 +70,7 @@ async def with_gives_up_after_its_timeout(ann: petcd.AsyncClient, bob: petcd.Asy
             async with bob.lock("door", timeout=0.05):
                 raise AssertionError("two have it")
         except TimeoutError as error:
-            assert "Lock('door'): others have had it for 0.05 s" in str(error)
+            assert "Lock('door'): not acquired within 0.05 s" in str(error)
 
 
 async def a_candidate_leads_until_it_resigns(
@@ -284,7 +284,7 @@ async def a_queue_has_limits(ann: petcd.AsyncClient, bob: petcd.AsyncClient) -> 
         try:
             await queue.push("3")
         except errors.ResourceExhausted as error:
-            assert str(error) == "push to 'q': 2 jobs wait already"
+            assert str(error) == "push to 'q': the queue is full (max_jobs=2)"
         job = await queue.pull()
         assert 60 <= (await bob.leases.status(job.pair.lease)).ttl <= 70
 
@@ -438,7 +438,7 @@ async def who_dies_inside_is_waited_for_no_more(
     try:
         assert not await more.enter()
     except errors.ResourceExhausted as error:
-        assert "2 others are inside of DoubleBarrier('step', 2)" in str(error)
+        assert "DoubleBarrier('step', 2) is full: 2 others have entered" in str(error)
     assert not await mine.leave(timeout=0.01)
     await ann.leases.revoke(theirs._lease.id)
     assert await mine.leave() and await theirs.leave() and await mine.leave()
@@ -452,4 +452,4 @@ async def many_count_with_one_counter(ann: petcd.AsyncClient, bob: petcd.AsyncCl
         try:
             await one.add()
         except errors.BadValue as error:
-            assert str(error) == "'n' holds no whole number: b'many'"
+            assert str(error) == "'n' does not hold an integer: b'many'"

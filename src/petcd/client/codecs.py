@@ -57,7 +57,7 @@ def to_bytes(text: str | bytes) -> bytes:
         return bytes(text)
     if isinstance(text, str):
         return text.encode("utf-8", "surrogateescape")
-    raise TypeError(f"a str or bytes is needed, not {type(text).__name__}: {text!r:.60}")
+    raise TypeError(f"expected str or bytes, got {type(text).__name__}: {text!r:.60}")
 
 
 def to_text(data: bytes) -> str:
@@ -122,7 +122,7 @@ class Json:
         try:
             return json.loads(data)
         except RecursionError:
-            raise ValueError("it is nested too deeply") from None
+            raise ValueError("the JSON is nested too deeply") from None
 
     def __repr__(self) -> str:
         return "petcd.JSON"

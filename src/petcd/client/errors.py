@@ -141,7 +141,7 @@ class DeadlineExceeded(ClientError):
         """Return a timeout message that includes the last connection error, if there was one."""
         why = self.message.removesuffix(CONTEXT_DEADLINE).rpartition('desc = "')[2].rstrip('"')
         why = why.removeprefix("transport: ").removeprefix("Error while dialing ")
-        return f"no answer in time: {why}" if why else "no answer in time"
+        return f"timed out: {why}" if why else "timed out"
 
     def __str__(self) -> str:
         return CONTEXT_DEADLINE if self.local and not self.call else super().__str__()
@@ -242,13 +242,13 @@ class OutcomeUnknown(ClientError):
 
     def explain(self) -> str:
         """Return the cause of the error, followed by advice on retrying."""
-        return f"{self.message}; the write may have happened: read before you repeat it"
+        return f"{self.message}; the write may have been applied, so read before you retry"
 
 
 class ClientClosed(ClientError):
     """The client has been closed. Create a new client."""
 
-    def __init__(self, message: str = "the client is closed; make a new one") -> None:
+    def __init__(self, message: str = "the client is closed; create a new client") -> None:
         super().__init__(message, unprocessed=True)
 
 

@@ -65,7 +65,7 @@ class KeyValue(Generic[V]):
     def _decode_error(self, error: ValueError) -> str:
         if not self.version:
             return f"{self.key!r} was deleted, so it has no value"
-        text = f"the value of {self.key!r} does not suit {self._codec!r}: {error}"
+        text = f"the value of {self.key!r} cannot be decoded by {self._codec!r}: {error}"
         return f"{text}; .raw_value has its bytes"
 
     @property

@@ -70,9 +70,9 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
     texts = given.split(",") if isinstance(given, str) else list(given)
     endpoints = [endpoint_of(text, tls is not None) for text in texts]
     if len(endpoints) > 1 and any(endpoint.network == "srv" for endpoint in endpoints):
-        raise invalid(f"a domain as in {SRV}example.org stands alone")
+        raise invalid(f"an {SRV} endpoint cannot be combined with other endpoints")
     if not endpoints:
-        raise invalid(f"no endpoint is given; a member listens at {DEFAULT_ENDPOINT!r}")
+        raise invalid(f"no endpoint was given; the default is {DEFAULT_ENDPOINT!r}")
     return endpoints
 
 
@@ -89,9 +89,9 @@ def endpoint_of(text: str, with_tls: bool) -> Endpoint:
     try:
         _, port = split_host_port(endpoint.address)
     except AddressError as error:
-        raise invalid(f"endpoint {text!r}: {error}; write HOST:PORT") from None
+        raise invalid(f"endpoint {text!r}: {error}; use HOST:PORT") from None
     if not port.isdigit() or int(port) > 65535:
-        raise invalid(f"endpoint {text!r}: {port!r} is no port; write HOST:PORT")
+        raise invalid(f"endpoint {text!r}: {port!r} is not a valid port; use HOST:PORT")
     return endpoint
 
 

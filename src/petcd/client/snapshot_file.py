@@ -41,7 +41,7 @@ class SnapshotFile:
     def finish(self) -> int:
         """Verify, sync and rename the file; return its size. Raises SnapshotDamaged, OSError."""
         if self._size <= DIGEST_BYTES or self._digest.digest() != self._last:
-            raise SnapshotDamaged(f"the checksum of {self._size} bytes is wrong; try again")
+            raise SnapshotDamaged(f"checksum mismatch after {self._size} bytes; try again")
         self._file.flush()
         os.fsync(self._file.fileno())
         os.replace(self._part, self._path)

@@ -132,7 +132,7 @@ def endpoints_of_domain(domain: str, *, only_tls: bool, timeout_s: float) -> lis
         raise OSError(str(error)) from None
     safe = [endpoint for endpoint in found if endpoint.tls]
     if only_tls and not safe:
-        raise OSError(f"no member of {domain} listens with TLS")
+        raise OSError(f"the SRV records of {domain} list no TLS endpoint")
     return safe or found
 
 

@@ -46,8 +46,8 @@ class Comparison:
 
     def __bool__(self) -> NoReturn:
         raise TypeError(
-            "a condition holds or not inside of a transaction only; "
-            "several go into one list: when=[a, b]"
+            "a comparison has no truth value outside a transaction; "
+            "to combine comparisons, pass a list: when=[a, b]"
         )
 
 

@@ -72,14 +72,14 @@ class AsyncServer:
         self._site: Site | None = None
         self._members: dict[str, Member] = {}
         self._hashes: dict[str, bytes] = {}
-        self._unusable = "has not started: use it in a `with`, or start() it"
+        self._unusable = "has not started: use a `with` block or call start()"
 
     # -- starting and stopping ---------------------------------------------------------------------
 
     async def start(self) -> None:
         """Start all members and wait until they serve clients. A server can start only once."""
         if self._site is not None:
-            raise ServerError("a server starts once: make a new one")
+            raise ServerError("a server can start only once: create a new server")
         try:
             await self._start()
         except BaseException:
@@ -130,7 +130,7 @@ class AsyncServer:
 
     async def close(self) -> None:
         """Stop all members, and release their ports and files."""
-        self._unusable = "is closed: make a new one"
+        self._unusable = "is closed: create a new server"
         members, self._members = self._members, {}
         in_memory = not self._options.data_dir
         ends = [member.kill() if in_memory else member.stop() for member in members.values()]
@@ -207,7 +207,9 @@ class AsyncServer:
         found = [self._members.get(name) for name in names] or list(self._members.values())
         if None in found:
             wrong = next(name for name in names if name not in self._members)
-            raise ServerError(f"there is no member {wrong!r}, but {', '.join(self._members)}")
+            raise ServerError(
+                f"there is no member {wrong!r}; the members are {', '.join(self._members)}"
+            )
         return [member for member in found if member is not None]
 
     def _has_quorum(self, member: Member) -> bool:
@@ -231,7 +233,7 @@ class AsyncServer:
                 return max(leaders, key=lambda found: found[1].member.term)
             if not able or loop.time() > until_s:
                 ended = "".join(f"; {m.name} {m.failure}" for m in self._named(()) if m.failure)
-                raise ServerError(f"most members must run and reach each other for this{ended}")
+                raise ServerError(f"no leader: a majority must be running and connected{ended}")
             await asyncio.sleep(POLL_INTERVAL_S)
 
     # -- faults -------------------------------------------------------------------------------
@@ -316,14 +318,16 @@ class AsyncServer:
         await self._begin(gone)
         engine = await self._engine()
         if len(engine.member.membership.members()) != len(members):
-            raise ServerError("the cluster has got other members: make a new server")
+            raise ServerError(
+                "cannot clear the server: its membership changed; create a new server"
+            )
         await proposals.empty(engine)
         self._wall.reset()
         await self._set_up_users()
 
     async def _advance(self, span_s: float) -> None:
         if span_s < 0:
-            raise ServerError(f"time goes ahead only, not by {span_s} s")
+            raise ServerError(f"cannot advance the clock by {span_s} s: time only moves forward")
         timers = (await self._engine()).timers
         self._wall.advance(span_s)
         for member in self._named(()):
@@ -332,6 +336,6 @@ class AsyncServer:
         until_s = loop.time() + AGREEMENT_S
         while timers.is_behind:
             if loop.time() > until_s:
-                raise ServerError("what is over stays: most members must reach each other")
+                raise ServerError("cannot expire leases after advancing the clock: no quorum")
             await asyncio.sleep(POLL_INTERVAL_S)
             timers.skip(0.0)  # Each pass expires only a limited number of leases.

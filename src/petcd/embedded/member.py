@@ -159,7 +159,7 @@ class Member:
                 engine.timers.skip(span_s)
 
     def _died(self, error: BaseException) -> None:
-        self._end_itself(f"cannot go on: {reason(error)}", 0.0)
+        self._end_itself(f"failed: {reason(error)}", 0.0)
 
     def _removed(self, removed: "asyncio.Future[None]") -> None:
         """Shut down after removal from the cluster, allowing time to send the last messages."""
@@ -171,7 +171,7 @@ class Member:
         server, log = self._server, self._log
         if self._shutdown is None and server is not None and log is not None:
             self.failure = why
-            log.error("a member has ended", error=why)
+            log.error("a member has exited", error=why)
             self._shutdown = asyncio.get_running_loop().create_task(_kill_after(server, grace_s))
 
 

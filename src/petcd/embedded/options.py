@@ -64,11 +64,11 @@ def options(
 ) -> Options:
     """Validate the arguments of `petcd.Server`. Raises ServerError."""
     if members < 1:
-        raise ServerError(f"a server has 1 member or more, not {members}")
+        raise ServerError(f"members must be at least 1, got {members}")
     if not 0 <= port <= 65535:
-        raise ServerError(f"port {port} is invalid: 0 takes a free one, 65535 is the last")
+        raise ServerError(f"port {port} is invalid: use 1 to 65535, or 0 for a free port")
     if users and "root" not in users:
-        raise ServerError("users: there must be a root, who may do everything")
+        raise ServerError("users must include 'root', which authentication requires")
     arguments = _arguments({**_ALL, **(_CLUSTER if members > 1 else {}), **settings})
     try:
         config = load_config(arguments, {})

@@ -44,7 +44,7 @@ class ProgramClock:
     def advance(self, seconds: float) -> None:
         """Sleep for `seconds`, or call `refuse` if that exceeds `WAIT_S_MAX`."""
         if seconds > WAIT_S_MAX:
-            self._refuse(f"an etcd program cannot be told that {seconds} s have passed")
+            self._refuse(f"cannot advance the clock of an external etcd binary by {seconds} s")
         time.sleep(seconds)
 
 
@@ -102,7 +102,7 @@ class Process:
         if self._process is not None and self._process.poll() is not None:
             with open(self._log, encoding="utf-8", errors="replace") as log:
                 last = [line for line in log if line.strip()][-1:]
-            raise ServerError(f"{self.config.name} has ended: {''.join(last).strip()}")
+            raise ServerError(f"{self.config.name} has exited: {''.join(last).strip()}")
 
 
 class EtcdProgram:
@@ -185,7 +185,7 @@ class EtcdProgram:
                         if status.leader == status.member_id:
                             return name
                 time.sleep(POLL_INTERVAL_S)
-        raise ServerError("no member leads: most members must run")
+        raise ServerError("no leader: a majority of the members must be running")
 
     # -- faults -------------------------------------------------------------------------------
 
@@ -216,7 +216,7 @@ class EtcdProgram:
                     if client.maintenance.status(url, timeout=1.0).leader:
                         return
                 time.sleep(POLL_INTERVAL_S)
-        raise ServerError(f"{process.config.name} does not serve within {START_S:.0f} s")
+        raise ServerError(f"{process.config.name} did not become ready within {START_S:.0f} s")
 
     def pause(self, *members: str) -> None:
         """Send SIGSTOP to the named members, or to all members."""
@@ -230,21 +230,23 @@ class EtcdProgram:
 
     def partition(self, *members: str) -> None:
         """Call `refuse`: external processes cannot be partitioned."""
-        self._refuse("members of an etcd program cannot be cut off")
+        self._refuse("partition() is not supported with an external etcd binary")
 
     def heal(self) -> None:
         """Do nothing, because there are never any partitions."""
 
     def slow_disk(self, seconds: float, *members: str) -> None:
         """Call `refuse`: the disk of an external process cannot be slowed down."""
-        self._refuse("the disk of an etcd program cannot be slowed down")
+        self._refuse("slow_disk() is not supported with an external etcd binary")
 
     def _named(self, names: tuple[str, ...]) -> list[Process]:
         if self._is_closed:
-            raise ServerError("the server is closed: make a new one")
+            raise ServerError("the server is closed: create a new server")
         wrong = [name for name in names if name not in self._processes]
         if wrong:
-            raise ServerError(f"there is no member {wrong[0]!r}, but {', '.join(self._processes)}")
+            raise ServerError(
+                f"there is no member {wrong[0]!r}; the members are {', '.join(self._processes)}"
+            )
         return [self._processes[name] for name in names or self._processes]
 
     # -- contents -----------------------------------------------------------------------------

@@ -54,7 +54,9 @@ async def empty(engine: Engine) -> None:
             await compact(engine, engine.member.store.revision)
             return
         errors = await _propose(engine, requests)
-    raise ServerError(f"cannot clear the server: clients go on writing, or {errors}")
+    raise ServerError(
+        f"cannot clear the server: clients are still writing, or requests failed: {errors}"
+    )
 
 
 def leftovers(engine: Engine) -> list[Request]:
@@ -98,7 +100,7 @@ async def compact(engine: Engine, revision: int) -> None:
 
 def _raise_first(errors: list[str]) -> None:
     if errors:
-        raise ServerError(f"the server refused a change: {errors[0]}")
+        raise ServerError(f"the server rejected a change: {errors[0]}")
 
 
 async def _propose(engine: Engine, requests: Sequence[Request]) -> list[str]:

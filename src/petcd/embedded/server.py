@@ -115,7 +115,7 @@ class Server:
                 gevent has patched `threading`.
         """
         if self._thread is not None:
-            raise ServerError("a server starts once: make a new one")
+            raise ServerError("a server can start only once: create a new server")
         _reject_gevent()
         self._process_id = os.getpid()
         self._loop = new_event_loop()
@@ -168,10 +168,12 @@ class Server:
         if self._loop is None:
             work.close()
             self._members_on_loop.check_open()
-            raise ServerError("the server runs on a loop of yours: use what `async with` gives")
+            raise ServerError(
+                "the server runs on your event loop: use the object from `async with`"
+            )
         if self._process_id != os.getpid():  # The server's thread does not exist in a forked child.
             work.close()
-            raise ServerError("the server runs in the process that has forked this one")
+            raise ServerError("the server belongs to the parent process, not to this forked child")
         return asyncio.run_coroutine_threadsafe(work, self._loop).result()
 
     # -- addresses ---------------------------------------------------------------------------------
@@ -331,6 +333,6 @@ def _reject_gevent() -> None:
     monkey = sys.modules.get("gevent.monkey")
     if monkey is not None and monkey.is_module_patched("threading"):
         raise ServerError(
-            "gevent has replaced threads, so a server cannot run in this process: run the `etcd` "
-            "command beside it, with pytest by --petcd-server=etcd"
+            "petcd.Server cannot run in this process because gevent has patched threading: run "
+            "`etcd` as a separate process (with pytest, pass --petcd-server=etcd)"
         )

@@ -99,7 +99,7 @@ def test_no_job_is_taken_for_a_command_that_does_not_exist(command: Run, petcd_s
 def test_a_full_queue_says_how_many_jobs_it_took(command: Run) -> None:
     code, _, err = command("queue", "push", "--max-jobs=2", "mails", "a", "b", "c")
     assert code == 1
-    assert "2 jobs wait already" in err
+    assert "the queue is full" in err
     assert err.endswith("; 2 earlier job(s) were pushed\n")
 
 

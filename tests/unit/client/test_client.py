@@ -132,7 +132,7 @@ def breaking(server):
 def test_a_write_without_an_answer_may_have_happened(serve, write) -> None:
     server = breaking(serve())
     with petcd.Client(server.endpoint.text) as client:
-        with pytest.raises(errors.OutcomeUnknown, match="read before you repeat it") as caught:
+        with pytest.raises(errors.OutcomeUnknown, match="read before you retry") as caught:
             write(client)
         assert isinstance(caught.value.__cause__, errors.Unavailable)
         assert caught.value.endpoint == server.endpoint.text
@@ -142,7 +142,7 @@ def test_a_write_that_nobody_took_certainly_did_not_happen(dead_endpoint) -> Non
     client = petcd.Client(dead_endpoint.text, timeout=0.3)
     with client, pytest.raises(errors.DeadlineExceeded) as caught:
         client.put("a", "1")
-    expected = "put 'a' at 127.0.0.1:1: no answer in time: dial tcp 127.0.0.1:1: connect: "
+    expected = "put 'a' at 127.0.0.1:1: timed out: dial tcp 127.0.0.1:1: connect: "
     assert str(caught.value) == f"{expected}connection refused"
 
 
@@ -156,14 +156,14 @@ def test_a_server_that_is_silent_holds_a_call_up_until_its_deadline(serve) -> No
 def test_a_write_that_was_taken_and_never_answered_may_have_happened(serve) -> None:
     server = serve().unary(methods.PUT, lambda call, body: None).start()
     client = petcd.Client(server.endpoint.text, timeout=0.3)
-    with client, pytest.raises(errors.OutcomeUnknown, match="no answer in time"):
+    with client, pytest.raises(errors.OutcomeUnknown, match="timed out"):
         client.put("a", "1")
 
 
 def test_an_answer_that_is_none_is_an_error_of_the_member(serve) -> None:
     server = serve().unary(methods.RANGE, lambda call, body: call.reply(b"\xff")).start()
     client = petcd.Client(server.endpoint.text)
-    with client, pytest.raises(errors.Internal, match="malformed answer"):
+    with client, pytest.raises(errors.Internal, match="malformed response"):
         client.get("a")
 
 
@@ -181,11 +181,11 @@ def test_a_closed_client_says_so(serve) -> None:
 @pytest.mark.parametrize(
     ("endpoints", "why"),
     [
-        ("localhost", "write HOST:PORT"),
-        ("localhost:etcd", "'etcd' is no port"),
+        ("localhost", "use HOST:PORT"),
+        ("localhost:etcd", "'etcd' is not a valid port"),
         ("http://a:1,b", "endpoint 'b'"),
-        ([], "no endpoint is given"),
-        ("", "write HOST:PORT"),
+        ([], "no endpoint was given"),
+        ("", "use HOST:PORT"),
     ],
 )
 def test_endpoints_that_cannot_work_are_refused_at_once(endpoints, why: str) -> None:
@@ -200,7 +200,7 @@ def test_endpoints_are_given_as_is_convenient() -> None:
 
 
 def test_a_password_for_nobody_is_refused() -> None:
-    with pytest.raises(petcd.errors.InvalidArgument, match="password without a user"):
+    with pytest.raises(petcd.errors.InvalidArgument, match="without a user"):
         petcd.Client(password="secret")
 
 
@@ -211,7 +211,9 @@ def test_a_password_that_cannot_be_had_now_is_asked_for_again(serve, tmp_path) -
     server = serve().unary(methods.AUTHENTICATE, lambda call, body: call.reply(token))
     kept = a_store(server)
     with petcd.Client(server.endpoint.text, user="ann", password=file.read_text) as client:
-        with pytest.raises(errors.Unauthenticated, match="no password for 'ann'") as caught:
+        with pytest.raises(
+            errors.Unauthenticated, match="password function failed for user 'ann'"
+        ) as caught:
             client.put("a", "1")
         assert caught.value.unprocessed and not kept
         file.write_text("secret")
@@ -285,7 +287,7 @@ def test_a_call_without_an_end_also_waits_for_ever_to_log_in(monkeypatch) -> Non
 def test_what_the_client_finds_wrong_itself_reads_like_a_sentence(serve) -> None:
     with petcd.Client(serve().endpoint.text) as client, pytest.raises(errors.InvalidArgument) as no:
         client.get("")
-    assert str(no.value) == "a key cannot be empty; all keys are prefix=''"
+    assert str(no.value) == "a key cannot be empty; use prefix='' to select all keys"
 
 
 def test_the_name_of_a_codec_is_refused_before_it_spoils_values(serve) -> None:

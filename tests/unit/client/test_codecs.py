@@ -22,7 +22,7 @@ def test_text_and_bytes_are_taken_alike(codec) -> None:
 
 @pytest.mark.parametrize("value", [None, 3, ["a"]])
 def test_what_is_neither_text_nor_bytes_is_refused_by_its_type(value: object) -> None:
-    with pytest.raises(TypeError, match=f"not {type(value).__name__}"):
+    with pytest.raises(TypeError, match=f"got {type(value).__name__}"):
         to_bytes(value)
 
 

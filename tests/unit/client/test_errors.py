@@ -43,11 +43,11 @@ def test_a_program_reads_what_was_tried_and_where() -> None:
 @pytest.mark.parametrize(
     ("message", "shown"),
     [
-        (e.CONTEXT_DEADLINE, "get 'a': no answer in time"),
+        (e.CONTEXT_DEADLINE, "get 'a': timed out"),
         (
             "latest balancer error: last connection error: connection error: "
             'desc = "transport: Error while dialing dial tcp 127.0.0.1:1: connect: refused"',
-            "get 'a': no answer in time: dial tcp 127.0.0.1:1: connect: refused",
+            "get 'a': timed out: dial tcp 127.0.0.1:1: connect: refused",
         ),
     ],
 )
@@ -63,7 +63,7 @@ def test_the_endpoint_that_answered_is_not_replaced() -> None:
 def test_a_write_of_unknown_outcome_is_no_error_that_invites_to_repeat() -> None:
     error = e.OutcomeUnknown("gone").during("put 'a'")
     assert not isinstance(error, e.Unavailable | e.DeadlineExceeded)
-    assert "read before you repeat it" in str(error)
+    assert "read before you retry" in str(error)
 
 
 def test_a_compacted_revision_has_its_class() -> None:

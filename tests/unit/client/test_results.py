@@ -27,7 +27,9 @@ def test_one_value_that_cannot_be_read_spoils_no_page() -> None:
     bad = KeyValue((b"bad", 4, 8, 2, b"{", 0), JSON)
     page = Page([KeyValue(PAIR, JSON), bad], revision=9, count=2, more=False)
     assert [kv.key for kv in page] == ["a", "bad"]
-    with pytest.raises(BadValue, match=r"value of 'bad' does not suit petcd.JSON.*raw_value"):
+    with pytest.raises(
+        BadValue, match=r"value of 'bad' cannot be decoded by petcd.JSON.*raw_value"
+    ):
         assert page[1].value
     assert issubclass(BadValue, ClientError) and bad.raw_value == b"{"
 

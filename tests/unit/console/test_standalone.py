@@ -171,7 +171,7 @@ def test_read_only_it_refuses_changes_whatever_the_page_does(petcd_server: petcd
 
 def test_what_cannot_be_used_is_said_in_a_line(capsys) -> None:
     for words, why in (
-        (["--endpoints", "x:y"], "'y' is no port"),
+        (["--endpoints", "x:y"], "'y' is not a valid port"),
         (["--endpoints", "unix:/tmp/x"], "needs HOST:PORT"),
         (["--listen-addr", "nonsense"], "missing port"),
         (["more"], "unexpected argument 'more'"),

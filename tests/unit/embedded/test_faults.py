@@ -28,7 +28,7 @@ def test_a_killed_server_refuses_clients_and_comes_back_with_its_data(server, co
     server.kill()
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(("127.0.0.1", port))
-    with pytest.raises(ServerError, match="most members must run"):
+    with pytest.raises(ServerError, match="a majority must be running"):
         server.compact()
     server.restart()
     assert client.get(b"a") == b"1"
@@ -97,7 +97,7 @@ def test_members_start_one_after_another(trio, connect):
     trio.kill()
     first, second, third = trio.members
     trio.restart(first)  # too few to serve
-    with pytest.raises(ServerError, match="most members must run and reach each other"):
+    with pytest.raises(ServerError, match="a majority must be running and connected"):
         trio.leader()
     trio.restart(second)
     assert connect(endpoint_of(trio, second)).get(b"a") == b"1"
@@ -116,7 +116,7 @@ def test_clearing_undoes_all_faults(trio, connect):
 
 
 def test_a_member_that_is_not_there_is_named(trio):
-    with pytest.raises(ServerError, match="no member 'm4', but m1, m2, m3"):
+    with pytest.raises(ServerError, match="no member 'm4'; the members are m1, m2, m3"):
         trio.kill("m4")
 
 
@@ -146,7 +146,9 @@ def test_a_removed_member_ends(connect, caplog):
         with pytest.raises(ClientError):
             while True:
                 connect(endpoint_of(server, other.name)).get(b"a", timeout_s=1)
-        assert f"{other.name}: a member has ended error=was removed from the cluster" in caplog.text
+        assert (
+            f"{other.name}: a member has exited error=was removed from the cluster" in caplog.text
+        )
         with pytest.raises(ServerError, match="permanently removed"):
             server.clear()
 
@@ -156,7 +158,7 @@ def test_a_member_that_cannot_go_on_does_not_take_the_program_along(connect):
         connect(server).put(b"a")
         guest = server._members_on_loop._members["default"]._guest
         server._loop.call_soon_threadsafe(guest.die, OSError("the disk is gone"))
-        with pytest.raises(ServerError, match="default cannot go on: the disk is gone"):
+        with pytest.raises(ServerError, match="default failed: the disk is gone"):
             server.leader()
         server.restart()
         assert connect(server).get(b"a") == b"x"

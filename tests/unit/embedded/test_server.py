@@ -178,8 +178,8 @@ def test_settings_are_those_of_etcd(connect):
         ({"colour": "red"}, "flag provided but not defined: -colour"),
         ({"quota_backend_bytes": "much"}, 'invalid value "much" for flag -quota-backend-bytes'),
         ({"listen_client_urls": "http://127.0.0.1:1"}, "cannot be set .* use port="),
-        ({"members": 0}, "1 member or more, not 0"),
-        ({"users": {"ann": "pw"}}, "there must be a root"),
+        ({"members": 0}, "at least 1, got 0"),
+        ({"users": {"ann": "pw"}}, "must include 'root'"),
     ],
 )
 def test_settings_that_cannot_be_used_are_refused(options, why):
@@ -206,23 +206,23 @@ def test_it_does_not_hang_where_gevent_has_replaced_threads(monkeypatch):
 
 def test_a_server_that_does_not_run_says_so():
     server = petcd.Server()
-    with pytest.raises(ServerError, match="has not started: use it in a `with`"):
+    with pytest.raises(ServerError, match="has not started: use a `with` block"):
         server.endpoint  # noqa: B018
     with pytest.raises(ServerError, match="has not started"):
         server.clear()
     with server:
         pass
     for use in (server.clear, server.kill, server.leader, lambda: server.clock.advance(1)):
-        with pytest.raises(ServerError, match="is closed: make a new one"):
+        with pytest.raises(ServerError, match="is closed: create a new server"):
             use()
-    with pytest.raises(ServerError, match="starts once: make a new one"):
+    with pytest.raises(ServerError, match="can start only once: create a new server"):
         server.start()
     server.close()
 
 
 def test_it_starts_once():
     with petcd.Server() as server:
-        with pytest.raises(ServerError, match="starts once"):
+        with pytest.raises(ServerError, match="can start only once"):
             server.start()
         assert server.leader() == "default"
 
@@ -236,7 +236,7 @@ def test_a_forked_process_leaves_it_alone(server, connect):
             server.clear()
         except ServerError as error:
             server.close()
-            os._exit("has forked this one" in str(error))
+            os._exit("belongs to the parent process" in str(error))
         os._exit(0)
     assert os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]) == 1
     assert connect(server).get(b"a") == b"x"

@@ -44,6 +44,8 @@ class Credentials:
             return self.password()
         # For example, a password file is being replaced. Later requests try again.
         except Exception as error:
-            failed = Unauthenticated(f"no password for {self.user!r}: {error!r}")
+            failed = Unauthenticated(
+                f"the password function failed for user {self.user!r}: {error!r}"
+            )
             failed.unprocessed = True
             raise failed from error

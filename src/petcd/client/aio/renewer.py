@@ -126,7 +126,7 @@ class Renewer:
         wait_s = min(missed, due, lost) - io.now()
         if not await stream.ready(min(max(wait_s, 0.0), POLL_INTERVAL_S)):
             if io.now() >= missed:
-                raise e.Unavailable("the server does not answer")
+                raise e.Unavailable("the server does not respond")
             return []
         responses = []
         while (message := stream.take()) is not None:
@@ -140,7 +140,7 @@ class Renewer:
         try:
             response = LeaseKeepAliveResponse.decode(message)
         except DecodeError as error:
-            raise e.Internal(f"malformed answer: {error}") from None
+            raise e.Internal(f"malformed response: {error}") from None
         session = self.sessions.get(response.ID)
         if session is not None:
             session.received(response)

@@ -59,7 +59,7 @@ class Watcher:
         self._asked_at: float | None = None
         """When the pending progress request was sent, or None if none is pending."""
         self._supports_progress = False
-        """Whether a progress request on this stream has had a response. etcd's proxies send none."""
+        """Whether this stream has had a progress response. etcd's proxies never send one."""
 
     def create(self, request: WatchCreateRequest) -> Watch:
         """Queue the request for a new watch."""

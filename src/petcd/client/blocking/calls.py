@@ -49,7 +49,7 @@ class Calls:
                 raise
             raise annotated from error
         except DecodeError as error:
-            raise self.annotated(e.Internal(f"malformed answer: {error}"), call) from None
+            raise self.annotated(e.Internal(f"malformed response: {error}"), call) from None
 
     def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
         """Add the operation and endpoint to an error, for the application to see.
@@ -84,5 +84,5 @@ class Calls:
         known = [each for each in channel.endpoints if each.text == endpoint]
         only = known[0] if known else endpoint_of(endpoint, channel.endpoints[0].tls)
         if (only.tls or only.network == "srv") and not channel.io.has_tls:
-            raise e.invalid(f"endpoint {endpoint!r}: this client has no TLS; make one for it")
+            raise e.invalid(f"endpoint {endpoint!r}: this client has no TLS; create a new client")
         return Calls(channel.child([only]), self.timeout_s)

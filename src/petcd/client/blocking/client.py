@@ -136,7 +136,7 @@ class Client(Items[V], Recipes[V]):
         timeout: float = TIMEOUT_S,
     ) -> None:
         if password and not user:
-            raise InvalidArgument("there is a password without a user")
+            raise InvalidArgument("a password was given without a user; pass user= as well")
         members = endpoints_of(endpoints, tls)
         io = Io(
             tls=client_tls(members, tls), keepalive_s=KEEPALIVE_S, keepalive_timeout_s=KEEPALIVE_S
@@ -686,7 +686,7 @@ class Client(Items[V], Recipes[V]):
             ```
         """
         if compacted not in ("raise", "relist"):
-            raise TypeError(f"compacted={compacted!r}: it is 'raise' or 'relist'")
+            raise TypeError(f"compacted={compacted!r}: must be 'raise' or 'relist'")
         request = watch_message(
             self._view,
             key,

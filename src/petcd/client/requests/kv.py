@@ -62,7 +62,7 @@ def range_message(view: View[Any], wanted: Get) -> RangeRequest:
     key, end = view.keys(wanted.key, prefix=wanted.prefix, start=wanted.start, end=wanted.end)
     target = _TARGETS.get(wanted.sort)
     if target is None:
-        raise TypeError(f"sort={wanted.sort!r}: it is one of {', '.join(_TARGETS)}")
+        raise TypeError(f"sort={wanted.sort!r}: must be one of {', '.join(_TARGETS)}")
     order = SortOrder.ASCEND if target else SortOrder.NONE  # Results are in key order by default.
     return RangeRequest(
         key=key,
@@ -110,9 +110,9 @@ def put_message(view: View[Any], wanted: Put) -> PutRequest:
     """Build the PutRequest for a `Put`. Raises TypeError or InvalidArgument."""
     keeps_value = wanted.value is ...
     if keeps_value and wanted.lease is None and not wanted.keep_lease:
-        raise TypeError("a put needs a value, or a lease for the value that the key has")
+        raise TypeError("a put needs a value, or lease=... to change only the lease")
     if wanted.keep_lease and wanted.lease is not None:
-        raise TypeError("a put has either lease=... or keep_lease=True")
+        raise TypeError("a put takes either lease=... or keep_lease=True, not both")
     return PutRequest(
         key=view.key(wanted.key),
         value=b"" if keeps_value else view.codec.encode(wanted.value),

@@ -26,9 +26,9 @@ def grant(ttl: int, lease_id: int = 0) -> Call[tuple[int, int]]:
     """Grant a lease. The result is its ID and granted TTL; with `lease_id` 0 the server picks the
     ID."""
     if ttl < 1:
-        raise invalid(f"ttl={ttl}: a lease lasts a second at least")
+        raise invalid(f"ttl={ttl}: must be at least 1 second")
     request = LeaseGrantRequest(TTL=ttl, ID=lease_id).encode()
-    return Call(methods.LEASE_GRANT, request, _granted, what=f"lease of {ttl} s")
+    return Call(methods.LEASE_GRANT, request, _granted, what=f"grant lease of {ttl} s")
 
 
 def _granted(response: bytes) -> tuple[int, int]:

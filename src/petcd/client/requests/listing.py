@@ -56,9 +56,9 @@ class Listing(Generic[V]):
         self._prefix = to_bytes(prefix)
         self._separator = to_bytes(separator)
         if not self._separator or self._separator.endswith(b"\xff"):
-            raise invalid(f"separator={separator!r}: it cannot be empty, nor end in \\xff")
+            raise invalid(f"separator={separator!r}: must not be empty or end in \\xff")
         if limit < 0:
-            raise invalid(f"limit={limit}: it cannot be negative")
+            raise invalid(f"limit={limit}: must not be negative")
         self._limit = limit
         end = prefix_end(self._prefix)
         self._end = None if end == FROM_KEY else end

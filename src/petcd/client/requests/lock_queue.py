@@ -43,7 +43,7 @@ def _joined(response: bytes) -> int:
 
 
 def _queue(key: bytes) -> str:
-    return f"queue up as {to_text(key)!r:.80}"
+    return f"wait in the lock queue as {to_text(key)!r:.80}"
 
 
 def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:

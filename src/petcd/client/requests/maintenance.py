@@ -69,7 +69,7 @@ def defragment() -> Call[None]:
 def hash_keys(revision: int = 0) -> Call[KeysHash]:
     """Hash a member's key history up to `revision` (0 for the latest)."""
     request = wire.HashKVRequest(revision=revision).encode()
-    return Call(methods.HASH_KV, request, partial(_hash, revision), True, "hash of the keys", True)
+    return Call(methods.HASH_KV, request, partial(_hash, revision), True, "hash keys", True)
 
 
 def _hash(revision: int, response: bytes) -> KeysHash:
@@ -85,4 +85,4 @@ def _hash(revision: int, response: bytes) -> KeysHash:
 def move_leader(member_id: int) -> Call[None]:
     """Transfer leadership to `member_id`. The request must be sent to the current leader."""
     request = wire.MoveLeaderRequest(targetID=member_id).encode()
-    return Call(methods.MOVE_LEADER, request, done, what=f"move the leader to {member_id:x}")
+    return Call(methods.MOVE_LEADER, request, done, what=f"transfer leadership to {member_id:x}")

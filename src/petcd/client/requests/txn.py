@@ -64,7 +64,7 @@ def create(view: View[Any], wanted: Put) -> Call[bool]:
 def replace(view: View[Any], wanted: Put, revision: int) -> Call[bool]:
     """Write a key only if its modification revision equals `revision` (compare-and-swap)."""
     if revision < 1:
-        raise TypeError(f"revision={revision}: it is that of the KeyValue to be replaced")
+        raise TypeError(f"revision={revision}: must be the revision of the KeyValue to replace")
     txn = Txn([Key(wanted.key).revision == revision], [wanted])
     return _attempt(view, txn, f"replace {wanted.key!r:.80}")
 
@@ -102,8 +102,8 @@ def _message(view: View[Any], txn: Txn) -> TxnRequest:
 
 def _compare(view: View[Any], condition: Comparison) -> Compare:
     if not isinstance(condition, Comparison):
-        hint = "a condition reads like Key('a').value == 'b'"
-        raise TypeError(f"{hint}, this is a {type(condition).__name__}: {condition!r:.60}")
+        hint = "a condition must look like Key('a').value == 'b'"
+        raise TypeError(f"{hint}; got {type(condition).__name__}: {condition!r:.60}")
     key = condition.key
     first, end = view.keys(key.key, prefix=key.prefix, start=key.start, end=key.end)
     target, field, convert = _ASPECTS[condition.aspect]
@@ -121,8 +121,8 @@ def _operation(view: View[Any], wanted: Operation) -> RequestOp:
         return RequestOp(request_delete_range=delete_message(view, wanted))
     if isinstance(wanted, Txn):
         return RequestOp(request_txn=_message(view, wanted))
-    hint = "an operation is a Get, Put, Delete or Txn"
-    raise TypeError(f"{hint}, this is a {type(wanted).__name__}: {wanted!r:.60}")
+    hint = "an operation must be a Get, Put, Delete or Txn"
+    raise TypeError(f"{hint}; got {type(wanted).__name__}: {wanted!r:.60}")
 
 
 # -- responses -------------------------------------------------------------------------------------

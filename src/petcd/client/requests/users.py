@@ -25,23 +25,23 @@ def _write(path: bytes, request: Message, what: str) -> Call[None]:
 
 def enable() -> Call[None]:
     """Enable authentication."""
-    return _write(methods.AUTH_ENABLE, wire.AuthEnableRequest(), "turn users on")
+    return _write(methods.AUTH_ENABLE, wire.AuthEnableRequest(), "enable authentication")
 
 
 def disable() -> Call[None]:
     """Disable authentication."""
-    return _write(methods.AUTH_DISABLE, wire.AuthDisableRequest(), "turn users off")
+    return _write(methods.AUTH_DISABLE, wire.AuthDisableRequest(), "disable authentication")
 
 
 def enabled() -> Call[bool]:
     """Check whether authentication is enabled."""
     request = wire.AuthStatusRequest().encode()
-    return Call(methods.AUTH_STATUS, request, _enabled, True, "whether users are on", True)
+    return Call(methods.AUTH_STATUS, request, _enabled, True, "authentication status", True)
 
 
 def anonymous_login() -> Call[None]:
     """Log in without a user name. This always fails, and the error shows if auth is enabled."""
-    return Call(methods.AUTHENTICATE, b"", done, True, "whether users are on")
+    return Call(methods.AUTHENTICATE, b"", done, True, "authentication status")
 
 
 def _enabled(response: bytes) -> bool:
@@ -68,7 +68,7 @@ def delete_user(name: str) -> Call[None]:
 def set_password(name: str, password: str) -> Call[None]:
     """Change a user's password."""
     request = wire.AuthUserChangePasswordRequest(name=name, password=password)
-    return _write(methods.USER_CHANGE_PASSWORD, request, f"password of {name!r}")
+    return _write(methods.USER_CHANGE_PASSWORD, request, f"change password of {name!r}")
 
 
 def users() -> Call[list[str]]:
@@ -100,7 +100,7 @@ def grant_role(name: str, role: str) -> Call[None]:
 def revoke_role(name: str, role: str) -> Call[None]:
     """Revoke a role from a user."""
     request = wire.AuthUserRevokeRoleRequest(name=name, role=role)
-    return _write(methods.USER_REVOKE_ROLE, request, f"revoke {role!r} of {name!r}")
+    return _write(methods.USER_REVOKE_ROLE, request, f"revoke {role!r} from {name!r}")
 
 
 # -- roles -----------------------------------------------------------------------------------------
@@ -162,7 +162,7 @@ def grant_permission(
 ) -> Call[None]:
     """Grant a permission to a role, or change its access type for the same keys."""
     if access not in _ACCESS:
-        raise invalid(f"access={access!r}: it is one of {', '.join(_ACCESS)}")
+        raise invalid(f"access={access!r}: must be one of {', '.join(_ACCESS)}")
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)
     permission = wire.Permission(permType=_ACCESS.index(access), key=first, range_end=last)
     request = wire.AuthRoleGrantPermissionRequest(name=role, perm=permission)
@@ -180,4 +180,4 @@ def revoke_permission(
     """Revoke a permission. The keys must be selected exactly as they were granted."""
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)
     request = wire.AuthRoleRevokePermissionRequest(role=role, key=first, range_end=last)
-    return _write(methods.ROLE_REVOKE_PERMISSION, request, f"revoke of role {role!r}")
+    return _write(methods.ROLE_REVOKE_PERMISSION, request, f"revoke from role {role!r}")

@@ -43,7 +43,7 @@ class View(Generic[V]):
         """Return a key with the namespace prepended. Raises InvalidArgument or TypeError."""
         raw = key.encode("utf-8", "surrogateescape") if type(key) is str else to_bytes(key)
         if not raw:
-            raise invalid("a key cannot be empty; all keys are prefix=''")
+            raise invalid("a key cannot be empty; use prefix='' to select all keys")
         return self.namespace + raw
 
     def keys(
@@ -57,7 +57,7 @@ class View(Generic[V]):
         """Return the key and range end for a key selection. Raises InvalidArgument or TypeError."""
         forms = (key is not None, prefix is not None, start is not None or end is not None)
         if sum(forms) != 1:
-            raise TypeError("name the keys in one way: a key, prefix=..., or start=... and end=...")
+            raise TypeError("pass exactly one of: a key, prefix=..., or start=... and end=...")
         if key is not None:
             return self.key(key), b""
         if prefix is not None:
@@ -68,7 +68,7 @@ class View(Generic[V]):
 
     def _end(self, end: bytes) -> bytes:
         if end in (b"", FROM_KEY):  # The server gives these two range ends a special meaning.
-            raise invalid(f"no key lies before end={end!r}; without an end it is the last")
+            raise invalid(f"end={end!r} selects no keys; omit it for a range without an end")
         return self.namespace + end
 
     def kv(self, pair: Pair) -> KeyValue[V]:

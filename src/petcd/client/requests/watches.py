@@ -31,7 +31,7 @@ def watch_message(
     first, last = view.keys(key, prefix=prefix, start=start, end=end)
     unwanted = {None: [], "put": [FilterType.NODELETE], "delete": [FilterType.NOPUT]}.get(only)
     if unwanted is None:
-        raise TypeError(f"only={only!r}: it is 'put' or 'delete'")
+        raise TypeError(f"only={only!r}: must be 'put' or 'delete'")
     return WatchCreateRequest(
         key=first,
         range_end=last,

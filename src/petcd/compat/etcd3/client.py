@@ -132,9 +132,9 @@ class Etcd3Client:
         endpoints: str | Sequence[str] | None = None,
     ) -> None:
         if (user is None) != (password is None):
-            raise ValueError("user and password are given together or not at all")
+            raise ValueError("user and password must be given together")
         if (cert_key is None) != (cert_cert is None) or (cert_cert and not ca_cert):
-            raise ValueError("cert_key and cert_cert are given together, and with ca_cert")
+            raise ValueError("cert_key and cert_cert must be given together, and require ca_cert")
         tls = None
         if ca_cert is not None:
             tls = Tls(ca=ca_cert, cert=cert_cert or "", key=cert_key or "")

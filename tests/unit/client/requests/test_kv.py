@@ -143,7 +143,7 @@ def test_a_deletion_tells_what_went() -> None:
 
 
 def test_nothing_is_deleted_by_leaving_the_keys_out() -> None:
-    with pytest.raises(TypeError, match="name the keys"):
+    with pytest.raises(TypeError, match="pass exactly one of"):
         kv.delete(VIEW, Delete())
     with pytest.raises(InvalidArgument):
         kv.delete(VIEW, Delete(""))

@@ -57,7 +57,7 @@ def test_a_condition_may_be_on_all_keys_of_a_prefix() -> None:
 
 
 def test_conditions_are_not_joined_with_and() -> None:
-    with pytest.raises(TypeError, match="one list"):
+    with pytest.raises(TypeError, match="pass a list"):
         assert Key("a").version == 0 and Key("b").version == 0
 
 

@@ -35,7 +35,7 @@ def test_each_way_to_name_keys_stays_inside(named, plain, inside) -> None:
     ids=str,
 )
 def test_keys_are_named_in_one_way(named) -> None:
-    with pytest.raises(TypeError, match="in one way"):
+    with pytest.raises(TypeError, match="exactly one of"):
         PLAIN.keys(**named)
 
 

@@ -122,7 +122,7 @@ class Cache(Mapping[str, V], Generic[V]):
             if condition():
                 return True
             if self._watch is None:
-                raise e.ClientClosed("this cache is followed inside of its `with` only")
+                raise e.ClientClosed("the cache is updated only inside its `with` block")
             if not await self._context.wait(changed, until):
                 return False
 

@@ -166,7 +166,7 @@ def check_limits(**limits: int) -> None:
     """Raise InvalidArgument for any limit below 1. In recipes, 0 does not mean "unlimited"."""
     for name, limit in limits.items():
         if limit < 1:
-            raise e.invalid(f"{name}={limit}: it must be at least 1")
+            raise e.invalid(f"{name}={limit}: must be at least 1")
 
 
 async def _cancel_at(watch: Watch[Any], until: float, done: Signal) -> None:

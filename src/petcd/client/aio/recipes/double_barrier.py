@@ -58,7 +58,7 @@ class DoubleBarrier:
             RuntimeError: This participant has already entered.
         """
         if self._ready_at:
-            raise RuntimeError(f"{self!r} was entered already")
+            raise RuntimeError(f"{self!r} has already been entered")
         until = self._context.until(timeout)
         while True:
             lease = await self._context.lease(self._ttl, self._lost, self._request_deadline(until))
@@ -91,7 +91,7 @@ class DoubleBarrier:
             waiters = [pair for pair in page if pair.key.startswith(f"{self._name}/waiters/")]
             before = sum(pair.create_revision < since for pair in waiters)
             if before >= self._count:
-                raise e.ResourceExhausted(f"{self._count} others are inside of {self!r}")
+                raise e.ResourceExhausted(f"{self!r} is full: {self._count} others have entered")
             if ready in known and known[ready].revision > since:
                 return known[ready].revision
             if before == self._count - 1:

@@ -55,7 +55,7 @@ class Election(Holder, Generic[V]):
             RuntimeError: This candidate is already the leader.
         """
         if not self.lost:
-            raise RuntimeError(f"{self!r}: this candidate leads already; `proclaim` a new value")
+            raise RuntimeError(f"{self!r}: already the leader; use proclaim() to change the value")
         await self.resign()  # Clean up after lost leadership.
         waiter = Waiter(
             self._context, self._queue, self._context.view.codec.encode(value), self._notify

@@ -111,7 +111,7 @@ class Lock(Holder):
 
     async def __aenter__(self) -> Self:
         if not await self.acquire(self._timeout):
-            raise TimeoutError(f"{self!r}: others have had it for {self._timeout} s")
+            raise TimeoutError(f"{self!r}: not acquired within {self._timeout} s")
         return self
 
     async def __aexit__(

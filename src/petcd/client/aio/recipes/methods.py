@@ -170,7 +170,7 @@ class Recipes(Generic[V]):
             ```
         """
         if seats < 1:
-            raise invalid(f"seats={seats}: at least one program has a semaphore")
+            raise invalid(f"seats={seats}: must be at least 1")
         return self._lock(_lock_queue(name, seats=seats), ttl, on_lost=on_lost, timeout=timeout)
 
     def _lock(

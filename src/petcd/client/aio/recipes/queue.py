@@ -156,12 +156,12 @@ class Queue(Generic[V]):
             OutcomeUnknown: The write could not be confirmed in time. It may have been applied.
         """
         if not 0 <= priority <= PRIORITY_MAX:
-            raise e.invalid(f"priority={priority}: it is 0 to {PRIORITY_MAX}, 0 comes first")
+            raise e.invalid(f"priority={priority}: must be from 0 (first) to {PRIORITY_MAX} (last)")
         until = self._context.deadline(timeout)
         data = self._context.view.codec.encode(value)
         jobs = await self._page(Get(prefix=self._jobs, count_only=True), until)
         if jobs.count >= self._jobs_max:
-            full = f"{self._jobs_max} jobs wait already"
+            full = f"the queue is full (max_jobs={self._jobs_max})"
             raise e.ResourceExhausted(full).during(f"push to {self._name!r}")
         key_prefix = f"{self._jobs}{priority:03}/{jobs.revision:016x}"
         age = await self.writer.expiry_lease(self._age_s, until)

@@ -39,7 +39,7 @@ class Balancer:
         decode: Callable[[list[KeyValue[Any]]], list[Service]],
     ) -> None:
         if policy not in ("round robin", "least used", "weighted"):
-            raise TypeError(f"policy={policy!r}: it is 'round robin', 'least used' or 'weighted'")
+            raise TypeError(f"policy={policy!r}: must be 'round robin', 'least used' or 'weighted'")
         self._decode = decode
         self._name = name
         self._policy = policy

@@ -89,4 +89,4 @@ def _number(pair: KeyValue[bytes] | None) -> int:
         return 0 if pair is None else int(pair.raw_value)
     except ValueError:
         assert pair is not None
-        raise e.BadValue(f"{pair.key!r} holds no whole number: {pair.raw_value!r:.60}") from None
+        raise e.BadValue(f"{pair.key!r} does not hold an integer: {pair.raw_value!r:.60}") from None

@@ -111,7 +111,7 @@ class Lock(Holder):
 
     def __enter__(self) -> Self:
         if not self.acquire(self._timeout):
-            raise TimeoutError(f"{self!r}: others have had it for {self._timeout} s")
+            raise TimeoutError(f"{self!r}: not acquired within {self._timeout} s")
         return self
 
     def __exit__(

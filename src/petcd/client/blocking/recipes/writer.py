@@ -65,7 +65,7 @@ class Writer:
         OutcomeUnknown if the deadline passes or the session ends before the outcome is known.
         """
         if not self._busy.acquire(self._context.finite(until)):
-            raise e.DeadlineExceeded("others are writing", local=True)
+            raise e.DeadlineExceeded("waiting for an earlier write on this object", local=True)
         try:
             self._number += 1
             return self._write_with_retries(wanted, until)
