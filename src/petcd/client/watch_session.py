@@ -1,24 +1,25 @@
-"""What a watch stream has to know: its watches, where each resumes, what an answer means.
+"""The state machine of a watch stream: its watches, their resume points and response handling.
 
-Sans-IO.  A `WatchSession` outlives its streams:
+The session does no I/O and outlives the streams it runs on:
 
 ```
 watch = session.create(WatchCreateRequest(...))
-session.opened()                      a new stream is there: every watch is asked for again
+session.opened()                      a new stream is open: request every watch again
 for message in session.take(): send
 session.received(message)             -> updates
-session.failed(error)                 -> updates; no stream will come any more
+session.failed(error)                 -> updates; there will be no further stream
 ```
 
-Invariants
-* A watch that is asked for again starts behind the last event it delivered, so none is lost and
-  none comes twice.  A watch from "now" is bound to the revision at which it was created.
-* One creation is under way at a time, since the answer does not say which request it is for.
-* A watch ends exactly once: `watch.ended` is set and its last update says why.
-* A progress answer for all watches says nothing about where one stands: etcd before 3.5.8 sends it
-  ahead of events that wait for slow watches.
+Invariants:
+* A resumed watch starts after the last event it delivered, so no event is lost or duplicated. A
+  watch that starts at the current revision is pinned to the revision at which it was created.
+* At most one create request is in flight, because the response does not identify its request.
+* A watch ends exactly once: `watch.ended` is set, and its last update gives the reason.
+* A broadcast progress response does not advance any watch's resume point, because etcd before 3.5.8
+  can send it ahead of events that are still pending for slow watches.
 
-Does not: retry, keep time, decode values.  Source: the behaviour of etcd's client/v3 watcher.
+Retries, timers and value decoding are left to the caller. Source: the behavior of etcd's client/v3
+watcher.
 """
 
 from __future__ import annotations
@@ -38,12 +39,13 @@ from petcd.wire.watch import (
 )
 
 BROADCAST = -1
-"""Watch id of progress notifications meant for all watches of a stream."""
+"""The watch ID of progress responses that apply to all watches on a stream."""
 FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision"
 
 
 class Watch:
-    """One watch.  `next_revision` is the first that was not delivered, 0 while unknown."""
+    """The state of one watch. `next_revision` is the first undelivered revision, or 0 if unknown.
+    """
 
     __slots__ = ("ended", "id", "next_revision", "refusals", "request")
 
@@ -53,14 +55,14 @@ class Watch:
         self.id: int | None = None
         self.ended = False
         self.refusals = 0
-        """How often a server would not create it since it last did."""
+        """The number of rejected create requests since the last successful one."""
 
 
 class WatchUpdate:
-    """What came for a watch.
+    """Events, progress or a cancellation for one watch.
 
-    `events` is None in an end that the server did not announce with a message of its own.
-    `canceled`: the watch ended, `reason` says why in the server's words ("": it just ended).
+    `canceled` means that the watch has ended, and `reason` is the server's explanation, which may
+    be empty. `events` is None if the watch was rejected or its stream failed.
     """
 
     __slots__ = ("canceled", "compact_revision", "events", "header", "reason", "watch")
@@ -88,14 +90,14 @@ class WatchUpdate:
 
     @property
     def is_progress(self) -> bool:
-        """Nothing happened up to `header.revision`."""
+        """Whether this is a progress notification: no events up to `header.revision`."""
         return not (self.events or self.canceled or self.compact_revision) and bool(
             self.header.revision
         )
 
 
 class WatchSession:
-    """The watches of one client; see the module."""
+    """Tracks the watches of one stream across reconnections."""
 
     def __init__(self) -> None:
         self.by_id: dict[int, Watch] = {}
@@ -106,13 +108,14 @@ class WatchSession:
 
     @property
     def idle(self) -> bool:
-        """No watch is left and nothing is to be said."""
+        """Whether there are no watches and no requests to send."""
         return not (self.by_id or self.wanted or self._asking or self._out)
 
-    # -- what the user wants -----------------------------------------------------------------------
+    # -- requests from the caller ------------------------------------------------------------------
 
     def create(self, request: WatchCreateRequest) -> Watch:
-        """Ask for a watch; its `watch_id` must be 0, for ids are the session's own business."""
+        """Queue a new watch. The request's `watch_id` must be 0, because the session manages IDs.
+        """
         assert not request.watch_id
         watch = Watch(request)
         self.wanted.append(watch)
@@ -120,11 +123,11 @@ class WatchSession:
         return watch
 
     def request_progress(self) -> None:
-        """Ask the server how far all watches are."""
+        """Queue a progress request for all watches."""
         self._out.append(WatchRequest(progress_request=WatchProgressRequest()))
 
     def cancel(self, watch: Watch) -> None:
-        """End a watch; nothing comes for it any more."""
+        """Cancel a watch. It receives no further updates."""
         watch.ended = True
         if watch in self.wanted:
             self.wanted.remove(watch)
@@ -132,21 +135,21 @@ class WatchSession:
             self._drop(watch.id)
 
     def pause(self, watch: Watch) -> None:
-        """Have nothing more sent for a watch until `resume`, which goes on where it stands."""
+        """Cancel a watch on the server, but keep its resume point for `resume`."""
         if watch.id is not None:
             self._drop(watch.id)
             watch.id = None
 
     def resume(self, watch: Watch) -> None:
-        """Ask again for a watch that was paused or refused."""
+        """Request a paused or rejected watch again."""
         watch.ended = False
         self.wanted.append(watch)
         self._ask_next()
 
-    # -- what goes to and comes from the stream ----------------------------------------------------
+    # -- stream input and output -------------------------------------------------------------------
 
     def opened(self) -> None:
-        """There is a new stream, on which nothing has been asked for yet."""
+        """Reset for a new stream, and queue every active watch to be created again."""
         again = list(self.by_id.values())
         if self._asking is not None:
             again.append(self._asking)
@@ -160,12 +163,12 @@ class WatchSession:
         self._ask_next()
 
     def take(self) -> list[bytes]:
-        """Messages to be sent now."""
+        """Return the encoded requests to send, and clear the queue."""
         out, self._out = self._out, []
         return [request.encode() for request in out]
 
     def received(self, message: bytes) -> list[WatchUpdate]:
-        """A message of the stream.  Raises wire's DecodeError."""
+        """Process one response and return the resulting updates. Raises DecodeError."""
         answer = WatchResponse.decode(message)
         if answer.created:
             return self._created(answer)
@@ -173,7 +176,7 @@ class WatchSession:
             return [WatchUpdate(watch, answer.header, []) for watch in self.by_id.values()]
         watch = self.by_id.get(answer.watch_id)
         if watch is None:
-            return []  # ended on our side while this was under way
+            return []  # The client cancelled the watch while this response was in flight.
         if answer.canceled:
             return [self._canceled(watch, answer)]
         pieces = self._fragments.pop(answer.watch_id, None)
@@ -185,7 +188,7 @@ class WatchSession:
         return [self._delivered(watch, answer)]
 
     def failed(self, reason: str) -> list[WatchUpdate]:
-        """The stream is gone for good: every watch ends."""
+        """End every watch, because the stream has failed permanently."""
         asking = [] if self._asking is None else [self._asking]
         watches = [*self.by_id.values(), *asking, *self.wanted]
         self.by_id.clear()
@@ -193,7 +196,7 @@ class WatchSession:
         self._asking = None
         return [_end(watch, reason) for watch in watches if not watch.ended]
 
-    # -- answers -----------------------------------------------------------------------------------
+    # -- responses ---------------------------------------------------------------------------------
 
     def _created(self, answer: WatchResponse) -> list[WatchUpdate]:
         watch, self._asking = self._asking, None
