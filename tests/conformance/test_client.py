@@ -1,6 +1,6 @@
-"""One program sees the same on petcd and on etcd, whether it waits or awaits.
+"""The asyncio and blocking clients get the same results from petcd as from etcd.
 
-The blocking script is made from the async one, by the same rules as the blocking client.
+The blocking script is generated from the asyncio script, like the blocking client itself.
 """
 
 import asyncio

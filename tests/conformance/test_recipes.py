@@ -1,4 +1,4 @@
-"""Recipes for programs that await on petcd, that wait on etcd, and beside the real `etcdctl`."""
+"""The asyncio and blocking recipes against petcd and etcd, and together with the real `etcdctl`."""
 
 import asyncio
 import contextlib
@@ -94,7 +94,7 @@ def test_a_lock_and_the_real_etcdctl_exclude_each_other(endpoint: str, tmp_path:
         with lock, client.watch(prefix="door/") as events:
             first = lock.token
             etcdctl = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
-            next(events)  # it queues
+            next(events)  # Wait until it has joined the queue.
         with etcdctl:
             second = int(etcdctl.stdout.readline())
             assert not lock.acquire(timeout=0)

@@ -1,7 +1,7 @@
-"""What a program does with `petcd.AsyncClient`, and what it sees; of `petcd.Client`, too, for the
-blocking script is made from this one as the blocking client is.
+"""Calls every public method of `petcd.AsyncClient` and records the results.
 
-It uses every public method, and writes down nothing that differs between two fresh servers.
+The version for `petcd.Client` is generated from this script, like the blocking client itself. The
+script records nothing that differs between two fresh servers.
 """
 
 import re
@@ -16,7 +16,7 @@ PEER = "http://127.0.0.1:1"
 
 
 async def script(endpoint: str, folder: Path) -> list[str]:
-    """What happened, line by line."""
+    """Run all steps and return the recorded lines."""
     seen: list[str] = []
 
     def note(what: object) -> None:
@@ -40,7 +40,7 @@ async def script(endpoint: str, folder: Path) -> list[str]:
 
 
 async def failure(call) -> str:
-    """The error of a call that is to fail, without IDs of members."""
+    """Return the error of a request that is expected to fail, with member IDs removed."""
     try:
         return f"no error, but {await call()}"
     except petcd.errors.ClientError as error:
@@ -177,8 +177,11 @@ async def codecs(client: petcd.AsyncClient, note: Note) -> None:
 
 
 async def members(client: petcd.AsyncClient, note: Note) -> None:
-    """etcd loses a change of members that comes at once behind another; a put between them helps.
-    It may promote a learner that it has only just heard of."""
+    """Exercise the membership API, working around two quirks of etcd.
+
+    etcd loses a membership change that immediately follows another, so the script puts a key
+    between them. etcd may also allow the promotion of a learner that was only just added.
+    """
     [first] = await client.members.list()
     note((first.name, first.is_learner, len(first.peer_urls), len(first.client_urls)))
     added = await client.members.add(PEER, learner=True)

@@ -1,4 +1,4 @@
-"""A client whose recipes lose answers, and whose requests arrive late, after they were given up."""
+"""A client whose recipes lose responses, and whose abandoned requests arrive late."""
 
 from contextlib import suppress
 from random import Random
@@ -10,11 +10,11 @@ from petcd.client.aio.recipes.context import RecipeContext
 from petcd.client.requests.call import Call
 
 LOST = 0.4
-"""The part of all writes whose outcome nobody hears of: half of them happen, the others later."""
+"""The fraction of writes with an unknown outcome. Half are applied immediately, half later."""
 
 
 class LossyCalls(Calls):
-    """Sends what is late before the next writes."""
+    """Loses responses at random, and sends delayed requests ahead of later writes."""
 
     __slots__ = ("_chance", "_late", "lost")
 
@@ -41,7 +41,7 @@ class LossyCalls(Calls):
 
 
 class LossyClient(petcd.AsyncClient):
-    """`lossy` sends for its recipes; its own calls are heard."""
+    """A client whose recipes send through `lossy`. Direct requests are unaffected."""
 
     def __init__(self, endpoint: str, seed: int) -> None:
         super().__init__(endpoint)

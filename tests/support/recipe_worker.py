@@ -1,7 +1,9 @@
-"""A program of `tests/robustness/test_recipes.py`, to be killed or paused at any moment.
+"""A worker that `tests/robustness/test_recipes.py` kills or pauses at random.
 
-python recipe_worker.py ENDPOINT KIND LOG ...: what it has seen is appended to the file LOG, which
-several share, so that its lines tell what came first.
+Usage: python recipe_worker.py ENDPOINT KIND LOG ...
+
+The worker appends its observations to the file LOG. Several workers share the file, so the order of
+its lines is the order of events.
 """
 
 import asyncio
@@ -23,7 +25,7 @@ class Log:
 
 
 def jobs(client: petcd.Client, log: Log) -> None:
-    """Does jobs for ever: puts a result for each, then ends it."""
+    """Process jobs forever: write a result for each job, then acknowledge it."""
     with client.queue("jobs", ttl=TTL_S, attempts=100) as queue:
         for job in queue:
             log("begun", job.value)
@@ -33,7 +35,7 @@ def jobs(client: petcd.Client, log: Log) -> None:
 
 
 def lock(client: petcd.Client, log: Log) -> None:
-    """Writes its token while it has the lock, as long as that is not refused."""
+    """While holding the lock, write the fencing token until a guarded write is rejected."""
     while True:
         with client.lock("door", ttl=TTL_S) as mine:
             token, guard = mine.token, mine.guard
@@ -46,7 +48,7 @@ def lock(client: petcd.Client, log: Log) -> None:
 
 
 async def services(endpoint: str, log: Log, first: int, count: int) -> None:
-    """Registers services until it ends."""
+    """Keep services registered until the process exits."""
     async with petcd.AsyncClient(endpoint, timeout=30) as client:
         registry = client.registry()
         mine = [

@@ -1,5 +1,6 @@
-"""What programs do with the recipes of `petcd.AsyncClient`, and of `petcd.Client`: the blocking
-script is made from this one. Each function is a test of its own on a fresh store.
+"""Recipe scenarios for `petcd.AsyncClient`. The version for `petcd.Client` is generated from them.
+
+Each function is a separate test that runs on an empty store.
 """
 
 import petcd
@@ -31,7 +32,7 @@ async def a_lock_is_handed_over_when_it_is_free(
         waiting = ann._recipe_context().io.spawn(wait_for_it)
         async with ann.watch(prefix="door/", revision=lock.token) as events:
             await anext(events)
-            await anext(events)  # bob queues
+            await anext(events)  # Wait until bob has joined the lock queue.
         order.append("ann")
     await waiting.join()
     assert order == ["ann", "bob"]
@@ -45,7 +46,7 @@ async def what_an_old_holder_writes_is_refused(
     await old.acquire()
     guard = old.guard
     assert (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
-    await bob.leases.revoke(old._ownership.lease.id)  # as if ann had been paused
+    await bob.leases.revoke(old._ownership.lease.id)  # Simulate a long pause of ann.
     async with new:
         assert (await bob.transaction([new.guard], [petcd.Put("who", "bob")])).succeeded
         assert not (await ann.transaction([guard], [petcd.Put("who", "ann")])).succeeded
@@ -95,7 +96,7 @@ async def a_candidate_leads_until_it_resigns(
     assert seen == ["ann the first", "bob", "bob the second"]
     await bob.leases.revoke(second._ownership.lease.id)
     assert not await second.proclaim("nobody")
-    await second._ownership.lease.revoke()  # now it knows
+    await second._ownership.lease.revoke()  # Make the client notice the loss.
     assert await second.campaign("bob again")
     async with second:
         pass
@@ -192,7 +193,7 @@ async def a_service_is_registered_while_its_check_is_well(
     mine = ann.registry().register("web", "a:1", check=check, every=0.01)
     async with bob.watch(prefix="services/web/") as events, mine:
         for kind in ("put", "delete", "put"):
-            while (await anext(events)).kind != kind:  # it may have been put twice
+            while (await anext(events)).kind != kind:  # The key may have been written twice.
                 pass
 
 
@@ -265,7 +266,7 @@ async def jobs_of_a_lost_worker_are_given_out_again(
         await dying.push("1")
         lost = await dying.pull()
         assert await other.pull(timeout=0) is None
-        await bob.leases.revoke(lost._lease.id)  # as if it had been paused
+        await bob.leases.revoke(lost._lease.id)  # Simulate a long pause of the worker.
         job = await other.pull()
         assert (job.value, job.attempts) == ("1", 2) and job.token > lost.token
         assert not (await ann.transaction([lost.guard], [petcd.Put("a", "1")])).succeeded

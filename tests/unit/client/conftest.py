@@ -1,4 +1,4 @@
-"""Servers of gRPC handlers, and channels whose log can be read."""
+"""Fixtures: gRPC servers with scripted handlers, and channels that record their log."""
 
 from collections.abc import Callable, Iterator
 
@@ -29,7 +29,7 @@ class LoggedChannel(Channel):
 
 @pytest.fixture
 def open_channel() -> Iterator[Callable[..., LoggedChannel]]:
-    """`open_channel(server, server, ...)`; closed with the test."""
+    """Provide `open_channel(server, server, ...)`. The channels are closed after the test."""
     channels: list[LoggedChannel] = []
 
     def make(*ways: FakeServer | Endpoint, credentials: Credentials | None = None):
@@ -44,5 +44,5 @@ def open_channel() -> Iterator[Callable[..., LoggedChannel]]:
 
 @pytest.fixture
 def dead_endpoint() -> Endpoint:
-    """An address where nobody listens."""
+    """An address with no listener."""
     return parse_endpoint("127.0.0.1:1")

@@ -1,4 +1,4 @@
-"""What the async channel has beyond the blocking one: many calls share one connection."""
+"""Behavior specific to the asyncio channel, where concurrent requests share one connection."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -21,7 +21,7 @@ def echo(call, body: bytes) -> None:
 
 
 def run(endpoints: list[Endpoint], main: Callable[[Channel], Awaitable[None]], **settings) -> None:
-    """Run `main` with a channel that is closed behind it; nothing may be left on the loop."""
+    """Run `main` with a channel, close the channel, and check that no task is left."""
 
     async def body() -> None:
         channel = Channel(endpoints=endpoints, **settings)
@@ -51,7 +51,7 @@ def test_all_calls_share_one_connection(serve) -> None:
 
 
 def test_a_member_that_is_left_goes_on_with_the_calls_it_has(serve) -> None:
-    """One caller hears that there is no leader; the others' calls are answered where they are."""
+    """One request fails with "no leader", while those in flight complete on the old member."""
     waiting = []
     first = serve().unary(PUT, lambda call, body: waiting.append(call))
     first.unary(GET, lambda call, body: call.fail(14, e.NO_LEADER)).start()
@@ -91,7 +91,7 @@ def test_an_expired_token_is_renewed_once_for_all_callers(serve) -> None:
 
 
 def test_a_server_that_restarts_under_many_callers_fails_no_read_and_sees_one_login(serve) -> None:
-    """It has forgotten all tokens."""
+    """The restarted server no longer accepts any earlier token."""
     valid: set[bytes] = set()
     logins = []
     reads = [0]
@@ -165,9 +165,10 @@ def test_each_caller_waits_for_a_connection_as_long_as_it_likes(dead_endpoint) -
 def test_a_caller_that_comes_when_another_gives_up_gets_a_connection_of_its_own(serve) -> None:
     async def main(channel: Channel) -> None:
         early = asyncio.create_task(channel.unary(GET, b"", 10.0))
-        await asyncio.sleep(0)  # it dials
+        await asyncio.sleep(0)  # Let the request start dialing.
         early.cancel()
-        await asyncio.sleep(0)  # it has left, and its dial has not ended yet
+        # The request is gone, but its connection attempt has not finished yet.
+        await asyncio.sleep(0)
         assert await channel.unary(GET, b"late", 10.0) == b"late"
 
     run([serve().unary(GET, echo).start().endpoint], main)

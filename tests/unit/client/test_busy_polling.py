@@ -1,4 +1,4 @@
-"""When the blocking client stays awake for an answer, and what that may cost."""
+"""When the blocking client busy-polls for a response, and how much CPU time that may cost."""
 
 import socket
 from types import SimpleNamespace
@@ -32,7 +32,7 @@ class Caller:
         return self.now >= self.due
 
     def awake_s(self, answers_s):
-        """How long it looks for each of the answers that take so long."""
+        """Return the time spent polling for each response, given the response latencies."""
         spent = []
         for answer_s in answers_s:
             began, self.due = self.now, self.now + answer_s
@@ -65,7 +65,7 @@ def test_it_looks_again_when_answers_have_become_quick():
     caller.awake_s([SLOW_S] * 20_000)
     assert all(caller.awake_s([QUICK_S] * 2 * SKIP_MAX)[SKIP_MAX:])
     caller.awake_s([SLOW_S] * 4)
-    assert all(caller.awake_s([QUICK_S] * 100)[2 * SKIP_MIN :])  # the long rests are forgotten
+    assert all(caller.awake_s([QUICK_S] * 100)[2 * SKIP_MIN :])  # The backoff has been reset.
 
 
 def test_it_never_looks_beside_other_threads(threads):

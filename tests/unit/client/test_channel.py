@@ -1,4 +1,4 @@
-"""Several endpoints used as one."""
+"""The channel's failover, retries and token refresh."""
 
 import itertools
 import socket
@@ -18,7 +18,7 @@ GET, PUT = b"/t.T/Get", b"/t.T/Put"
 
 
 class Scripted:
-    """A handler that fails with the given (code, text) pairs, one a call, then echoes."""
+    """A handler that fails with the given (code, text) pairs, one per request, and then echoes."""
 
     def __init__(self, *failures: tuple[int, str]) -> None:
         self.failures = list(failures)
@@ -63,7 +63,7 @@ def test_a_write_after_the_server_stopped_goes_to_the_next_endpoint(serve, open_
 
 
 def test_a_write_that_a_member_gave_up_on_is_not_sent_again(serve, open_channel) -> None:
-    """It may have been carried out all the same."""
+    """The write may have been applied despite the error."""
     put = Scripted((4, "context deadline exceeded"))
     channel = open_channel(serve().unary(PUT, put).start())
     with pytest.raises(e.DeadlineExceeded) as caught:
@@ -122,7 +122,7 @@ def test_when_all_are_dead_the_deadline_tells_why(open_channel, dead_endpoint) -
 
 
 def test_a_member_that_hangs_is_passed_over(serve, open_channel) -> None:
-    """Its kernel takes connections all the same."""
+    """The member's kernel still accepts connections."""
     with socket.create_server(("127.0.0.1", 0)) as hanging:
         hung = parse_endpoint(f"127.0.0.1:{hanging.getsockname()[1]}")
         channel = open_channel(hung, serve().unary(PUT, Scripted()).start())
@@ -136,7 +136,7 @@ def test_a_write_that_no_server_has_seen_is_known_as_such(open_channel, dead_end
 
 
 def test_a_write_that_wants_a_leader_goes_where_there_is_one(serve, open_channel) -> None:
-    """The member refuses it before it looks at it."""
+    """A member without a leader rejects the write before processing it."""
     first, second = Scripted(NO_LEADER), Scripted()
     channel = open_channel(serve().unary(PUT, first).start(), serve().unary(PUT, second).start())
     assert channel.unary(PUT, b"x", 10.0, methods.REQUIRE_LEADER) == b"x"
@@ -252,7 +252,7 @@ def test_a_stale_token_is_replaced_and_the_call_tried_again(serve, open_channel)
 
 
 def test_channels_that_share_credentials_log_in_once_for_all(serve, open_channel) -> None:
-    """As threads do: all find out that the token has expired, and one gets another."""
+    """As with threads, every channel finds the token expired, but only one logs in."""
     handler, seen = authenticating(b"T1", b"T2", b"T3")
     credentials = Credentials(user="root", password="secret")
     valid = {b"T1"}
@@ -336,7 +336,7 @@ def test_a_wrong_password_is_told(serve, open_channel) -> None:
 
 
 def test_whoever_notices_the_deadline_first_it_is_told_the_same(serve, open_channel) -> None:
-    """The server's clock may run out a moment before ours."""
+    """The server's deadline may expire slightly before the client's."""
     late = Scripted()
     channel = open_channel(serve().unary(GET, late).start())
     channel.unary(GET, b"", 10.0)

@@ -1,4 +1,4 @@
-"""The clients of a Python program, against servers that say what the test wants."""
+"""The public client classes, tested against scripted servers."""
 
 import asyncio
 import math
@@ -30,7 +30,7 @@ HEADER = ResponseHeader(revision=3)
 
 
 def a_store(server) -> dict[bytes, bytes]:
-    """Gets, puts and deletions of single keys."""
+    """Serve get, put and delete for single keys from a dictionary."""
     kept: dict[bytes, bytes] = {}
 
     def read(call, body: bytes) -> None:
@@ -112,7 +112,7 @@ def test_a_member_without_a_leader_is_left_for_another_unless_it_is_asked_alone(
 
 
 def breaking(server):
-    """A server that stops in the middle of each call."""
+    """Make the server stop in the middle of each request."""
 
     def handler(call, body: bytes) -> None:
         call.fail(14, "etcdserver: request timed out")
@@ -205,7 +205,7 @@ def test_a_password_for_nobody_is_refused() -> None:
 
 
 def test_a_password_that_cannot_be_had_now_is_asked_for_again(serve, tmp_path) -> None:
-    """Leases are renewed through any error of the client, and through no other."""
+    """The failure must be a ClientError, because lease renewal survives no other exception."""
     file = tmp_path / "password"
     token = AuthenticateResponse(token="T").encode()
     server = serve().unary(methods.AUTHENTICATE, lambda call, body: call.reply(token))
@@ -260,7 +260,7 @@ def test_a_login_is_repeated_through_an_election_and_a_write_behind_it_is_not_se
 
 
 class LateMember(VirtualIo):
-    """Comes up after ten seconds."""
+    """An `Io` whose member becomes reachable after ten seconds."""
 
     usable = True
     endpoint = None

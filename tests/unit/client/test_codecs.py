@@ -1,4 +1,4 @@
-"""Values of a program and the bytes that a cluster keeps."""
+"""Conversion between application values and stored bytes."""
 
 import pickle
 

@@ -1,4 +1,4 @@
-"""Endpoints as users write them."""
+"""Parsing of endpoints."""
 
 import pytest
 

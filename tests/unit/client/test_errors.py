@@ -1,4 +1,4 @@
-"""Errors as users see them."""
+"""The types and messages of client errors."""
 
 import pickle
 

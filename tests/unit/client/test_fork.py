@@ -8,7 +8,7 @@ from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import Event, KeyValue
 from petcd.wire.watch import WatchRequest, WatchResponse
 
-# A process of its own: this one has threads, which do not go with forks.
+# Runs in a separate process, because the test process has threads, which do not survive a fork.
 PROGRAM = """
 import os, sys
 from petcd.client.blocking.channel import Channel

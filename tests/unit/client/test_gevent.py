@@ -1,4 +1,4 @@
-"""The blocking client among greenlets: while one waits the others go on."""
+"""The blocking client under gevent: a waiting greenlet does not block the others."""
 
 import subprocess
 import sys
@@ -36,7 +36,7 @@ assert threading.active_count() == 1, threading.enumerate()
 
 @pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
 def test_greenlets_wait_side_by_side(serve) -> None:
-    """The server answers nobody before all twenty have asked."""
+    """The server responds only after all twenty requests have arrived."""
     here = []
 
     def meet(call, body: bytes) -> None:

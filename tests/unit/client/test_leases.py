@@ -1,4 +1,4 @@
-"""Leases in the background, in virtual time."""
+"""Background lease renewal, tested in virtual time."""
 
 import os
 
@@ -18,8 +18,7 @@ SILENT = None
 
 
 class FakeChannel:
-    """Members that renew leases as `answer(lease_id)` says: a TTL, SILENT, or an error that ends
-    the stream."""
+    """A channel whose keepalive response is `answer(lease_id)`: a TTL, SILENT or a stream error."""
 
     dial_timeout_s = 2.0
 
@@ -103,7 +102,7 @@ def test_all_leases_are_renewed_over_one_stream_after_a_third_of_their_time() ->
 
 
 def test_a_lease_that_nobody_renews_is_lost_when_its_time_has_passed() -> None:
-    """Every member is asked meanwhile."""
+    """The client tries every member before the lease is lost."""
     times = []
     channel = FakeChannel(lambda lease_id: SILENT)
 
@@ -172,7 +171,7 @@ def test_a_late_answer_for_one_lease_does_not_keep_another_from_being_renewed() 
 
 
 def test_the_time_of_a_lease_begins_when_it_is_asked_for() -> None:
-    """The member that grants it may do so at once, and answer late."""
+    """The member may grant the lease immediately but respond late."""
     channel = FakeChannel(lambda lease_id: SILENT)
 
     async def unary(*request) -> bytes:
@@ -193,7 +192,7 @@ def test_a_child_process_leaves_its_parents_leases_to_the_parent(monkeypatch) ->
     channel = FakeChannel(lambda lease_id: 9)
 
     def fork(leases: Leases) -> None:
-        """What runs in the background stays behind."""
+        """Simulate a fork, which background jobs do not survive."""
         monkeypatch.setattr(os, "getpid", lambda: -1)
         leases._job.done = True
         channel.io._ready.clear()
@@ -266,7 +265,7 @@ def test_many_leases_come_and_go_while_one_turn_waits() -> None:
         renewer.add(1, 9)
         assert [answer.ID for answer in await renewer.step()] == [1]
         channel.io.spawn(lambda: later(renewer))
-        assert await renewer.step() == []  # woken
+        assert await renewer.step() == []  # The step was woken without a response.
         assert [answer.ID for answer in await renewer.step()] == [2]
 
     async def later(renewer: Renewer) -> None:

@@ -1,6 +1,7 @@
-"""What programs may rely on: every public name is typed, described, on the page, and tested.
+"""Every public name is typed, has a docstring, appears in the docs, and is tested.
 
-Tested means used by the script that runs on petcd and etcd, or by a program of the page.
+A name counts as tested if it is used by the script that runs on petcd and etcd, or by an example in
+the docs.
 """
 
 import inspect
@@ -29,7 +30,7 @@ GROUPS = {
 
 
 def public_methods(cls: type) -> Iterator[tuple[str, object]]:
-    """Methods and properties that the class itself has."""
+    """Yield the public methods and properties of a class."""
     for name in dir(cls):
         member = inspect.getattr_static(cls, name)
         if not name.startswith("_") and (
@@ -39,7 +40,7 @@ def public_methods(cls: type) -> Iterator[tuple[str, object]]:
 
 
 def public_classes() -> dict[str, type]:
-    """Classes of all public modules, and those of the client's groups."""
+    """Return the classes of all public modules and of the administration APIs."""
     modules = (petcd, petcd.errors, petcd.results)
     found = {name: getattr(module, name) for module in modules for name in module.__all__}
     classes = {name: each for name, each in found.items() if inspect.isclass(each)}
@@ -117,7 +118,7 @@ def test_an_unknown_name_is_an_ordinary_mistake() -> None:
 
 
 def test_editors_know_every_name() -> None:
-    """They read the imports for type checkers, and the marker of a typed package."""
+    """Editors rely on the `TYPE_CHECKING` imports and the `py.typed` marker."""
     source = (ROOT / "src" / "petcd" / "__init__.py").read_text()
     block = source[source.index("if TYPE_CHECKING") : source.index("__all__")]
     assert {name for name in petcd.__all__ if not re.search(rf"\b{name}\b", block)} == {

@@ -1,4 +1,4 @@
-"""Ends of ranges."""
+"""Computation of key range ends."""
 
 import pytest
 

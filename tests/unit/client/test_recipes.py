@@ -1,4 +1,4 @@
-"""Queues and topics when answers are lost, refused or no longer waited for."""
+"""Queues and topics when responses are lost, or requests are rejected or cancelled."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -15,7 +15,7 @@ Send = Callable[[], Awaitable[object]]
 
 
 class WatchedCalls(Calls):
-    """Leaves to `hook` what becomes of each call."""
+    """Passes every request through `hook`."""
 
     __slots__ = ("hook",)
 
@@ -24,7 +24,7 @@ class WatchedCalls(Calls):
 
 
 class WatchedClient(petcd.AsyncClient):
-    """`calls` are those of its recipes; leases are renewed beside them."""
+    """A client whose recipes send through `calls`. Lease renewals bypass the hook."""
 
     def __init__(self, server: petcd.Server) -> None:
         super().__init__(server.endpoint)
@@ -51,8 +51,11 @@ def test_a_topic_refuses_to_keep_nothing() -> None:
 
 
 async def pull_and_cancel(client: WatchedClient, *, is_late: bool) -> Send:
-    """A pull that ends when its claim was sent, which comes before that or, `is_late`, when what is
-    returned is called."""
+    """Cancel a pull after it has sent its claim.
+
+    The claim reaches the server before the cancellation or, with `is_late`, only when the returned
+    function is called.
+    """
     claims: list[Send] = []
     was_sent = asyncio.Event()
 
@@ -75,7 +78,7 @@ async def pull_and_cancel(client: WatchedClient, *, is_late: bool) -> Send:
 
 
 async def clean_up(client: WatchedClient) -> None:
-    """Wait for what a pull has left to be done."""
+    """Wait for the background cleanup of a cancelled pull."""
     for task in list(client.calls.channel.io._running):
         if task.get_coro().__name__ == "undo":
             await task
@@ -211,7 +214,7 @@ def test_a_job_that_is_dead_meanwhile_was_not_done(petcd_server: petcd.Server) -
 
             async def lose(call: Call, send: Send) -> object:
                 ann.calls.hook = as_it_is
-                await bob.leases.revoke(job._lease.id)  # this worker was cut off for long
+                await bob.leases.revoke(job._lease.id)  # Simulate a long partition of this worker.
                 assert await theirs.pull(timeout=0) is None
                 raise errors.OutcomeUnknown("lost")
 
@@ -235,7 +238,8 @@ def test_a_job_that_was_reported_as_lost_is_not_ended_by_a_late_request(
             async def hold_back(call: Call, send: Send) -> object:
                 late.append(send)
                 ann.calls.hook = as_it_is
-                job._lease._session.deadline = ann._leases.now()  # the cluster knows nothing of it
+                # The lease is lost locally, but is still alive in the cluster.
+                job._lease._session.deadline = ann._leases.now()
                 raise errors.OutcomeUnknown("lost")
 
             ann.calls.hook = hold_back

@@ -10,7 +10,7 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 
 def test_a_renewal_is_due_at_once_and_then_after_a_third_of_the_time() -> None:
-    """Counted from when it was sent: then it is never lost here later than there."""
+    """Counting from the send time means the client never sees the expiry later than the server."""
     session = RenewalSession(lease_id=7, now=100.0, ttl_s=3.0)
     assert (session.due, session.deadline) == (100.0, 103.0)
     assert LeaseKeepAliveRequest.decode(session.request(100.5)).ID == 7
@@ -25,7 +25,7 @@ def test_a_lease_that_is_gone_is_not_alive() -> None:
 
 
 def lease_server(*ttls: int | tuple[int, str]):
-    """Answers each renewal with the next TTL, or ends the stream with a status."""
+    """Respond to each renewal with the next TTL, or close the stream with the next status."""
     given = list(ttls)
 
     def handler(call) -> None:

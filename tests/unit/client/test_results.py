@@ -1,4 +1,4 @@
-"""Keys and values as calls return them."""
+"""The result types of key-value requests."""
 
 import pickle
 

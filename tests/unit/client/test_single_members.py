@@ -1,4 +1,4 @@
-"""Calls that are meant for one member, or need a connection of their own."""
+"""Requests that target one member or need a dedicated connection."""
 
 import asyncio
 import hashlib

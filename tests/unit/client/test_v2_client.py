@@ -1,4 +1,4 @@
-"""The client of the v2 API: which endpoint is asked, and how answers are read."""
+"""The v2 client's endpoint selection and response parsing."""
 
 import itertools
 import time
@@ -42,7 +42,7 @@ def reach() -> Iterator[Callable[..., Cluster]]:
     def make(*urls: str, **settings: object) -> Cluster:
         cluster = Cluster(urls, Settings(**settings))  # type: ignore[arg-type]
         clusters.append(cluster)
-        # They were shuffled.
+        # Retry until the shuffle gives the requested order.
         return cluster if cluster.endpoints == list(urls) else make(*urls, **settings)
 
     yield make
@@ -75,7 +75,7 @@ def test_what_must_not_happen_twice_is_sent_to_one_endpoint_only(http: Http, rea
     with pytest.raises(EndpointFailure, match="EOF"):
         keys.delete("/a", until())
     assert (len(bad.asked), good.asked) == (1, [])
-    keys.set("/a", "1", until(), prev_exist=False)  # the next one goes to the other
+    keys.set("/a", "1", until(), prev_exist=False)  # The next request goes to the other endpoint.
     assert len(good.asked) == 1
 
 
@@ -210,7 +210,7 @@ def test_what_is_not_etcds_json_is_told(http: Http, body: str, status: str, reac
 
 
 def test_a_value_that_is_too_large_is_said_so(http: Http, reach) -> None:
-    """The answer comes from the HTTP server, before anything writes JSON."""
+    """The HTTP server rejects the request itself, so the response is not JSON."""
     raw = answer("request body too large\n", status="413 Request Entity Too Large")
     with pytest.raises(Refused, match="too large"):
         Keys(reach(http(lambda asked: raw).url)).set("/a", "x", until(), 0)

@@ -1,4 +1,4 @@
-"""The watch session: what is asked for, what answers mean, where a watch resumes."""
+"""The watch session: its requests, its handling of responses, and where watches resume."""
 
 import pytest
 
@@ -43,7 +43,7 @@ def test_one_watch_is_asked_for_at_a_time() -> None:
 
 
 def test_refusals_are_counted_since_a_watch_last_began() -> None:
-    """One is taken for an expired token, and every token expires."""
+    """A first rejection is treated as an expired token, which can happen again later."""
     session = WatchSession()
     watch = create(session)
     for _ in range(3):

@@ -10,8 +10,11 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 
 class WatchServer:
-    """A Watch handler that creates what is asked for and then does what the script says for each
-    stream: revisions to deliver, then a status to end with (None: stay open)."""
+    """A Watch handler that creates the requested watches and then follows a script.
+
+    For each stream, the script gives the revisions to deliver and the final status (None: stay
+    open).
+    """
 
     def __init__(self, *script: tuple[list[int], tuple[int, str] | None]) -> None:
         self.script = list(script)

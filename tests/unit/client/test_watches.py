@@ -1,4 +1,4 @@
-"""Iterators of events over a server that breaks off, forgets history and refuses."""
+"""Watch iterators against a server that drops streams, compacts history and rejects watches."""
 
 import asyncio
 import threading
@@ -25,7 +25,8 @@ UNAVAILABLE = (14, "moving")
 
 
 class History:
-    """A member's watches: key `k`, one event a revision.  Everything runs on the server's loop."""
+    """A fake watch server for key `k`, with one event per revision. It runs on the server's loop.
+    """
 
     def __init__(self, server) -> None:
         self.server = server.stream(methods.WATCH, self.watch).unary(methods.RANGE, self.read)
@@ -39,7 +40,7 @@ class History:
         self.watching: dict = {}
 
     def run(self, work) -> None:
-        """Do something on the server's loop, and wait for it."""
+        """Run `work` on the server's loop and wait for it."""
 
         async def body() -> None:
             work()
@@ -132,7 +133,7 @@ async def take(watch, count: int) -> list:
 
 @asynccontextmanager
 async def watches_of(*servers, **settings):
-    """Watches over servers; nothing may be left on the loop."""
+    """Provide `Watches` for the servers, and check afterwards that no task is left."""
     channel = Channel(endpoints=[server.endpoint for server in servers], **settings)
     watches = aio.Watches(channel)
     async with asyncio.timeout(20):
@@ -153,7 +154,7 @@ def test_what_happens_once_it_is_entered_comes(history) -> None:
 
 
 def test_a_watch_is_as_far_as_its_events_were_delivered(history) -> None:
-    """A program that goes on behind a revision that it has saved misses nothing."""
+    """An application that resumes after a saved `revision` misses no event."""
     history.revision, history.compacted = 9, 7
 
     async def main() -> None:
@@ -191,7 +192,7 @@ def test_many_watches_share_a_stream_and_whoever_waits_reads_for_all(history) ->
             readers = [asyncio.create_task(take(watch, 4)) for watch in opened]
             await asyncio.sleep(0)
             history.put(2)
-            readers.pop(0).cancel()  # the one that read for the others
+            readers.pop(0).cancel()  # Cancel the task that is reading on behalf of the others.
             history.put(2)
             assert await asyncio.gather(*readers) == [[2, 3, 4, 5]] * 49
             assert len(history.streams) == 1
@@ -268,7 +269,7 @@ def test_a_watch_that_is_cancelled_while_all_is_read_again_leaves_nothing(histor
 
 
 def test_an_event_does_not_wait_for_the_stream_that_ended_behind_it(history, monkeypatch) -> None:
-    """Whoever gives up waiting meanwhile would lose it."""
+    """Otherwise a consumer that is cancelled during the backoff would lose the event."""
     monkeypatch.setattr(aio_watcher, "BACKOFF_FIRST_S", 60.0)
 
     def put_and_end() -> None:
@@ -313,7 +314,7 @@ def test_a_watch_that_an_expired_token_has_refused_is_asked_again_with_a_new_one
             watches_of(history.server, credentials=credentials) as watches,
             watches.open(request(), read) as before,
         ):
-            history.refusal = e.PERMISSION_DENIED  # as etcd 3.5.1 says it
+            history.refusal = e.PERMISSION_DENIED  # The form that etcd 3.5.1 sends.
             async with watches.open(request(), read) as watch:
                 history.put(1)
                 assert (await take(before, 1), await take(watch, 1)) == ([2], [2])
@@ -342,7 +343,7 @@ def test_a_watch_whose_events_nobody_takes_is_paused(history, monkeypatch) -> No
 
 
 def test_a_silent_server_is_asked_and_then_left(serve, history, monkeypatch) -> None:
-    """It has answered such a question before, so it would answer this one."""
+    """The server has responded to a progress request before, so its silence means failure."""
     monkeypatch.setattr(aio_watcher, "SILENCE_S", 0.01)
     monkeypatch.setattr(aio_watcher, "PROGRESS_TIMEOUT_S", 0.05)
     other = History(serve())

@@ -1,4 +1,4 @@
-"""What python-etcd3 0.12 exports is in the drop-in; its programs run in tests/conformance."""
+"""The drop-in exports the names of python-etcd3 0.12. tests/conformance checks its behavior."""
 
 import inspect
 import re

@@ -1,4 +1,4 @@
-"""The drop-in in states of a cluster that programs seldom see."""
+"""The drop-in's behavior in unusual cluster states."""
 
 import pytest
 from fake_servers import serving
@@ -19,7 +19,7 @@ def test_a_call_fails_while_there_is_no_leader(serve):
 
 
 def test_a_lease_is_not_refreshed_while_there_is_no_leader(serve):
-    """Without a timeout, too: nobody waits for ever."""
+    """The call fails instead of hanging, even without a timeout."""
 
     def refuse(call):
         call.on_message = lambda body: call.finish(14, NO_LEADER)

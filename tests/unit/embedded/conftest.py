@@ -1,4 +1,4 @@
-"""Embedded servers, and clients of them."""
+"""Fixtures: embedded servers and clients for them."""
 
 from collections.abc import Callable, Iterator
 
@@ -10,7 +10,7 @@ import petcd
 
 @pytest.fixture
 def connect() -> Iterator[Callable[..., Calls]]:
-    """`connect(server)`, `connect("http://127.0.0.1:1", ...)`; closed with the test."""
+    """Provide `connect(server)` or `connect(url, ...)`. The clients are closed after the test."""
     made: list[Calls] = []
 
     def connect(*to: object, **options: str) -> Calls:
@@ -33,7 +33,7 @@ def shared() -> Iterator[petcd.Server]:
 
 @pytest.fixture
 def server(shared: petcd.Server) -> petcd.Server:
-    """One that is as good as new."""
+    """Provide the shared single-member server, cleared."""
     shared.clear()
     return shared
 
@@ -46,6 +46,6 @@ def shared_trio() -> Iterator[petcd.Server]:
 
 @pytest.fixture
 def trio(shared_trio: petcd.Server) -> petcd.Server:
-    """Three members, as good as new."""
+    """Provide the shared three-member cluster, cleared."""
     shared_trio.clear()
     return shared_trio

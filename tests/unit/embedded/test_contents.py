@@ -1,4 +1,4 @@
-"""The clock of an embedded server, its history, and what clearing it leaves."""
+"""An embedded server's clock, compaction and `clear`."""
 
 import time
 
@@ -92,7 +92,7 @@ def test_history_can_be_compacted_now(server, connect):
     assert server.compact() == last
     with pytest.raises(ClientError, match="has been compacted"):
         client.get(b"a", revision=first)
-    assert server.compact() == last  # again
+    assert server.compact() == last  # Compacting twice is not an error.
 
 
 def test_nothing_is_left_of_what_clients_did(server, connect):
@@ -123,7 +123,7 @@ def test_two_hundred_tests_wait_less_than_a_second_for_their_keyspaces(server, c
     client, took_s = connect(server), 0.0
     for _ in range(200):
         client.put(b"a")
-        began_s = time.process_time()  # the machine may be busy with other things
+        began_s = time.process_time()  # Measure CPU time, because the machine may be busy.
         server.clear()
         took_s += time.process_time() - began_s
     assert took_s < 1

@@ -1,4 +1,4 @@
-"""What tests can do to embedded members."""
+"""Fault injection in embedded servers."""
 
 import socket
 import time
@@ -96,7 +96,7 @@ def test_members_start_one_after_another(trio, connect):
     connect(trio).put(b"a", b"1")
     trio.kill()
     first, second, third = trio.members
-    trio.restart(first)  # too few to serve
+    trio.restart(first)  # One member is not a quorum.
     with pytest.raises(ServerError, match="a majority must be running and connected"):
         trio.leader()
     trio.restart(second)

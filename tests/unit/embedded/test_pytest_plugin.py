@@ -57,7 +57,7 @@ class TestOptions:
 
 
 def run_pytest(folder: Path, *arguments: str) -> str:
-    """What a run with all warnings as errors says; it must pass."""
+    """Run pytest with warnings as errors, check that it passes, and return its output."""
     environment = {k: v for k, v in os.environ.items() if not k.startswith("PYTEST")}
     command = [sys.executable, "-m", "pytest", "-W", "error", "-p", "no:cacheprovider", *arguments]
     ended = subprocess.run(
@@ -69,7 +69,7 @@ def run_pytest(folder: Path, *arguments: str) -> str:
 
 @pytest.fixture
 def folder(tmp_path: Path) -> Path:
-    """Tests in files, one for each program of the page."""
+    """Provide a directory with one test file for each example in the docs."""
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --strict-markers\n")
     assert len(PROGRAMS) >= 6
     for number, program in enumerate(PROGRAMS):

@@ -1,4 +1,4 @@
-"""`petcd.Server` as programs use it: start and end, settings, the host's process."""
+"""`petcd.Server`: starting, stopping, settings, and its effect on the host process."""
 
 import asyncio
 import gc
@@ -57,7 +57,7 @@ assert not os.path.exists(folder)
 
 @pytest.mark.parametrize("members", [1, 3])
 def test_nothing_of_it_is_left(members, tmp_path):
-    """In a process of its own: the servers of other tests open sockets at any time."""
+    """Runs in a separate process, because other tests' servers may open sockets at any time."""
     command = [sys.executable, "-W", "error", "-c", USE_AND_LOOK, str(members), str(tmp_path)]
     folder = os.path.dirname(open_files.__file__)
     ended = subprocess.run(command, capture_output=True, text=True, cwd=folder)
@@ -82,7 +82,7 @@ def test_what_belongs_to_the_program_stays_as_it_is():
     frozen = gc.get_freeze_count()
     with petcd.Server():
         assert settings() == before
-        assert gc.get_freeze_count() <= frozen  # those of other tests may go
+        assert gc.get_freeze_count() <= frozen  # Objects frozen by other tests may have been freed.
     assert logging.getLogger().handlers == root
 
 
@@ -227,7 +227,8 @@ def test_it_starts_once():
         assert server.leader() == "default"
 
 
-@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")  # that there are threads
+# The warning about forking with threads.
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
 def test_a_forked_process_leaves_it_alone(server, connect):
     connect(server).put(b"a")
     child = os.fork()

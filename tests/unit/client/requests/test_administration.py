@@ -1,4 +1,4 @@
-"""Calls about leases, members, maintenance and users: what is sent, and what answers mean."""
+"""Encoding and decoding of lease, membership, maintenance and auth requests."""
 
 import pytest
 
@@ -84,7 +84,8 @@ def test_a_hash_says_up_to_where_it_reaches(asked: int, of: int) -> None:
         ({"prefix": ""}, {"prefix": ""}),
         ({"start": "a"}, {"start": "a"}),
         ({"start": "a", "end": "c"}, {"start": "a", "end": "c"}),
-        ({"start": "a", "end": "b"}, {"prefix": "a"}),  # the same keys
+        # This range covers the same keys as the prefix.
+        ({"start": "a", "end": "b"}, {"prefix": "a"}),
     ],
     ids=str,
 )

@@ -1,4 +1,4 @@
-"""Gets, puts and deletions as messages, and what their answers mean."""
+"""Encoding of get, put and delete requests, and decoding of their responses."""
 
 import pytest
 
@@ -19,7 +19,7 @@ STORED = wire.KeyValue(key=b"n/a", create_revision=4, mod_revision=8, version=2,
 class Lease:
     id = 77
 
-    def __repr__(self) -> str:  # it stands in the names of tests
+    def __repr__(self) -> str:  # Appears in test IDs.
         return "Lease()"
 
 

@@ -1,4 +1,4 @@
-"""Folders are left out, counted and found again behind a cursor, whatever their size."""
+"""Listings skip and count folders of any size, and resume from a cursor."""
 
 import random
 
@@ -16,7 +16,7 @@ from petcd.wire.kv import KeyValue, RangeRequest, RangeResponse
 
 
 class Store:
-    """Keys in a namespace, which answers reads as a member does, and counts them."""
+    """A fake store of namespaced keys that serves range requests and counts them."""
 
     def __init__(self, *keys: str) -> None:
         self.keys = sorted(b"ns/" + key.encode() for key in keys)
@@ -27,7 +27,8 @@ class Store:
 
     def page(self, reading: Listing[str]) -> Children[str]:
         while reading.call is not None:
-            assert reading.call.path == methods.RANGE  # see the module
+            # Never a transaction; `listing.py` explains why.
+            assert reading.call.path == methods.RANGE
             answer = self.read(RangeRequest.decode(reading.call.request))
             self.calls += 1
             answer.header = ResponseHeader(revision=self.calls)

@@ -1,4 +1,4 @@
-"""A long range comes in pages that fit into memory."""
+"""A large range is read in pages of bounded size."""
 
 from petcd.client.codecs import TEXT
 from petcd.client.requests import scan
@@ -10,7 +10,7 @@ from petcd.wire.kv import KeyValue, RangeRequest, RangeResponse
 
 
 def scanned(value_bytes: list[int], wanted: Get) -> tuple[list[RangeRequest], list[str]]:
-    """The requests for keys with values of these lengths, and the keys that came."""
+    """Scan keys with values of these sizes. Return the requests sent and the keys received."""
     stored = [
         KeyValue(key=b"n/%05d" % i, mod_revision=1, create_revision=1, version=1, value=b"v" * size)
         for i, size in enumerate(value_bytes)

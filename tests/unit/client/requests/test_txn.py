@@ -1,4 +1,4 @@
-"""Transactions: conditions, operations, and the answers to both."""
+"""Encoding of transaction conditions and operations, and decoding of their responses."""
 
 import pytest
 
@@ -19,7 +19,7 @@ TARGET = wire.CompareTarget
 class Lease:
     id = 77
 
-    def __repr__(self) -> str:  # it stands in the names of tests
+    def __repr__(self) -> str:  # Appears in test IDs.
         return "Lease()"
 
 

@@ -1,4 +1,4 @@
-"""Keys of a program inside of its namespace."""
+"""Translation of keys into and out of a namespace."""
 
 import pytest
 
@@ -42,7 +42,8 @@ def test_keys_are_named_in_one_way(named) -> None:
 @pytest.mark.parametrize("view", [PLAIN, INSIDE])
 @pytest.mark.parametrize("named", [{"key": ""}, {"start": "a", "end": ""}, {"end": b"\0"}], ids=str)
 def test_what_would_mean_other_keys_to_a_member_is_refused(view, named) -> None:
-    """An empty key would be the namespace itself, an end of `\\0` all keys up to the last."""
+    """An empty key would address the namespace itself, and a NUL range end means "no upper bound".
+    """
     with pytest.raises(InvalidArgument):
         view.keys(**named)
 

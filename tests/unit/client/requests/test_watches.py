@@ -1,4 +1,4 @@
-"""What a watch asks for, and events as a program sees them."""
+"""Encoding of watch requests, and conversion of their events."""
 
 import pytest
 
