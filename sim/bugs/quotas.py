@@ -41,7 +41,7 @@ def _local_space_decides() -> list[Patch]:
     """The put that would use up what this member has left is not done; others may have room."""
 
     def put(self: Applier, body: bytes) -> Outcome:
-        if self._room_bytes <= len(body):
+        if self._headroom_bytes <= len(body):
             return NoSpace()
         return _put(self, body)
 

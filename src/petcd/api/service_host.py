@@ -216,7 +216,7 @@ class Host(Protocol):
     max_request_bytes: int
     max_txn_ops: int
     # What is left of the quota, looked up once a turn; a write that costs this much is refused.
-    room_bytes: int
+    headroom_bytes: int
     # The quota on bytes in use; below 0: none.
     quota_bytes: int
 

@@ -15,9 +15,9 @@ from petcd.cluster import MemberInfo
 from petcd.member.meta import load_applied
 from petcd.server.certificates import PeerTls
 from petcd.server.config.settings import ServerConfig
+from petcd.server.host_process import Data
 from petcd.server.start.initial_cluster import founders_of, founding_members, identity_of
 from petcd.server.start.opening import Opened, Opening, WriteAheadLog
-from petcd.server.surroundings import Data
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.memory_wal import MemoryWal
 from petcd.storage.snapshot_store import settle_memory

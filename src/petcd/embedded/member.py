@@ -120,7 +120,7 @@ class Member:
         elif abruptly or not self._has_started:
             await server.kill()
         else:
-            await server.stop(hand_over=False)
+            await server.stop(transfer_leadership=False)
         if self._log is not None:
             self._log.close()
         self.failure, self._shutdown = "", None

@@ -106,7 +106,7 @@ class Applier:
         self.now_s = 0.0
         self._backend = backend
         self._who: Identity | None = None  # of the entry that is applied; None: users are off
-        self._room_bytes = 0
+        self._headroom_bytes = 0
         self._decoded: dict[int, tuple[bytes, TxnRequest]] = {}
         self._decoded_bytes = 0
         self._handlers: dict[int, Callable[[bytes], Outcome]] = {
@@ -127,7 +127,7 @@ class Applier:
         The size is read once a batch: what the batch itself adds is charged by its cost.
         """
         self.now_s = now_s
-        self._room_bytes = self.quota.room_bytes(self._backend.size_in_use())
+        self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
 
     def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
         """Apply the plain puts from `entries[start]` on, if there are any; see `put_runs`.
@@ -136,7 +136,7 @@ class Applier:
         """
         if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
             return []
-        outcomes, self._room_bytes = self.put_runs.apply(entries, start, self._room_bytes)
+        outcomes, self._headroom_bytes = self.put_runs.apply(entries, start, self._headroom_bytes)
         return outcomes
 
     def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome]:
@@ -193,8 +193,8 @@ class Applier:
             outcome = self.store.put(key, value, lease, prev_kv, ignore_value, ignore_lease)
         else:
             outcome = self.store.put_plain(key, value)
-        self._room_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
-        if self._room_bytes <= 0:
+        self._headroom_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
+        if self._headroom_bytes <= 0:
             # As in etcd the put is done but answered with the error, which raises the alarm.
             return NoSpace()
         return outcome
@@ -257,15 +257,15 @@ class Applier:
             raise NoSpace
         outcome = self.v2.apply(body, self.now_s)
         cost = PUT_OVERHEAD_BYTES + len(body)
-        if cost >= self._room_bytes and is_removal(body):
+        if cost >= self._headroom_bytes and is_removal(body):
             return outcome
         return self._charged(cost, outcome)
 
     def _charged(self, cost_bytes: int, outcome: Outcome) -> Outcome:
         if cost_bytes == 0:
             return outcome
-        self._room_bytes -= cost_bytes
-        return NoSpace() if self._room_bytes <= 0 else outcome
+        self._headroom_bytes -= cost_bytes
+        return NoSpace() if self._headroom_bytes <= 0 else outcome
 
     def _refuse_when_corrupt(self) -> None:
         if self.alarms.corrupt:

@@ -69,7 +69,7 @@ class PutRuns:
         self._batched_bytes += batch.cost
 
     def apply(
-        self, entries: list[Entry], start: int, room_bytes: int
+        self, entries: list[Entry], start: int, headroom_bytes: int
     ) -> tuple[list[tuple[int, object]], int]:
         """Apply the run that begins at `entries[start]`, which may be empty.
 
@@ -88,12 +88,12 @@ class PutRuns:
             if entry.type or not data or data[0] != PUT_TAG:
                 break
             batch = self._take_batch(entries, place) if self._batches else None
-            if batch is not None and batch.cost < room_bytes:
+            if batch is not None and batch.cost < headroom_bytes:
                 count = len(batch.payloads)
                 outcomes.append((batch.first_id, Revisions(revision + 1)))
                 keys += batch.puts.keys
                 values += batch.puts.values
-                room_bytes -= batch.cost
+                headroom_bytes -= batch.cost
                 revision += count
                 place += count
                 continue
@@ -105,9 +105,9 @@ class PutRuns:
             key: bytes = put[1]
             value: bytes = put[2]
             cost = PUT_OVERHEAD_BYTES + len(key) + len(value)
-            if cost >= room_bytes or key in leased:
+            if cost >= headroom_bytes or key in leased:
                 break
-            room_bytes -= cost
+            headroom_bytes -= cost
             revision += 1
             place += 1
             outcomes.append((put[0], revision))
@@ -115,7 +115,7 @@ class PutRuns:
             values.append(value)
         if keys:
             self._store.put_each(keys, values)
-        return outcomes, room_bytes
+        return outcomes, headroom_bytes
 
     def _take_batch(self, entries: list[Entry], start: int) -> _Batch | None:
         """The one that begins at `start`, if all of it stands there and no key has a lease."""

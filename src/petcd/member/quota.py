@@ -53,7 +53,7 @@ class Quota:
     def __init__(self, bytes_max: int) -> None:
         self.bytes_max = QUOTA_BYTES_DEFAULT if bytes_max == 0 else bytes_max
 
-    def room_bytes(self, in_use_bytes: int) -> int:
+    def headroom_bytes(self, in_use_bytes: int) -> int:
         """What is left; a very large number without a limit."""
         return NO_LIMIT_BYTES if self.bytes_max < 0 else self.bytes_max - in_use_bytes
 

@@ -5,7 +5,7 @@ processor halts, and waking it costs more than the request (30 to 60 us on a vir
 put's 350). So after a lone answer the loop looks at its sockets without sleeping, for as long as
 such a client would take.
 
-    answer written -> bytes within `QUICK_S`?  yes: poll after the next `PATIENCE` lone answers
+    answer written -> bytes within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` lone answers
                                                no:  one of them is used up
 
 While both sides sleep, the time until the next request includes two awakenings, and on a busy host
@@ -25,7 +25,7 @@ from typing import Final
 # A local client's turnaround is 40 to 100 us; more when its processor has slept for long.
 QUICK_S: Final = 0.0002
 POLL_S: Final = 0.0005
-PATIENCE: Final = 3
+POLL_BUDGET: Final = 3
 SOON_S: Final = 0.001
 # So many requests that come soon, but not quickly, earn another try.
 TRY_AFTER: Final = 30
@@ -47,14 +47,14 @@ class BusyPolling:
         self._stopwatch_s = stopwatch_s
         self._alone = alone
         self._answered_s = 0.0  # when the last lone answer was written; 0: bytes came since
-        self._patience = 0  # answers that are still followed by a poll
+        self._polls_left = 0  # answers that are still followed by a poll
         self._came_soon = 0  # requests since there is none
         self._polling = False
 
     def answered(self) -> None:
         """A lone request's answer was written just now."""
         self._answered_s = self._stopwatch_s()
-        if self._patience and not self._polling and self._alone():
+        if self._polls_left and not self._polling and self._alone():
             self._polling = True
             self._loop.call_soon(self._poll)
 
@@ -64,9 +64,9 @@ class BusyPolling:
             return
         pause_s, self._answered_s = self._stopwatch_s() - self._answered_s, 0.0
         if pause_s < QUICK_S or self._came_soon >= TRY_AFTER:
-            self._patience, self._came_soon = PATIENCE, 0
-        elif self._patience:
-            self._patience -= 1
+            self._polls_left, self._came_soon = POLL_BUDGET, 0
+        elif self._polls_left:
+            self._polls_left -= 1
         elif pause_s < SOON_S:
             self._came_soon += 1
 
@@ -78,6 +78,6 @@ class BusyPolling:
             self._polling = False
 
 
-def has_spare_processor(processors: float) -> bool:
+def has_spare_cpu(processors: float) -> bool:
     """Whether polling takes the processor from nobody who must work meanwhile."""
     return processors >= 2

@@ -48,7 +48,7 @@ class Host(Protocol):
     def propose(self, request_id: int, data: bytes, finish: Any, context: Any) -> None: ...
 
 
-EVERYBODY: Final = 0
+WHOLE_CLUSTER: Final = 0
 """The member that an alarm names when nobody knows who is damaged."""
 
 
@@ -71,7 +71,7 @@ def judge(own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | Non
         return Verdict((), compared == len(said))
     quorum = (len(said) + 1) // 2 + 1
     if all(len(members) < quorum for members in by_hash.values()):
-        return Verdict((EVERYBODY,), False)
+        return Verdict((WHOLE_CLUSTER,), False)
     differing = [one for members in by_hash.values() if len(members) < quorum for one in members]
     return Verdict(tuple(sorted(differing)), False)
 
@@ -112,7 +112,7 @@ def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[in
     return unknown, differing
 
 
-def agrees_with_most(
+def agrees_with_majority(
     own: PeerHash, said: Mapping[int, PeerHash | None], *, is_voter: bool
 ) -> bool | None:
     """Whether our history is that of most voters; None when there is no such majority, or too few
@@ -166,7 +166,7 @@ class CorruptionCheck:
         voters = [one for one in self._host.member.membership.members() if not one.is_learner]
         others = [one for one in voters if one.id != own_id]
         said = await self._members.hashes_beside(others, own, HASH_TIMEOUT_S)
-        return agrees_with_most(own, said, is_voter=len(others) < len(voters))
+        return agrees_with_majority(own, said, is_voter=len(others) < len(voters))
 
     def start(self, interval_s: float) -> None:
         """Compare now and then, while this member leads. 0 is never.

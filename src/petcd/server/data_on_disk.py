@@ -27,7 +27,7 @@ from petcd.transport.http1.client import HttpClient
 
 
 class DataOnDisk:
-    """See `petcd.server.surroundings.Data`."""
+    """See `petcd.server.host_process.Data`."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self._config = config

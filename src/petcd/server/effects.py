@@ -29,7 +29,7 @@ from petcd.server.start.opening import WriteAheadLog
 # Above this average time a sync leaves the loop for a thread.
 INLINE_SYNC_S: Final = 0.005
 # So few requests of a turn are lone ones: their answers leave at once.
-LONE_REQUESTS: Final = 2
+UNBATCHED_REQUESTS_MAX: Final = 2
 
 
 class Effects:
@@ -47,11 +47,11 @@ class Effects:
         slow_requests: SlowRequests,
         election_timeout_s: float,
         applied: Callable[[], None],
-        turn: Callable[[], None],
+        run_cycle: Callable[[], None],
         die: Callable[[BaseException], None],
     ) -> None:
-        """`applied` is called behind the outcomes of entries, `turn` when a worker's sync is done
-        and its effects as well; `die` when it failed."""
+        """`applied` is called after the outcomes of applied entries are delivered. `run_cycle` is
+        called once a background fsync and its effects are complete, and `die` if they fail."""
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self.write_durations_s: Callable[[float], None] = lambda duration_s: None
         # Sends the answers that are ready; for a lone one the end of the turn would be late.
@@ -72,7 +72,7 @@ class Effects:
         self._slow_call_s = slow_requests.call_s
         self._election_timeout_s = election_timeout_s
         self._applied = applied
-        self._turn = turn
+        self._run_cycle = run_cycle
         self._die = die
         # A commit index that is not in the WAL yet. It is no promise to anybody, so it travels with
         # the next batch instead of costing a write of its own; a restart finds out again.
@@ -81,23 +81,23 @@ class Effects:
         self._stopped = False
         self._sync_started_s = 0.0
         self._sync_average_s = self._last_write_s = self._last_sync_s = 0.0
-        self._turn_sync_s = 0.0  # how long the loop was held up by syncs since `now_s`
+        self._cycle_sync_s = 0.0  # how long the loop was held up by syncs since `now_s`
 
-    def start_turn(self) -> None:
+    def start_cycle(self) -> None:
         """Time goes on."""
         self.now_s = self._loop.time()
-        self._turn_sync_s = 0.0
+        self._cycle_sync_s = 0.0
 
     @property
-    def now_behind_sync_s(self) -> float:
+    def now_after_sync_s(self) -> float:
         """The time of the turn and of the syncs in it, during which the loop's stood still."""
-        return self.now_s + self._turn_sync_s
+        return self.now_s + self._cycle_sync_s
 
     def hangs_for_s(self, now_s: float) -> float:
         """How long a worker has been at the WAL; 0 when none is."""
         return now_s - self._sync_started_s if self.is_syncing else 0.0
 
-    def lead_on(self) -> None:
+    def lead_while_syncing(self) -> None:
         """While a sync is under way the peers go on hearing from their leader, but not longer
         than they would wait for another one: a disk that hangs must not keep the cluster. Reads go
         on as well: what a leader promises by them must not be older than its confirmation."""
@@ -127,13 +127,13 @@ class Effects:
                 self._mailbox.snapshot_receiver.install(ready.snapshot)
             if ready.must_sync:
                 if has_synced:
-                    self._tell_durations()
+                    self._report_durations()
                 has_synced = self._write(ready)
                 if not has_synced:
                     return
             self._complete(ready)
         if has_synced:
-            self._tell_durations()
+            self._report_durations()
         self._reads.pump(self.now_s)
 
     def _write(self, ready: Ready) -> bool:
@@ -147,7 +147,7 @@ class Effects:
         if self._sync_average_s < INLINE_SYNC_S:
             self._wal.sync()
             took_s = self._stopwatch_s() - started_s
-            self._turn_sync_s += took_s
+            self._cycle_sync_s += took_s
             self._note_sync(took_s)
             return True
         self.is_syncing = True
@@ -167,14 +167,14 @@ class Effects:
         if self._stopped:
             return
         self._note_sync(self._stopwatch_s() - started_s)
-        self._tell_durations()
-        self.start_turn()
+        self._report_durations()
+        self.start_cycle()
         try:
             self._complete(ready)
         except Exception as broken:  # a broken invariant or a failed write: stop before worse
             self._die(broken)
             return
-        self._turn()
+        self._run_cycle()
 
     def expect_syncs(self, duration_s: float) -> None:
         """The disk is known to take so long from now on."""
@@ -184,7 +184,7 @@ class Effects:
         self._sync_average_s += (duration_s - self._sync_average_s) / 16
         self._last_sync_s = duration_s
 
-    def _tell_durations(self) -> None:
+    def _report_durations(self) -> None:
         """Of the last write and its sync; no answer has to wait for this."""
         self.write_durations_s(self._last_write_s)
         self.sync_durations_s(self._last_sync_s)
@@ -197,13 +197,13 @@ class Effects:
             outcomes = self._apply(ready)
             self._keep_changes()
         else:
-            outcomes = self._member.complete(ready, self.now_behind_sync_s)
+            outcomes = self._member.complete(ready, self.now_after_sync_s)
         waiters = self._waiters
         for request_id, outcome in outcomes:
             waiter = waiters.pop(request_id, None)
             if waiter is not None:
                 waiter[0](waiter[1], outcome)
-        if outcomes and len(ready.committed_entries) <= LONE_REQUESTS:
+        if outcomes and len(ready.committed_entries) <= UNBATCHED_REQUESTS_MAX:
             self.flush()
         if ready.committed_entries:
             self._applied()
@@ -212,14 +212,14 @@ class Effects:
         """Complete a batch with committed entries, and say so when it takes long."""
         started_s = self._stopwatch_s()
         # Leases count from here.
-        outcomes = self._member.complete(ready, self.now_behind_sync_s)
+        outcomes = self._member.complete(ready, self.now_after_sync_s)
         took_s = self._stopwatch_s() - started_s
         if took_s > self._slow_apply_s:
             self._slow_requests.applied(took_s, ready.committed_entries)
         if outcomes:
             first = self._waiters.get(outcomes[0][0])
             if first is not None:
-                now_s = self.now_s + self._turn_sync_s + took_s
+                now_s = self.now_s + self._cycle_sync_s + took_s
                 if now_s - first[2] > self._slow_call_s:
                     self._slow_requests.answered(now_s, first[1], ready.committed_entries)
         return outcomes

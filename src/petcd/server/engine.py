@@ -86,7 +86,7 @@ class Engine:
         self._log = log
         # Called once this member has applied its own removal.
         self.removed: Callable[[], None] = lambda: None
-        self._told_of_removal = False
+        self._removal_reported = False
         self._ask_versions = ask_versions
         self._calls: PeerCalls = NoCalls() if calls is None else calls
         member = self.member
@@ -108,7 +108,7 @@ class Engine:
         )
         self._jobs = LongJobs(environment)
         # Reading and dropping what was made: that waits for nothing that is being made.
-        self._errands = LongJobs(environment)
+        self._short_jobs = LongJobs(environment)
         # A new password waits for one that is compared at most, and no commit for either.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
         self._snapshots = snapshots_of(opened.backend)
@@ -118,7 +118,7 @@ class Engine:
             backend=opened.backend,
             committer=self.committer,
             jobs=self._jobs,
-            errands=self._errands,
+            short_jobs=self._short_jobs,
             snapshots=self._snapshots,
             die=die,
             log=log,
@@ -150,7 +150,7 @@ class Engine:
             watchers=self.change_listeners,
             committer=self.committer,
             maintenance=self.maintenance,
-            room=lambda: quota.room_bytes(backend.size_in_use()),
+            headroom=lambda: quota.headroom_bytes(backend.size_in_use()),
             quota_bytes=quota.bytes_max,
             die=die,
             log=self._log,
@@ -199,10 +199,10 @@ class Engine:
             withholding=self.mailbox.withholding,
             stopwatch_s=self._environment.stopwatch_s,
         )
-        self.runtime.after_turn += [
-            self._receiver.turn_ended,
+        self.runtime.after_cycle += [
+            self._receiver.cycle_ended,
             self.old_members.look,
-            self._tell_of_removal,
+            self._report_removal,
             ClusterEvents(self.member, self._log).look,
             self.peers.follow,
             self.wal_truncation.maybe_start,
@@ -236,7 +236,7 @@ class Engine:
             backend=opened.backend,
             committer=self.committer,
             jobs=self._jobs,
-            errands=self._errands,
+            short_jobs=self._short_jobs,
             store=self._snapshots,
             network=network,
             member=self.member,
@@ -262,10 +262,10 @@ class Engine:
         """Whether a snapshot of the leader's is being made ready or installed."""
         return self._receiver.is_busy
 
-    def _tell_of_removal(self) -> None:
+    def _report_removal(self) -> None:
         """Say so; turns go on until somebody stops them, so that the others learn of it."""
-        if self.member.is_removed and not self._told_of_removal:
-            self._told_of_removal = True
+        if self.member.is_removed and not self._removal_reported:
+            self._removal_reported = True
             self.removed()
 
     def _installed(self, index: int) -> None:
@@ -315,10 +315,10 @@ class Engine:
         self.timers.start()
         if config.initial_election_tick_advance:
             self._look_for_peers(self._environment.loop.time() + PEERS_AWAITED_S)
-        runtime.turn()  # the founding entries must be applied before an election
+        runtime.run_cycle()  # the founding entries must be applied before an election
         if self.member.decides_alone:
             self.member.node.campaign()
-        runtime.schedule_turn()
+        runtime.schedule_cycle()
         self._publication.start()
 
     def report_empty_passwords(self) -> None:
@@ -350,7 +350,7 @@ class Engine:
         self.timers.stop()
         self.runtime.stop()
         self._jobs.stop()
-        self._errands.stop()
+        self._short_jobs.stop()
         self._password_jobs.stop()
         self.logins.stop()
 

@@ -143,7 +143,7 @@ class Leases:
         """The time by which leases end. Raises NotPrimary when another member may keep it by
         now."""
         now_s = self._runtime.now_s
-        if now_s - led_s > self._confirmed_for_s or self._runtime.is_handing_over:
+        if now_s - led_s > self._confirmed_for_s or self._runtime.is_transferring_leadership:
             raise NotPrimary
         return now_s
 

@@ -23,7 +23,7 @@ from petcd.raft.errors import ConfChangeDamaged, ProposalDropped, StepLocalMessa
 from petcd.raft.kinds import MESSAGE_TYPE_NAMES, EntryType, MessageType, SnapshotStatus
 from petcd.raft.ready import Ready
 from petcd.raft.types import ConfChange, Message
-from petcd.server.handover import Handover
+from petcd.server.leadership_transfer import LeadershipTransfer
 from petcd.server.log import LogLines
 from petcd.server.network import Network
 from petcd.server.snapshots.receiver import SnapshotReceiver
@@ -53,7 +53,7 @@ class Mailbox:
         *,
         member: Member,
         network: Network,
-        schedule_turn: Callable[[], None],
+        schedule_cycle: Callable[[], None],
         log: LogLines,
         heartbeat_sent: Callable[[int, int], None],
     ) -> None:
@@ -63,11 +63,11 @@ class Mailbox:
         self.snapshot_receiver: SnapshotReceiver
         self._member = member
         self._network = network
-        self._schedule_turn = schedule_turn
+        self._schedule_cycle = schedule_cycle
         self._log = log
         self._heartbeat_sent = heartbeat_sent
         self.withholding = Withholding(member.membership)
-        self.handover = Handover(member)
+        self.transfer = LeadershipTransfer(member)
         self._inbox: list[Message] = []
         self._held: list[Message] = []
         self._reports: list[tuple[int, int | None]] = []
@@ -87,23 +87,23 @@ class Mailbox:
     def _receive(self, message: Message) -> None:
         if len(self._inbox) < INBOX_MAX and not self.is_removed(message.from_):
             self._inbox.append(message)
-            self._schedule_turn()
+            self._schedule_cycle()
 
     def unreachable(self, member_id: int) -> None:
         """See PeerEvents."""
         self._reports.append((member_id, None))
-        self._schedule_turn()
+        self._schedule_cycle()
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
         """See PeerEvents."""
         self.snapshot_sender.ended(member_id, ok)
         self._reports.append((member_id, SnapshotStatus.FINISH if ok else SnapshotStatus.FAILURE))
-        self._schedule_turn()
+        self._schedule_cycle()
 
     def snapshot_failed(self, member_id: int) -> None:
         """This peer did not get the snapshot that raft asked for last."""
         self._reports.append((member_id, SnapshotStatus.FAILURE))
-        self._schedule_turn()
+        self._schedule_cycle()
 
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
         """See PeerEvents."""
@@ -129,7 +129,7 @@ class Mailbox:
             messages, self._inbox = self._inbox, []
             for message in messages:
                 self._step(message)
-        for message in self.handover.take():
+        for message in self.transfer.take():
             self._give(message)
 
     def _step(self, message: Message) -> None:
@@ -141,7 +141,7 @@ class Mailbox:
         if kind == _APP and self.snapshot_receiver.is_coming(message.index):
             return  # to refuse what follows upon it would only make the leader send another
         if kind in _OF_TRANSFERS:
-            self.handover.hear(message)
+            self.transfer.hear(message)
         self._give(message)
 
     def _give(self, message: Message) -> None:
@@ -149,7 +149,7 @@ class Mailbox:
         try:
             self._member.step(message)
         except (ProposalDropped, ConfChangeDamaged, StepPeerNotFound, StepLocalMessage) as error:
-            if message.type == _PROP and self.handover.keep(message):
+            if message.type == _PROP and self.transfer.keep(message):
                 return
             # Whoever proposed asks again or gives up; a stranger is none of our business.
             self._log.debug(

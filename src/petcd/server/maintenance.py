@@ -44,7 +44,7 @@ class Maintenance:
         backend: Backend,
         committer: Committer,
         jobs: LongJobs,
-        errands: LongJobs,
+        short_jobs: LongJobs,
         snapshots: SnapshotStore,
         die: Callable[[BaseException], None],
         log: LogLines,
@@ -72,7 +72,7 @@ class Maintenance:
         self._log = log
         self._compaction_runs = False
         self._defragmenting = False
-        self._downloads = Downloads(environment.loop, errands)
+        self._downloads = Downloads(environment.loop, short_jobs)
         self._downloads_making = 0
         self._compacted_waiters: list[tuple[int, Callable[[], None]]] = []
 

@@ -130,7 +130,7 @@ class MemberChanges:
             propose()
         else:
             # Nobody listens to a removed leader any more, so that it could not hand over then.
-            self.hand_over(to, self._election_timeout_s, propose)
+            self.transfer_leadership(to, self._election_timeout_s, propose)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
         known = self._membership.get(member_id)
@@ -289,9 +289,9 @@ class MemberChanges:
         if target is None or target.is_learner:
             finish(context, BadLeaderTransferee())
             return
-        self.hand_over(to, self._timeout_s, lambda outcome: finish(context, outcome))
+        self.transfer_leadership(to, self._timeout_s, lambda outcome: finish(context, outcome))
 
-    def hand_over(
+    def transfer_leadership(
         self, to: int, timeout_s: float, done: Callable[[Exception | None], None]
     ) -> None:
         """Transfer the lead to a voter and wait until it leads; the leader need not be here."""
@@ -302,7 +302,7 @@ class MemberChanges:
         }
         self._log.info("leadership transfer starting", **fields)
         self._member.node.transfer_leader(to)
-        self._runtime.schedule_turn()
+        self._runtime.schedule_cycle()
 
         def look() -> None:
             took_s = self._loop.time() - started_s
@@ -355,7 +355,7 @@ class MemberChanges:
             else:
                 done()
 
-        self.hand_over(to, left_s, over)
+        self.transfer_leadership(to, left_s, over)
 
 
 def read_promotion(member_id: int, status: int, body: bytes) -> object | None:

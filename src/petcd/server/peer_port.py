@@ -46,7 +46,7 @@ _JSON: Header = (b"content-type", b"application/json")
 _PROTOBUF: Header = (b"content-type", b"application/protobuf")
 
 
-class NobodyYet:
+class IgnoredPeerEvents:
     """Hears the peers until there is a member to tell."""
 
     def received(self, message: Message) -> None:
@@ -84,14 +84,14 @@ class PeerPort:
         self._tls = tls.port
         self._snap_directory = Path(snap_directory)
         self._tasks: set[asyncio.Task[None]] = set()
-        self._turns: dict[int, asyncio.Semaphore] = {}  # to ask a member something
+        self._request_limits: dict[int, asyncio.Semaphore] = {}  # to ask a member something
         self._engine: Engine | None = None
         self._listener: Listener | None = None
         self.network = PeerNetwork(
             identity=Identity(
                 identity.NodeID, identity.ClusterID, config.initial_advertise_peer_urls
             ),
-            events=NobodyYet(),
+            events=IgnoredPeerEvents(),
             log=log,
             executor=executor,
             dial_timeout_s=peer_dial_timeout_s(config),
@@ -168,10 +168,10 @@ class PeerPort:
     ) -> None:
         """Only as many at a time as there are kept connections: a client with thousands of leases
         renews them all at once."""
-        turns = self._turns.setdefault(member_id, asyncio.Semaphore(IDLE_CONNECTIONS_MAX))
+        limit = self._request_limits.setdefault(member_id, asyncio.Semaphore(IDLE_CONNECTIONS_MAX))
         answer: Response | None = None
         with suppress(TimeoutError):
-            async with asyncio.timeout(timeout_s), turns:
+            async with asyncio.timeout(timeout_s), limit:
                 answer = await self._fetch(member_id, target, body, timeout_s)
         if answer is None:
             done(0, b"")

@@ -7,7 +7,7 @@ a client that hears of a time-out does not know what became of its request.
 What was handed to one leader and is not applied when the first entry of the next one is, got lost
 on its way but for rare chance: the new leader's log cannot hold it any more. It is refused then,
 with the words for a time-out, instead of waiting for nothing. After a leader that handed over it is
-given a moment to arrive (`Handover`).
+given a moment to arrive (`LeadershipTransfer`).
 """
 
 from collections.abc import Callable, Iterable

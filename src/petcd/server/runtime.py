@@ -31,7 +31,7 @@ from petcd.member.errors import NoLeader, Stopped, TooManyRequests, V2NotWritabl
 from petcd.raft.kinds import NONE
 from petcd.raft.types import ConfChange
 from petcd.server.committer import Committer
-from petcd.server.effects import LONE_REQUESTS, Effects
+from petcd.server.effects import UNBATCHED_REQUESTS_MAX, Effects
 from petcd.server.linear_reads import LinearReads
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Environment
@@ -58,16 +58,16 @@ BATCH_BYTES_MAX: Final = 4 << 20
 # So many proposals are enough for a sync.
 GATHERED_PROPOSALS: Final = 64
 # Longer proposals, one after the other, fill memory before the next tick has the log cut.
-SLIGHT_BYTES: Final = 4096
+SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
 # Who waits for the outcome of a proposal that was given up.
-_NOBODY: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
+_NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
 # How long a slice of background work may hold the loop between two looks at the sockets.
 SLICE_PAUSE_S: Final = 0.0
 # A turn that takes so long earns work in slices one more slice, up to so many: else an answer of
 # ten slices would wait for ten long turns.
-TURN_FOR_A_SLICE_S: Final = 0.003
-EARNED_SLICES_MAX: Final = 8
+CYCLE_S_PER_EXTRA_SLICE: Final = 0.003
+EXTRA_SLICES_MAX: Final = 8
 
 
 class Watchers(Protocol):
@@ -97,7 +97,7 @@ class Runtime:
         watchers: Watchers,
         committer: Committer,
         maintenance: Maintenance,
-        room: Callable[[], int],
+        headroom: Callable[[], int],
         quota_bytes: int,
         die: Callable[[BaseException], None],
         log: LogLines,
@@ -112,27 +112,27 @@ class Runtime:
         self.header_prefix = header_prefix(member.membership.cluster_id, member.id)
         self.max_request_bytes = max_request_bytes
         self.max_txn_ops = max_txn_ops
-        self.room_bytes = room()
+        self.headroom_bytes = headroom()
         self.quota_bytes = quota_bytes
-        self.after_turn: list[Callable[[], None]] = []  # but see `_turn`
+        self.after_cycle: list[Callable[[], None]] = []  # but see `_run_cycle`
         # Called before a turn when no worker is at the WAL. On a slow disk one is at the end of
         # every turn, as long as there is something to write.
         self.wal_is_free: Callable[[], None] = lambda: None
         self.mailbox = Mailbox(
             member=member,
             network=network,
-            schedule_turn=self.schedule_turn,
+            schedule_cycle=self.schedule_cycle,
             log=log,
             heartbeat_sent=slow_requests.heartbeat_sent,
         )
-        self._handover = self.mailbox.handover
+        self._transfer = self.mailbox.transfer
         self.connections = Connections(member, network, election_timeout_s)
         self._loop = environment.loop
         self._stopwatch_s = environment.stopwatch_s
-        self._earned_slices = 0  # by the last turn, for all work in slices together
+        self._extra_slices = 0  # by the last turn, for all work in slices together
         self._watchers = watchers
         self._committer = committer
-        self._room = room
+        self._headroom = headroom
         self._die = die
         self._slow_requests = slow_requests
         self._slow_apply_s = slow_requests.apply_s
@@ -148,11 +148,11 @@ class Runtime:
         self._reads = LinearReads(member, self.next_request_id, request_timeout_s, slow_requests)
         self.effects = self._make_effects(environment, wal, election_timeout_s)
         self._proposed_to = 0  # the leader that the last proposals were handed to
-        self._alarm_due = self._turn_due = False
+        self._alarm_due = self._cycle_scheduled = False
         # When the loop was first told of what the next turn takes. The last turn may be long past,
         # when the process was stopped in between.
         self._gathering_s = environment.loop.time()
-        self._crowded = self._stopped = self._is_spare = False
+        self._is_batching = self._stopped = self._cycle_is_redundant = False
         self._others_seen = -1  # `Member.others_applied` when the hooks ran; -1: they are due
         self._id_prefix = (member.id & 0xFFFF) << 48
         self._id_suffix = (environment.wall_ns() // 1_000_000 & 0xFF_FFFF_FFFF) << 8
@@ -170,7 +170,7 @@ class Runtime:
             slow_requests=self._slow_requests,
             election_timeout_s=election_timeout_s,
             applied=self._applied,
-            turn=self.turn,
+            run_cycle=self.run_cycle,
             die=self._die,
         )
 
@@ -187,7 +187,7 @@ class Runtime:
         if self._stopped or (len(self._queue) >= PROPOSALS_MAX and not self._is_urgent(data)):
             finish(context, Stopped() if self._stopped else TooManyRequests())
             return
-        if not self._turn_due:
+        if not self._cycle_scheduled:
             self._ask_for_gathering()
         self._queue.append(data)
         self._waiters[request_id] = (finish, context, self._gathering_s)
@@ -209,7 +209,7 @@ class Runtime:
             for request_id, data, context in zip(ids, payloads, contexts, strict=True):
                 self.propose(request_id, data, finish, context)
             return
-        if not self._turn_due:
+        if not self._cycle_scheduled:
             self._ask_for_gathering()
         self._queue += payloads
         waiters = zip(repeat(finish), contexts, repeat(self._gathering_s), strict=False)
@@ -217,10 +217,10 @@ class Runtime:
 
     def forget_each(self, first_id: int, count: int) -> None:
         """See `petcd.api.service_host.Host`."""
-        list(map(self._waiters.pop, range(first_id, first_id + count), repeat(_NOBODY)))
+        list(map(self._waiters.pop, range(first_id, first_id + count), repeat(_NO_WAITER)))
 
     def _ask_for_gathering(self) -> None:
-        self._turn_due = True
+        self._cycle_scheduled = True
         self._gathering_s = self._loop.time()
         self._loop.call_soon(self._gather)
 
@@ -233,10 +233,10 @@ class Runtime:
 
         Whoever is served in halves, one half asking while the other waits, so shares a sync.
         """
-        if LONE_REQUESTS < len(self._queue) < GATHERED_PROPOSALS:
-            self._loop.call_soon(self.turn)
+        if UNBATCHED_REQUESTS_MAX < len(self._queue) < GATHERED_PROPOSALS:
+            self._loop.call_soon(self.run_cycle)
         else:
-            self._due_turn()
+            self._run_scheduled_cycle()
 
     def propose_change(self, change: ConfChange, finish: Finish, context: Any) -> None:
         """Put a change of the cluster's members into the log; its id is a request id."""
@@ -245,7 +245,7 @@ class Runtime:
             return
         self._changes.append(change)
         self._waiters[change.id] = (finish, context, self._loop.time())
-        self.schedule_turn()
+        self.schedule_cycle()
 
     def withdraw_changes(self, ids: set[int]) -> None:
         """What of these changes was not handed to a leader yet is not to get there, and nobody
@@ -262,7 +262,7 @@ class Runtime:
             return
         with suppress(NoLeader):  # the lead is being handed over
             self.member.propose(payloads)
-        self.schedule_turn()
+        self.schedule_cycle()
 
     def decide_as_leader(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
         """The same for one payload whose outcome is waited for; NoLeader when we are none."""
@@ -275,7 +275,7 @@ class Runtime:
             finish(context, refusal)
             return
         self._waiters[request_id] = (finish, context, self._loop.time())
-        self.schedule_turn()
+        self.schedule_cycle()
 
     @property
     def led_s(self) -> float:
@@ -290,21 +290,21 @@ class Runtime:
     @property
     def now_s(self) -> float:
         """The loop's time. The loop looks at the clock once a round, and a sync may take long."""
-        return max(self._loop.time(), self.effects.now_behind_sync_s)
+        return max(self._loop.time(), self.effects.now_after_sync_s)
 
     def hash_password(self, password: str, finish: Finish, context: Any) -> None:
         """See `petcd.api.service_host.Host`."""
         self.passwords.hash(password, finish, context)
 
     @property
-    def is_handing_over(self) -> bool:
+    def is_transferring_leadership(self) -> bool:
         """Whether this leader has told another member to take over at any moment."""
         return self.member.node.raft.lead_transferee != NONE
 
     @property
     def expects_leader(self) -> bool:
         """See `petcd.api.service_host.Host`."""
-        return self._handover.is_under_way
+        return self._transfer.is_under_way
 
     @property
     def is_stopped(self) -> bool:
@@ -344,7 +344,7 @@ class Runtime:
             serve(context, Stopped())
         else:
             self._reads.add(serve, context)
-            self.schedule_turn()
+            self.schedule_cycle()
 
     def range_ended(self, started_s: float, request: RangeRequest, response_bytes: int) -> None:
         """See `petcd.api.service_host.Host`."""
@@ -375,20 +375,20 @@ class Runtime:
 
     # -- turns --------------------------------------------------------------------------------
 
-    def schedule_turn(self) -> None:
+    def schedule_cycle(self) -> None:
         """Have a turn soon."""
-        self._is_spare, self._others_seen = False, -1
-        if not self._turn_due:
-            self._turn_due = True
+        self._cycle_is_redundant, self._others_seen = False, -1
+        if not self._cycle_scheduled:
+            self._cycle_scheduled = True
             self._gathering_s = self._loop.time()
-            self._loop.call_soon(self._due_turn)
+            self._loop.call_soon(self._run_scheduled_cycle)
 
-    def _due_turn(self) -> None:
+    def _run_scheduled_cycle(self) -> None:
         """What the loop was asked for."""
-        if self._is_spare and not self._queue:
-            self._is_spare = self._turn_due = self._crowded = False
+        if self._cycle_is_redundant and not self._queue:
+            self._cycle_is_redundant = self._cycle_scheduled = self._is_batching = False
         else:
-            self.turn()
+            self.run_cycle()
 
     def received(self) -> None:
         """A socket's bytes are handled: a lone client's proposal need not wait for the loop.
@@ -396,13 +396,21 @@ class Runtime:
         Only one turn is taken so in a round of the loop, and none after a turn with many: what
         other sockets bring is gathered first, so that they share a sync.
         """
-        if self._turn_due and not self._crowded and 0 < len(self._queue) <= LONE_REQUESTS:
-            self._turn(is_slight=len(self._queue) == 1 and len(self._queue[0]) <= SLIGHT_BYTES)
+        if (
+            self._cycle_scheduled
+            and not self._is_batching
+            and 0 < len(self._queue) <= UNBATCHED_REQUESTS_MAX
+        ):
+            self._run_cycle(
+                is_small=len(self._queue) == 1 and len(self._queue[0]) <= SMALL_PROPOSAL_BYTES
+            )
             # The loop has still to call the turn that this was. There may be something left for it,
             # such as the question of a read that came meanwhile.
-            has_more = self._turn_due or self.effects.is_syncing or self.member.node.has_ready()
-            self._is_spare = not has_more
-            self._turn_due = self._crowded = True
+            has_more = (
+                self._cycle_scheduled or self.effects.is_syncing or self.member.node.has_ready()
+            )
+            self._cycle_is_redundant = not has_more
+            self._cycle_scheduled = self._is_batching = True
             self._gathering_s = self.effects.now_s
 
     def tick(self) -> None:
@@ -419,7 +427,7 @@ class Runtime:
         except Exception as error:  # as in a turn
             self._die(error)
             return
-        self.schedule_turn()
+        self.schedule_cycle()
 
     def _look_for_leader(self) -> None:
         """Whose leader is gone is told so once the next one's first entry is applied."""
@@ -431,7 +439,7 @@ class Runtime:
         if (
             pending.has_orphans
             and member.applied_term == member.term
-            and not self._handover.may_still_come(self._loop.time(), self._election_timeout_s)
+            and not self._transfer.may_still_come(self._loop.time(), self._election_timeout_s)
         ):
             pending.term_applied()
 
@@ -441,27 +449,27 @@ class Runtime:
         self._held_back = [d for d in self._held_back if request_id_of(d) not in late]
         self._changes = [change for change in self._changes if change.id not in late]
 
-    def turn(self) -> None:
+    def run_cycle(self) -> None:
         """Take everything that is queued through the log and back; normally called by the loop."""
-        self._turn(is_slight=False)
+        self._run_cycle(is_small=False)
 
-    def _turn(self, is_slight: bool) -> None:
-        """`is_slight`: it is for one short proposal. If that is a plain put, it changes nothing but
+    def _run_cycle(self, is_small: bool) -> None:
+        """`is_small`: it is for one short proposal. If that is a plain put, it changes nothing but
         a key, and the hooks would take a tenth of its time: they wait for the next tick."""
-        self._turn_due = False
+        self._cycle_scheduled = False
         if self._stopped:
             return
         effects = self.effects
-        effects.start_turn()
-        self._crowded = len(self._queue) > LONE_REQUESTS
-        started_s = self._stopwatch_s() if self._crowded else 0.0
+        effects.start_cycle()
+        self._is_batching = len(self._queue) > UNBATCHED_REQUESTS_MAX
+        started_s = self._stopwatch_s() if self._is_batching else 0.0
         more, had_leader = False, self.member.leader_id != NONE
         try:
             if not effects.is_syncing:
                 self.wal_is_free()
             self.mailbox.step_received()
             if effects.is_syncing:
-                effects.lead_on()
+                effects.lead_while_syncing()
                 return
             if self._queue or self._changes or self._held_back:
                 more = self._propose_queued()
@@ -469,18 +477,18 @@ class Runtime:
             effects.perform()
             if self._queue and not had_leader and self.member.leader_id != NONE:
                 more = True  # what waited for this election
-            if not is_slight or self.member.others_applied != self._others_seen:
+            if not is_small or self.member.others_applied != self._others_seen:
                 self._others_seen = self.member.others_applied
-                for hook in self.after_turn:
+                for hook in self.after_cycle:
                     hook()
             self.mailbox.send_held()
         except Exception as error:  # a broken invariant or a failed write: stop before worse
             self._die(error)
             return
         took_s = self._stopwatch_s() - started_s if started_s else 0.0
-        self._earned_slices = min(int(took_s / TURN_FOR_A_SLICE_S), EARNED_SLICES_MAX)
+        self._extra_slices = min(int(took_s / CYCLE_S_PER_EXTRA_SLICE), EXTRA_SLICES_MAX)
         if more and not effects.is_syncing:
-            self.schedule_turn()
+            self.schedule_cycle()
 
     def _propose_queued(self) -> bool:
         """Propose what waits; True when there is more that can be proposed right away."""
@@ -513,7 +521,7 @@ class Runtime:
             self._held_back += theirs
         else:
             for data in theirs:
-                finish, context, _ = self._waiters.pop(request_id_of(data), _NOBODY)
+                finish, context, _ = self._waiters.pop(request_id_of(data), _NO_WAITER)
                 finish(context, V2NotWritable())
         return [data for data in batch if not is_v2_request(data)] if theirs else batch
 
@@ -532,7 +540,7 @@ class Runtime:
         changes = self.member.store.take_changes()
         if changes:
             self._watchers.notify(changes)
-        self.room_bytes = self._room()
+        self.headroom_bytes = self._headroom()
         self._committer.maybe_commit()
 
     # -- sliced work --------------------------------------------------------------------------
@@ -541,8 +549,8 @@ class Runtime:
         """Run a generator of slices; done(context, its return value or the error it raised)."""
         try:
             next(steps)
-            while self._earned_slices:
-                self._earned_slices -= 1
+            while self._extra_slices:
+                self._extra_slices -= 1
                 next(steps)
         except StopIteration as end:
             done(context, end.value)

@@ -46,28 +46,28 @@ from petcd.json_gateway.plain_mode import PlainMode
 from petcd.member.errors import Stopped
 from petcd.server.audit import AuditLog
 from petcd.server.audit.calls import audited
-from petcd.server.audit.http_requests import AuditedDoor
+from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.audit.log import AuditFile
-from petcd.server.busy_polling import BusyPolling, has_spare_processor
+from petcd.server.busy_polling import BusyPolling, has_spare_cpu
 from petcd.server.certificates import peer_tls_for, tls_for
 from petcd.server.compaction_check import CompactionCheck
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
+from petcd.server.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.corruption_check import CorruptionCheck
 from petcd.server.engine import GRPC_OVERHEAD_BYTES, Engine
 from petcd.server.guest_notice import GuestNotice
+from petcd.server.host_process import HostProcess, OwnProcess
 from petcd.server.listen_sockets import Sockets, address_of
 from petcd.server.log import Logger, rejections
 from petcd.server.login.logins import signed_tokens
 from petcd.server.loop_and_clocks import EndingLoop, Environment
 from petcd.server.metrics.collection import observe_clients, observe_member
-from petcd.server.own_alarm import OwnAlarm
 from petcd.server.peer_port import PeerPort
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.start.bootstrap import describe
 from petcd.server.start.opening import DataUnusable, Opened
 from petcd.server.start.repair import is_blamed
-from petcd.server.surroundings import OwnProcess, Surroundings
 from petcd.server.tracing import Tracing, start_tracing
 from petcd.server.tracing.calls import traced
 from petcd.transport.listener import Listener
@@ -93,23 +93,23 @@ class Server:
     """One member in this process. `start` once, `stop` once."""
 
     def __init__(
-        self, config: ServerConfig, log: Logger, surroundings: Surroundings | None = None
+        self, config: ServerConfig, log: Logger, process: HostProcess | None = None
     ) -> None:
-        """`surroundings`: a process and a directory of its own, when none are given."""
+        """`process`: a process and a directory of its own, when none are given."""
         self.config = config
         self.client_addresses: list[tuple[str, int]] = []
         self._log = log
-        self._surroundings = surroundings or OwnProcess(config, log)
+        self._process = process or OwnProcess(config, log)
         self._wal_worker = ThreadPoolExecutor(1, "wal-sync")
         self._backend_worker = ThreadPoolExecutor(3, "backend")
         # How many passwords are compared at a time: half of the processors are left to the others.
         self._password_workers = [
             ThreadPoolExecutor(1, "password")
-            for _ in range(max(1, int(self._surroundings.processors) // 2))
+            for _ in range(max(1, int(self._process.processors) // 2))
         ]
         self._peer_worker = ThreadPoolExecutor(2, "peer-files")
         self._peer_port: PeerPort | None = None
-        self._checks: list[CorruptionCheck | CompactionCheck | OwnAlarm] = []
+        self._checks: list[CorruptionCheck | CompactionCheck | CorruptAlarmHandler] = []
         self._engine: Engine | None = None
         self._member_loop: EndingLoop | None = None
         self._sockets = Sockets(config.reuse_port)
@@ -123,19 +123,19 @@ class Server:
         """Open the data and serve. Raises ConfigError, OSError and the storage room's errors."""
         loop = asyncio.get_running_loop()
         config, log = self.config, self._log
-        around = self._surroundings
-        self._connections_max = min(TransportLimits().max_connections, around.connections_max())
+        process = self._process
+        self._connections_max = min(TransportLimits().max_connections, process.connections_max())
         sockets = self._sockets.bind(config.listen_client_urls)
         peer_sockets = self._sockets.bind(config.listen_peer_urls)
         http_sockets = self._sockets.bind(config.listen_client_http_urls)
         metrics_sockets = self._sockets.bind(config.listen_metrics_urls)
         self._tls, self._peer_tls = tls_for(config, log), peer_tls_for(config, log)
-        tokens = signed_tokens(config.auth, lambda: around.wall_ns() / 1e9)
+        tokens = signed_tokens(config.auth, lambda: process.wall_ns() / 1e9)
         self._audit = self._open_audit_log()
         self._tracing = None if config.tracing is None else start_tracing(config.tracing, log)
-        config, opened, hosts = await around.data.open(self._peer_tls, progress)
+        config, opened, hosts = await process.data.open(self._peer_tls, progress)
         self.config = config
-        around.loaded()
+        process.loaded()
         self.removed: asyncio.Future[None] = loop.create_future()
         log.info("starting an etcd server", **describe(opened, config))
         membership = opened.member.membership
@@ -145,10 +145,10 @@ class Server:
             identity=identity,
             log=log,
             executor=self._peer_worker,
-            snap_directory=around.data.snap_path,
+            snap_directory=process.data.snap_path,
             tls=self._peer_tls,
         )
-        network, calls = around.network(port)
+        network, calls = process.network(port)
         self._calls = calls
         engine = self._engine = Engine(
             opened=opened,
@@ -156,7 +156,7 @@ class Server:
             environment=self._environment(loop),
             config=config,
             log=log,
-            die=around.die,
+            die=process.die,
             calls=calls,
             ask_versions=port.ask_versions,
             signed_tokens=tokens,
@@ -190,17 +190,17 @@ class Server:
         """Compare this member with the others now and then, as far as that is asked for."""
         config = self.config
         check.start(config.corrupt_check_time_s)
-        own_alarm = OwnAlarm(
+        corrupt_alarm = CorruptAlarmHandler(
             host=engine.runtime,
             check=check,
             committer=engine.committer,
-            die=self._surroundings.die,
+            die=self._process.die,
             log=self._log,
             is_repaired=engine.opened.is_repaired,
         )
-        own_alarm.look()
-        engine.runtime.after_turn.append(own_alarm.look)
-        self._checks += [check, own_alarm]
+        corrupt_alarm.look()
+        engine.runtime.after_cycle.append(corrupt_alarm.look)
+        self._checks += [check, corrupt_alarm]
         if config.compact_hash_check_time_s:
             compactions = CompactionCheck(
                 engine.runtime, port.network.client, self._log, config.request_timeout_s
@@ -217,14 +217,14 @@ class Server:
 
     def _environment(self, loop: asyncio.AbstractEventLoop) -> Environment:
         """What the member works with in a process."""
-        self._member_loop = self._surroundings.loop(loop)
+        self._member_loop = self._process.loop(loop)
         return Environment(
             self._member_loop,
             self._wal_worker,
-            self._surroundings.backend_worker(self._backend_worker),
+            self._process.backend_worker(self._backend_worker),
             self._password_workers,
             time.perf_counter,
-            self._surroundings.wall_ns,
+            self._process.wall_ns,
             random.SystemRandom().randrange,
         )
 
@@ -275,12 +275,12 @@ class Server:
         observations = Observations(queues)
         LockService(queues).register(router)
         ElectionService(queues, observations).register(router)
-        runtime.after_turn += [watches.look, observations.look]
-        runtime.after_turn.append(Gate(runtime, router, config.election_ms / 1000).look)
+        runtime.after_cycle += [watches.look, observations.look]
+        runtime.after_cycle.append(Gate(runtime, router, config.election_ms / 1000).look)
         v2: Door | None = self._v2_endpoints(engine) if config.enable_v2 else None
         if self._audit is not None:
             router = audited(router, self._audit, engine.member.lessor.keys_if_any)
-            v2 = AuditedDoor(v2, self._audit) if v2 is not None else None
+            v2 = AuditedHandler(v2, self._audit) if v2 is not None else None
         if self._tracing is not None:
             router = traced(router, self._tracing)
         limits = replace(transport_limits(config), max_connections=self._connections_max)
@@ -350,8 +350,8 @@ class Server:
     def _connect(self, listener: Listener, engine: Engine) -> None:
         """Bytes in lead to turns, turns to bytes out."""
         runtime = engine.runtime
-        runtime.after_turn.append(listener.flush)
-        may_poll = has_spare_processor(self._surroundings.processors)
+        runtime.after_cycle.append(listener.flush)
+        may_poll = has_spare_cpu(self._process.processors)
         polling = BusyPolling(
             listener.loop, time.perf_counter, lambda: may_poll and engine.member.decides_alone
         )
@@ -375,12 +375,12 @@ class Server:
             host=engine.runtime,
             watchers=change_listeners.v2,
             listings=change_listeners.listings,
-            clock_ns=self._surroundings.wall_ns,
+            clock_ns=self._process.wall_ns,
             appends=port.network,
             with_certificates=self.config.client_tls.client_cert_auth,
         )
         notice = GuestNotice(engine.member.applier.users, self._log)
-        engine.runtime.after_turn += [endpoints.look, notice.look]
+        engine.runtime.after_cycle += [endpoints.look, notice.look]
         return endpoints
 
     async def _listen_beside(self, sockets: list[socket.socket]) -> None:
@@ -390,7 +390,7 @@ class Server:
         for bound, url in zip(sockets, self.config.listen_metrics_urls, strict=True):
             await listener.start_on(bound, self._tls if is_secure(url) else None)
 
-    async def _hand_over(self, engine: Engine) -> None:
+    async def _transfer_leadership(self, engine: Engine) -> None:
         """Let somebody else lead, so that clients of the others wait for no election."""
         over = asyncio.get_running_loop().create_future()
         engine.member_changes.leave(lambda: over.set_result(None))
@@ -416,12 +416,12 @@ class Server:
         if self._audit is not None:
             self._audit.reopen()
 
-    async def stop(self, *, hand_over: bool = True) -> None:
+    async def stop(self, *, transfer_leadership: bool = True) -> None:
         """Stop serving, make everything durable and let the data directory go. A leader does not
-        `hand_over` to members that are known to stop as well."""
+        `transfer_leadership` to members that are known to stop as well."""
         engine = self._engine
-        if engine is not None and hand_over:
-            await self._hand_over(engine)
+        if engine is not None and transfer_leadership:
+            await self._transfer_leadership(engine)
         if self._listener is not None and engine is not None:
             farewell = status_of(Stopped())[1]
             engine.change_listeners.v2.close()
@@ -476,7 +476,7 @@ class Server:
         self._wal_worker.shutdown(wait=True)
         self._backend_worker.shutdown(wait=True)
         for worker in self._password_workers:
-            worker.shutdown(wait=self._surroundings.outlive, cancel_futures=True)
+            worker.shutdown(wait=self._process.outlive, cancel_futures=True)
         self._peer_worker.shutdown(wait=True)
 
     def _close_data(self) -> None:
@@ -485,7 +485,7 @@ class Server:
             self._engine.opened.wal.close()
         if self._audit is not None:
             self._audit.stop()
-        self._surroundings.data.close()
+        self._process.data.close()
 
 
 def transport_limits(config: ServerConfig) -> TransportLimits:

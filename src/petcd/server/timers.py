@@ -82,7 +82,7 @@ class Timers:
         self._progress_interval_s = progress_interval_s
         self._progress = progress
         self._confirming = False
-        self._room_since_s: float | None = None
+        self._headroom_since_s: float | None = None
         self._handles: dict[str, Handle] = {}
 
     def start(self) -> None:
@@ -212,11 +212,11 @@ class Timers:
         runtime, member = self._runtime, self._runtime.member
         alarms, now_s = member.alarms, self._loop.time()
         if not alarms.nospace or not self._quota.has_room_again(runtime.maintenance.in_use_bytes()):
-            self._room_since_s = None
+            self._headroom_since_s = None
             return
-        if self._room_since_s is None:
-            self._room_since_s = now_s
-        if now_s - self._room_since_s < ALARM_PAUSE_S:
+        if self._headroom_since_s is None:
+            self._headroom_since_s = now_s
+        if now_s - self._headroom_since_s < ALARM_PAUSE_S:
             return
         for alarm in alarms.get(AlarmType.NOSPACE):
             is_gone = member.membership.get(alarm.memberID) is None

@@ -24,7 +24,7 @@ from petcd.wire.varint import uvarint
 class FakeHost:
     """A member that keeps what is proposed."""
 
-    room_bytes = max_request_bytes = 1 << 20
+    headroom_bytes = max_request_bytes = 1 << 20
     max_txn_ops = 128
     header_prefix = b""
     enabled = False  # users
@@ -95,7 +95,7 @@ def test_and_a_comparison(host):
 def test_puts_for_which_there_is_no_room_do_not_get_into_the_log(host, compare):
     puts = [RequestOp(request_put=PutRequest(key=key, value=bytes(500))) for key in (b"a", b"b")]
     call, alarms = FakeCall(), []
-    host.room_bytes, host.raise_nospace = 1000, lambda: alarms.append("NOSPACE")
+    host.headroom_bytes, host.raise_nospace = 1000, lambda: alarms.append("NOSPACE")
     KvService(host).txn(call, TxnRequest(compare=compare, success=puts).encode())
     assert call.text == "etcdserver: mvcc: database space exceeded"
     assert (host.proposed, alarms) == ([], ["NOSPACE"])

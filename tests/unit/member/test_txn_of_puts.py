@@ -35,7 +35,7 @@ def effects(rig, request):
         outcome.encode(b"") if isinstance(outcome, TxnResult) else type(outcome),
         [(c.revision, c.sub, c.kv, c.prev_revision) for c in store.take_changes()],
         [sorted(rig.member.lessor.keys_if_any(lease)) for lease in (1, 2)],
-        (store.revision, store.counts.txns, store.counts.puts, rig.member.applier._room_bytes),
+        (store.revision, store.counts.txns, store.counts.puts, rig.member.applier._headroom_bytes),
     )
 
 

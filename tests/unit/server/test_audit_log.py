@@ -243,7 +243,7 @@ def test_the_file_is_for_its_owner_and_goes_on_under_its_name_when_it_was_moved(
 
 async def _flushed(server) -> None:
     """The lines so far are handed to the worker."""
-    server._audit._hand_over()
+    server._audit._submit_batch()
 
 
 def test_watches_renewals_and_snapshots_are_noted_once_each(audited) -> None:

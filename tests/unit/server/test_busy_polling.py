@@ -7,13 +7,13 @@ from typing import Any, cast
 import pytest
 
 from petcd.server.busy_polling import (
-    PATIENCE,
+    POLL_BUDGET,
     POLL_S,
     QUICK_S,
     SOON_S,
     TRY_AFTER,
     BusyPolling,
-    has_spare_processor,
+    has_spare_cpu,
 )
 
 ROUND_S = 0.00001
@@ -77,7 +77,7 @@ def polls(rounds: Rounds, polling: BusyPolling, pauses_s: list[float]) -> list[b
 
 def test_polls_that_find_nothing_end_after_a_few() -> None:
     found = polls(*made(), [QUICK_S / 2] + [1.0] * 200)
-    assert found == [False] + [True] * PATIENCE + [False] * (200 - PATIENCE)
+    assert found == [False] + [True] * POLL_BUDGET + [False] * (200 - POLL_BUDGET)
 
 
 def test_a_quick_client_that_is_late_once_is_still_waited_for() -> None:
@@ -89,8 +89,8 @@ def test_a_client_that_thinks_is_not_waited_for() -> None:
 
 
 def test_a_client_that_may_be_slow_only_from_sleeping_is_tried_now_and_then() -> None:
-    found = polls(*made(), [SOON_S * 0.9] * 10 * (TRY_AFTER + 1 + PATIENCE))
-    assert sum(found) == 10 * PATIENCE
+    found = polls(*made(), [SOON_S * 0.9] * 10 * (TRY_AFTER + 1 + POLL_BUDGET))
+    assert sum(found) == 10 * POLL_BUDGET
 
 
 def test_one_poll_runs_at_a_time_and_ends_with_the_requests() -> None:
@@ -117,4 +117,4 @@ def test_a_member_that_waits_for_others_sleeps() -> None:
 
 @pytest.mark.parametrize(("count", "polls"), [(1, False), (1.5, False), (2, True)])
 def test_the_only_processor_is_left_to_the_client(count: float, polls: bool) -> None:
-    assert has_spare_processor(count) == polls
+    assert has_spare_cpu(count) == polls

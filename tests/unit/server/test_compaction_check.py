@@ -12,7 +12,7 @@ from petcd.cluster import MemberInfo
 from petcd.mvcc.hashing import HashKV
 from petcd.peer.remote_requests import PeerHash
 from petcd.server.compaction_check import CompactionCheck
-from petcd.server.corruption_check import EVERYBODY, judge
+from petcd.server.corruption_check import WHOLE_CLUSTER, judge
 from petcd.wire.hot import parse_internal
 from petcd.wire.maintenance import AlarmRequest, AlarmType
 
@@ -30,8 +30,8 @@ OLDER = PeerHash(12, 5, 3)
         (SAME, OLDER, (), False),
         (SAME, OTHER, (THREE,), False),
         (OTHER, OTHER, (OWN,), False),
-        (OTHER, THIRD, (EVERYBODY,), False),
-        (OTHER, None, (EVERYBODY,), False),
+        (OTHER, THIRD, (WHOLE_CLUSTER,), False),
+        (OTHER, None, (WHOLE_CLUSTER,), False),
     ],
 )
 def test_the_majority_is_right(

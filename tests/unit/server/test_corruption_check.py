@@ -15,7 +15,7 @@ from petcd.peer.remote_requests import PeerHash
 from petcd.server.corruption_check import (
     Comparison,
     CorruptionCheck,
-    agrees_with_most,
+    agrees_with_majority,
     compare,
     corrupt_members,
 )
@@ -81,7 +81,7 @@ def test_a_starting_member_compares_only_what_has_the_same_compaction() -> None:
 def test_most_voters_are_right(
     others: list[PeerHash | None], is_voter: bool, verdict: bool | None
 ) -> None:
-    assert agrees_with_most(SAME, dict(enumerate(others, 2)), is_voter=is_voter) is verdict
+    assert agrees_with_majority(SAME, dict(enumerate(others, 2)), is_voter=is_voter) is verdict
 
 
 class FakeHost:

@@ -287,7 +287,7 @@ def test_a_checkpoint_that_overtakes_its_withdrawal_is_withdrawn_too(checkpointe
     checkpointed.run_until(lambda: all(remainders(checkpointed)))
     leader = checkpointed[checkpointed.leader()]
     renew_without_asking(checkpointed, checkpointed.leader(), answers)
-    leader.engine.runtime.turn()
+    leader.engine.runtime.run_cycle()
     checkpointed.loop.now_s += 0.7  # nothing of this is applied yet
     leader.engine.timers._tend_leases(None, None)
     assert not answers and leader.member.lessor._leases[7].checkpoint_due

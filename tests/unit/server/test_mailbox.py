@@ -64,13 +64,13 @@ class Rig:
     def __init__(self):
         self.member = FakeMember()
         self.network = FakeNetwork()
-        self.turns = []
+        self.cycles = []
         lines = Logger(level="fatal", style="json", outputs=())
         self.heartbeats = []
         self.mailbox = Mailbox(
             member=self.member,
             network=self.network,
-            schedule_turn=lambda: self.turns.append(1),
+            schedule_cycle=lambda: self.cycles.append(1),
             log=lines,
             heartbeat_sent=lambda to, term: self.heartbeats.append((to, term)),
         )
@@ -149,7 +149,7 @@ def test_whom_the_turn_removes_is_told_what_was_held_back_for_him(rig):
 
 def test_a_removed_member_is_not_listened_to(rig):
     rig.mailbox.received(Message(APP, US, GONE))
-    assert rig.turns == []
+    assert rig.cycles == []
     rig.mailbox.step_received()
     assert rig.member.stepped == []
 
@@ -158,7 +158,7 @@ def test_messages_wait_for_the_turn_and_keep_their_order(rig):
     messages = [Message(APP, US, PEER, index=i) for i in range(3)]
     for message in messages:
         rig.mailbox.received(message)
-    assert rig.turns and rig.member.stepped == []
+    assert rig.cycles and rig.member.stepped == []
     rig.mailbox.step_received()
     assert rig.member.stepped == messages
     rig.mailbox.step_received()

@@ -265,7 +265,10 @@ class KeysHandler:
 
     def _propose_now(self, request_id: int, body: bytes, context: Context) -> None:
         host = self._host
-        if PUT_OVERHEAD_BYTES + len(body) >= host.room_bytes and b"\x12\x06DELETE" not in body[:24]:
+        if (
+            PUT_OVERHEAD_BYTES + len(body) >= host.headroom_bytes
+            and b"\x12\x06DELETE" not in body[:24]
+        ):
             host.raise_nospace()
             self._fail(context[0], NoSpace(), context[1])
             return

@@ -227,7 +227,7 @@ class KvService:
             call.fail(*status_of(error))
             return
         host = self._host
-        if PUT_OVERHEAD_BYTES + len(key) + len(value) >= host.room_bytes:
+        if PUT_OVERHEAD_BYTES + len(key) + len(value) >= host.headroom_bytes:
             self._refuse_for_space(call)
             return
         if self._users.enabled and not self._may_put(call, body, key, lease, prev_kv):
@@ -318,7 +318,7 @@ class KvService:
                 host.read(self._serve_txn, (call, request))
             return
         cost = txn_cost(request)
-        if cost and cost >= host.room_bytes:
+        if cost and cost >= host.headroom_bytes:
             self._refuse_for_space(call)
             return
         if self._users.enabled and not self._may(
@@ -330,7 +330,7 @@ class KvService:
         propose_body(host, call, TXN, body, self._answer_txn, (call, body), request)
 
     def _txn_of_puts(self, call: UnaryCall, body: bytes, puts: Puts) -> None:
-        if puts_cost(puts) >= self._host.room_bytes:
+        if puts_cost(puts) >= self._host.headroom_bytes:
             self._refuse_for_space(call)
         elif not self._users.enabled or self._may(
             call, lambda: self.txn(call, body), self._rules.check_puts, puts

@@ -61,7 +61,7 @@ class LeaseService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        if host.room_bytes <= LEASE_OVERHEAD_BYTES:
+        if host.headroom_bytes <= LEASE_OVERHEAD_BYTES:
             host.raise_nospace()
             call.fail(*status_of(NoSpace()))
             return

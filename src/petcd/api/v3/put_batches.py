@@ -33,8 +33,8 @@ class PutBatches:
         host = self._host
         if self._applier.users.enabled:
             return False
-        room_bytes = min(host.room_bytes - PUT_OVERHEAD_BYTES, host.max_request_bytes)
-        puts = parse_plain_puts(bodies, room_bytes - BESIDE_VALUE_BYTES)
+        headroom_bytes = min(host.headroom_bytes - PUT_OVERHEAD_BYTES, host.max_request_bytes)
+        puts = parse_plain_puts(bodies, headroom_bytes - BESIDE_VALUE_BYTES)
         if puts is None:
             return False
         first_id = host.next_request_ids(len(bodies))

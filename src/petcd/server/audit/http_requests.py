@@ -93,16 +93,16 @@ def named_user(request: HttpRequest) -> str:
     return "" if found is None else found[0]
 
 
-class AuditedDoor:
+class AuditedHandler:
     """See `petcd.api.http.Door`."""
 
-    def __init__(self, door: Door, log: AuditLog) -> None:
-        self._door = door
+    def __init__(self, handler: Door, log: AuditLog) -> None:
+        self._handler = handler
         self._log = log
 
     def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
         """Answer a request, and note it."""
-        self._door.handle(request, _AuditedResponder(request, respond, self._log), more)
+        self._handler.handle(request, _AuditedResponder(request, respond, self._log), more)
 
 
 class _AuditedResponder:

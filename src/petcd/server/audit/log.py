@@ -110,11 +110,11 @@ class AuditLog:
             self._loop.call_later(GATHER_S, self._write)
 
     def _write(self) -> None:
-        self._hand_over().add_done_callback(
+        self._submit_batch().add_done_callback(
             lambda done: self._loop.call_soon_threadsafe(self._written, done)
         )
 
-    def _hand_over(self) -> "Future[tuple[int, str]]":
+    def _submit_batch(self) -> "Future[tuple[int, str]]":
         entries, lost = self._entries, self._lost
         self._entries, self._size_bytes, self._lost = [], 0, 0
         return self._worker.submit(self._file.write, entries, lost)
@@ -166,6 +166,6 @@ class AuditLog:
     def stop(self) -> None:
         """Write what is left. Nothing may be noted any more."""
         if self._entries or self._lost:
-            self._hand_over()
+            self._submit_batch()
         self._worker.submit(self._file.close)
         self._worker.shutdown(wait=True)

@@ -163,16 +163,16 @@ class SnapshotReceiver:
             return
         assert isinstance(outcome, KeySpace), outcome
         prepared = Prepared(_snapshot(message), staged, outcome)
-        self._committer.hold(lambda: self._hand_over(message, prepared))
+        self._committer.hold(lambda: self._pass_to_raft(message, prepared))
 
-    def _hand_over(self, message: Message, prepared: Prepared) -> None:
+    def _pass_to_raft(self, message: Message, prepared: Prepared) -> None:
         """Nothing but raft's word is missing."""
         self._prepared = prepared
         self._to_raft(message)
 
     # -- the decision -------------------------------------------------------------------------
 
-    def turn_ended(self) -> None:
+    def cycle_ended(self) -> None:
         """Raft has seen the message if it had one: when it does not want it, it goes."""
         prepared = self._prepared
         if prepared is None or self._member.node.raft.log.unstable.snapshot is not None:

@@ -88,7 +88,7 @@ class SnapshotSender:
         backend: Backend,
         committer: Committer,
         jobs: LongJobs,
-        errands: LongJobs,
+        short_jobs: LongJobs,
         store: SnapshotStore,
         network: Network,
         member: Member,
@@ -100,7 +100,7 @@ class SnapshotSender:
         self._backend = backend
         self._committer = committer
         self._jobs = jobs
-        self._errands = errands
+        self._short_jobs = short_jobs
         self._store = store
         self._network = network
         self._member = member
@@ -228,7 +228,7 @@ class SnapshotSender:
     def _drop_body(self, peer: _Peer) -> None:
         made, peer.made = peer.made, None
         if made is not None:
-            self._errands.clean_up(partial(self._store.discard, made.saved.body))
+            self._short_jobs.clean_up(partial(self._store.discard, made.saved.body))
 
 
 class _MetaRows:

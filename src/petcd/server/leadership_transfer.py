@@ -23,7 +23,7 @@ KEPT_MAX: Final = 1_000
 KEPT_BYTES_MAX: Final = 64 << 20
 
 
-class Handover:
+class LeadershipTransfer:
     """Knows whether the lead is being handed over, and keeps the proposals that came too late."""
 
     def __init__(self, member: Member) -> None:

@@ -11,7 +11,7 @@ import pytest
 from petcd.member.apply import LEASE_GRANT
 from petcd.member.errors import TimedOut, TooManyRequests
 from petcd.server.busy_polling import BusyPolling
-from petcd.server.runtime import EARNED_SLICES_MAX, GATHERED_PROPOSALS, SLIGHT_BYTES
+from petcd.server.runtime import EXTRA_SLICES_MAX, GATHERED_PROPOSALS, SMALL_PROPOSAL_BYTES
 from petcd.server.slow_requests import SlowRequests
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
@@ -113,8 +113,8 @@ def test_what_fails_behind_a_turn_ends_the_member_as_well(lone):
     def fail():
         raise failure
 
-    runtime.after_turn.append(fail)
-    runtime.turn()
+    runtime.after_cycle.append(fail)
+    runtime.run_cycle()
     assert died == [failure]
 
 
@@ -263,7 +263,7 @@ def test_a_lease_counts_from_the_end_of_the_sync_that_held_its_answer_up(lone):
     data = internal_request(request_id, LEASE_GRANT, LeaseGrantRequest(ID=7, TTL=5).encode())
     node.slow_sync_s = 6.0
     runtime.propose(request_id, data, lambda context, what: outcome.append(what), None)
-    runtime.turn()
+    runtime.run_cycle()
     assert outcome
     assert node.member.lessor.time_to_live(7, lone.loop.now_s + 6.0).remaining_s == 5
 
@@ -290,9 +290,9 @@ def test_reads_are_refused_when_the_disk_hangs_for_longer_than_they_may_take(in_
 def hooked(cluster):
     """A list that gets an item whenever the hooks behind a turn are called."""
     cluster.run(0.05)  # between two heartbeats
-    turns = []
-    cluster["a"].engine.runtime.after_turn.append(lambda: turns.append(cluster.loop.time()))
-    return turns
+    cycles = []
+    cluster["a"].engine.runtime.after_cycle.append(lambda: cycles.append(cluster.loop.time()))
+    return cycles
 
 
 def lone_grant(runtime):
@@ -304,37 +304,37 @@ def lone_grant(runtime):
 
 
 def test_after_a_lone_proposal_the_loop_finds_nothing_left_to_do(lone):
-    runtime, turns = lone["a"].engine.runtime, hooked(lone)
+    runtime, cycles = lone["a"].engine.runtime, hooked(lone)
     lone_grant(runtime)
     lone.run(0.001)
-    assert len(turns) == 1
+    assert len(cycles) == 1
     lone_grant(runtime)
-    runtime.schedule_turn()  # something else came up
+    runtime.schedule_cycle()  # something else came up
     lone.run(0.001)
-    assert len(turns) == 3
+    assert len(cycles) == 3
 
 
 def test_hooks_wait_for_the_next_tick_behind_a_lone_plain_put(lone):
-    turns = hooked(lone)
+    cycles = hooked(lone)
     assert all(arrive(lone, 1))
     lone.run(0.001)
-    assert not turns
+    assert not cycles
     lone.run(0.1)
-    assert turns
+    assert cycles
 
 
 def test_a_long_put_calls_the_hooks_which_cut_the_log(lone):
-    turns = hooked(lone)
-    outcome = lone.put("a", b"k", bytes(SLIGHT_BYTES))
+    cycles = hooked(lone)
+    outcome = lone.put("a", b"k", bytes(SMALL_PROPOSAL_BYTES))
     lone["a"].engine.runtime.received()
-    assert outcome and len(turns) == 1
+    assert outcome and len(cycles) == 1
 
 
 def test_a_lone_put_that_takes_the_turn_of_something_else_calls_the_hooks(lone):
-    turns = hooked(lone)
-    lone["a"].engine.runtime.schedule_turn()
+    cycles = hooked(lone)
+    lone["a"].engine.runtime.schedule_cycle()
     assert all(arrive(lone, 1))
-    assert len(turns) == 1
+    assert len(cycles) == 1
 
 
 def slices_in_one_go(runtime, jobs):
@@ -352,14 +352,14 @@ def slices_in_one_go(runtime, jobs):
 
 
 @pytest.mark.parametrize(
-    ("turn_s", "slices"), [(0.001, [1, 1]), (0.010, [4, 1]), (5.0, [1 + EARNED_SLICES_MAX, 1])]
+    ("turn_s", "slices"), [(0.001, [1, 1]), (0.010, [4, 1]), (5.0, [1 + EXTRA_SLICES_MAX, 1])]
 )
 def test_a_long_turn_earns_slices_for_all_long_work_together(lone, turn_s, slices):
     runtime = lone["a"].engine.runtime
     runtime._stopwatch_s = itertools.count(1.0, turn_s).__next__
     for i in range(50):
         lone.put("a", b"k%d" % i, b"v")
-    runtime.turn()
+    runtime.run_cycle()
     assert slices_in_one_go(runtime, 2) == slices
 
 
@@ -369,13 +369,13 @@ def test_a_lone_answer_does_not_wait_for_the_end_of_its_turn(start, by):
     engine, answered, seen = member.server.engine, threading.Event(), queue.SimpleQueue()
     last = engine.member.store.revision
 
-    def end_of_turn():
+    def end_of_cycle():
         nonlocal last
         if last != engine.member.store.revision:
             last = engine.member.store.revision
             seen.put(answered.wait(5))
 
-    engine.runtime.after_turn.insert(0, end_of_turn)
+    engine.runtime.after_cycle.insert(0, end_of_cycle)
     for _ in range(3):
         answered.clear()
         if by == "gRPC":

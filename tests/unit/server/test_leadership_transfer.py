@@ -6,8 +6,8 @@ import pytest
 
 from petcd.raft.kinds import NONE, MessageType
 from petcd.raft.types import Entry, Message
-from petcd.server import handover
-from petcd.server.handover import Handover
+from petcd.server import leadership_transfer
+from petcd.server.leadership_transfer import LeadershipTransfer
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def raft():
 
 @pytest.fixture
 def leaving(raft):
-    return Handover(SimpleNamespace(node=SimpleNamespace(raft=raft)))
+    return LeadershipTransfer(SimpleNamespace(node=SimpleNamespace(raft=raft)))
 
 
 def proposals(size):
@@ -25,7 +25,7 @@ def proposals(size):
 
 
 def test_proposals_are_kept_up_to_a_size_until_the_lead_has_gone_over(leaving, raft, monkeypatch):
-    monkeypatch.setattr(handover, "KEPT_BYTES_MAX", 100)
+    monkeypatch.setattr(leadership_transfer, "KEPT_BYTES_MAX", 100)
     first, second = proposals(60), proposals(40)
     assert leaving.keep(first) and leaving.keep(second)
     assert not leaving.keep(proposals(1))

@@ -53,7 +53,7 @@ class Data(Protocol):
         ...
 
 
-class Surroundings(Protocol):
+class HostProcess(Protocol):
     """`processors`: how many the member may keep busy. `outlive`: the process goes on when the
     member has ended, so nothing of it may be left."""
 
@@ -96,7 +96,7 @@ class Surroundings(Protocol):
 
 
 class OwnProcess:
-    """See `Surroundings`: everything here is the member's."""
+    """See `HostProcess`: everything here is the member's."""
 
     outlive = False
 
@@ -106,33 +106,33 @@ class OwnProcess:
         self._log = log
 
     def connections_max(self) -> int:
-        """See `Surroundings`. Raises the process's own limit of open files as far as it may."""
+        """See `HostProcess`. Raises the process's own limit of open files as far as it may."""
         return connections_max()
 
     def wall_ns(self) -> int:
-        """See `Surroundings`."""
+        """See `HostProcess`."""
         return time.time_ns()
 
     def loop(self, loop: Loop) -> EndingLoop:
-        """See `Surroundings`."""
+        """See `HostProcess`."""
         return EndingLoop(loop)
 
     def backend_worker(self, threads: Worker) -> Worker:
-        """See `Surroundings`."""
+        """See `HostProcess`."""
         return threads
 
     def network(self, port: PeerPort) -> tuple[Network, PeerCalls]:
-        """See `Surroundings`."""
+        """See `HostProcess`."""
         return port.network, port
 
     def loaded(self) -> None:
-        """See `Surroundings`. What was loaded stays: the collector need not look at it again."""
+        """See `HostProcess`. What was loaded stays: the collector need not look at it again."""
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         sys.setswitchinterval(SWITCH_INTERVAL_S)
 
     def die(self, error: BaseException) -> None:
-        """See `Surroundings`. Nothing may run on after a failed write."""
+        """See `HostProcess`. Nothing may run on after a failed write."""
         self._log.fatal("stopping at once", error=reason(error))
         die(f"cannot go on: {reason(error)}")

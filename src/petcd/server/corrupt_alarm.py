@@ -26,7 +26,7 @@ PAUSE_S: Final = 1.0
 PAUSE_S_MAX: Final = 60.0
 
 
-class OwnAlarm:
+class CorruptAlarmHandler:
     """Looks after each turn, which costs a comparison of two numbers. To be made once the member
     has caught up with the log: then it has seen every alarm about the data that was repaired."""
 

@@ -8,9 +8,9 @@ import pytest
 from peer_endpoints import Lines
 
 from petcd.member.alarms import AlarmStore
-from petcd.server import own_alarm
+from petcd.server import corrupt_alarm
 from petcd.server.config.settings import default_config
-from petcd.server.own_alarm import OwnAlarm
+from petcd.server.corrupt_alarm import CorruptAlarmHandler
 from petcd.server.server import Server
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.memory import MemoryBackend
@@ -49,7 +49,7 @@ class Blamed:
     async def run(self, is_repaired: bool) -> None:
         """Until nothing more is to be done."""
         own = cast(Any, self)
-        alarm = OwnAlarm(
+        alarm = CorruptAlarmHandler(
             host=own,
             check=own,
             committer=own,
@@ -65,7 +65,7 @@ class Blamed:
 
 @pytest.fixture(autouse=True)
 def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(own_alarm, "PAUSE_S", 0.0)
+    monkeypatch.setattr(corrupt_alarm, "PAUSE_S", 0.0)
 
 
 def test_a_member_asks_until_enough_others_can_be_compared_and_ends() -> None:
