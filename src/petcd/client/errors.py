@@ -47,7 +47,7 @@ class ClientError(Exception):
         message (str): The error message from the server or the transport.
         code (int): The gRPC status code.
         unprocessed (bool): Whether the server certainly did not apply the request, so that a retry
-        is safe.
+            is safe.
         call (str): The operation that failed, such as `"put 'a'"`. Empty if unknown.
         endpoint (str): The endpoint or endpoints that were tried. Empty if unknown.
 

@@ -196,7 +196,7 @@ class Children(_Outcome, Generic[V]):
 
     Attributes:
         cursor (bytes | None): Pass this to `client.children` to fetch the next page. `None` on the
-        last page.
+            last page.
         revision (int): The store's revision when the listing began.
     """
 
@@ -228,7 +228,7 @@ class PutResult(_Outcome, Generic[V]):
     Attributes:
         revision (int): The revision of the write.
         previous (KeyValue | None): The key before the write, if `previous=True` was passed and the
-        key existed.
+            key existed.
     """
 
     __slots__ = ("previous", "revision")
@@ -285,11 +285,11 @@ class Event(_Outcome, Generic[V]):
 
     Attributes:
         kind (str): `"put"` or `"delete"`. A watch with `compacted="relist"` can also deliver
-        `"reset"`, which means that the consumer must discard all keys it knows.
+            `"reset"`, which means that the consumer must discard all keys it knows.
         kv (KeyValue): The key after the change. For a delete, only the key and revision are set.
-        For a reset, only the revision is set.
+            For a reset, only the revision is set.
         previous (KeyValue | None): The key before the change, if the watch has `previous=True` and
-        that revision has not been compacted.
+            that revision has not been compacted.
     """
 
     __slots__ = ("kind", "kv", "previous")

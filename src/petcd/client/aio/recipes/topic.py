@@ -44,7 +44,7 @@ class Message(Generic[V]):
 
     Attributes:
         position (int): The message's position, which increases with each message. Pass it as
-        `after` to resume a subscription.
+            `after` to resume a subscription.
         pair (KeyValue): The message's key and value in the store.
     """
 
