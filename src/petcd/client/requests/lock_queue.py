@@ -1,13 +1,13 @@
 """Builds the requests for the waiter queue of locks and elections.
 
-Keys here are full keys, including the namespace, as `petcd.wire.queue_requests` expects. That
-module builds the messages.
+Keys here are full keys, including the namespace, because the messages are built by
+`petcd.wire.queue_requests` and `petcd.wire.queue_position`, which `etcdctl` also uses.
 """
 
 from __future__ import annotations
 
 from functools import partial
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
 from petcd.client import methods
 from petcd.client.codecs import to_text
@@ -15,21 +15,11 @@ from petcd.client.requests.call import Call
 from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
 from petcd.wire.hot_client import pair_of
-from petcd.wire.kv import PutRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse
-from petcd.wire.queue_requests import created_at, first_place, joined_at, joining, place_before
+from petcd.wire.kv import PutRequest, RangeResponse, TxnResponse
+from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request
+from petcd.wire.queue_requests import first_place, joined_at, joining
 
 V = TypeVar("V")
-
-
-class Predecessors(NamedTuple):
-    """The keys ahead of a waiter at `revision`, nearest first.
-
-    `is_queued` is whether the waiter's own key still existed.
-    """
-
-    is_queued: bool
-    keys: list[bytes]
-    revision: int
 
 
 def join(key: bytes, value: bytes, lease_id: int) -> Call[int]:
@@ -48,21 +38,8 @@ def _queue(key: bytes) -> str:
 
 def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:
     """Find up to `seats` keys under `before` that are older than `key`, created at `revision`."""
-    found = place_before(before, revision, keys_only=True)
-    found.limit = seats
-    request = TxnRequest(
-        compare=[created_at(key, revision)], success=[RequestOp(request_range=found)]
-    )
-    return Call(methods.TXN, request.encode(), _predecessors, True, _queue(key))
-
-
-def _predecessors(response: bytes) -> Predecessors:
-    txn = TxnResponse.decode(response)
-    assert txn.header is not None
-    found = txn.responses[0].response_range if txn.succeeded else None
-    return Predecessors(
-        txn.succeeded, [kv.key for kv in found.kvs] if found else [], txn.header.revision
-    )
+    request = predecessors_request(key, revision, queue=before, limit=seats)
+    return Call(methods.TXN, request, decode_predecessors, True, _queue(key))
 
 
 def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:

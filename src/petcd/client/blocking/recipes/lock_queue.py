@@ -26,6 +26,7 @@ from petcd.client.blocking.watches import Watch
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.requests import lock_queue
 from petcd.client.transactions import Comparison, Key
+from petcd.wire.queue_position import Predecessors
 from petcd.wire.queue_requests import place_of
 
 TTL_S = 10
@@ -126,7 +127,7 @@ class Waiter:
                 return None
             self._wait_for(found, lease, until)
 
-    def _wait_for(self, found: lock_queue.Predecessors, lease: Lease, until: float) -> None:
+    def _wait_for(self, found: Predecessors, lease: Lease, until: float) -> None:
         """Wait until a predecessor's key is, or may have been, deleted."""
         is_one = self._queue.seats == 1
         self._watch = self._context.client.watch(
