@@ -26,9 +26,9 @@ if TYPE_CHECKING:
     from typing import Final
 
 POLL_S: Final = 0.0003
-CREDIT: Final = 24
+CREDIT_MAX: Final = 24
 """Maximum credit. Each response that arrives while polling earns 1."""
-MISS: Final = 8
+MISS_COST: Final = 8
 """The credit lost when a response does not arrive while polling."""
 SKIP_MIN: Final = 16
 SKIP_MAX: Final = 1024
@@ -56,13 +56,13 @@ class QuickAnswers:
             if self._clock() >= until:
                 self._missed()
                 return
-        if self._credit < CREDIT:
+        if self._credit < CREDIT_MAX:
             self._credit += 1
         else:
             self._skip = SKIP_MIN
 
     def _missed(self) -> None:
-        self._credit -= MISS
+        self._credit -= MISS_COST
         if self._credit < 0:
             self._credit = 0
             self._skip = self._skip_left = min(2 * self._skip, SKIP_MAX)

@@ -1,7 +1,7 @@
 """Runs an etcd binary behind the `petcd.Server` API, for `pytest --petcd-server=/path/to/etcd`.
 
 Operations are implemented with processes, signals and ordinary client requests. An operation that
-cannot be implemented that way calls `refuse`, which raises (the plugin passes `pytest.skip`).
+cannot be implemented that way calls `skip`, which raises (the plugin passes `pytest.skip`).
 """
 
 import contextlib
@@ -32,19 +32,19 @@ POLL_INTERVAL_S = 0.005
 # `advance` really sleeps, so longer durations are unsupported.
 WAIT_S_MAX = 10.0
 
-Refuse = Callable[[str], NoReturn]
+SkipTest = Callable[[str], NoReturn]
 
 
 class ProgramClock:
     """The clock of an external etcd, which can advance only in real time."""
 
-    def __init__(self, refuse: Refuse) -> None:
-        self._refuse = refuse
+    def __init__(self, skip: SkipTest) -> None:
+        self._skip = skip
 
     def advance(self, seconds: float) -> None:
-        """Sleep for `seconds`, or call `refuse` if that exceeds `WAIT_S_MAX`."""
+        """Sleep for `seconds`, or call `skip` if that exceeds `WAIT_S_MAX`."""
         if seconds > WAIT_S_MAX:
-            self._refuse(f"cannot advance the clock of an external etcd binary by {seconds} s")
+            self._skip(f"cannot advance the clock of an external etcd binary by {seconds} s")
         time.sleep(seconds)
 
 
@@ -108,10 +108,10 @@ class Process:
 class EtcdProgram:
     """A cluster of external etcd processes with the methods of `petcd.Server`."""
 
-    def __init__(self, program: str, options: Options, refuse: Refuse) -> None:
-        self.clock = ProgramClock(refuse)
+    def __init__(self, program: str, options: Options, skip: SkipTest) -> None:
+        self.clock = ProgramClock(skip)
         self._options = options
-        self._refuse = refuse
+        self._skip = skip
         self._is_closed = False
         self._folder = tempfile.TemporaryDirectory(prefix="petcd-etcd-")
         self._site = Site(replace(options, data_dir=self._folder.name), for_processes=True)
@@ -229,15 +229,15 @@ class EtcdProgram:
             process.send(signal.SIGCONT)
 
     def partition(self, *members: str) -> None:
-        """Call `refuse`: external processes cannot be partitioned."""
-        self._refuse("partition() is not supported with an external etcd binary")
+        """Call `skip`: external processes cannot be partitioned."""
+        self._skip("partition() is not supported with an external etcd binary")
 
     def heal(self) -> None:
         """Do nothing, because there are never any partitions."""
 
     def slow_disk(self, seconds: float, *members: str) -> None:
-        """Call `refuse`: the disk of an external process cannot be slowed down."""
-        self._refuse("slow_disk() is not supported with an external etcd binary")
+        """Call `skip`: the disk of an external process cannot be slowed down."""
+        self._skip("slow_disk() is not supported with an external etcd binary")
 
     def _named(self, names: tuple[str, ...]) -> list[Process]:
         if self._is_closed:
@@ -297,8 +297,8 @@ class EtcdProgram:
             return
         context = ssl.create_default_context(cafile=self.ca) if self.ca else None
         keys = f"{self.endpoint}/v2/keys"
-        with urllib.request.urlopen(keys, timeout=5, context=context) as answer:
-            nodes = json.load(answer)["node"].get("nodes", [])
+        with urllib.request.urlopen(keys, timeout=5, context=context) as response:
+            nodes = json.load(response)["node"].get("nodes", [])
         for node in nodes:
             url = f"{keys}{quote(node['key'])}?recursive=true"
             delete = urllib.request.Request(url, method="DELETE")

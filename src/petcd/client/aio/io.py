@@ -89,9 +89,9 @@ class Io:
             keepalive_timeout_s=self._keepalive_timeout_s,
         )
 
-    async def ask(self, question: Callable[[], T]) -> T:
+    async def ask(self, function: Callable[[], T]) -> T:
         """Run a blocking function in a thread and return its result. Raises OSError."""
-        return await ask_in_thread("petcd client", question)
+        return await ask_in_thread("petcd client", function)
 
     def event(self) -> Event:
         """Create an event."""

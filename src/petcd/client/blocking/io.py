@@ -104,9 +104,9 @@ class Io:
             if not left:
                 raise DialError(fault, connected=True)
 
-    def ask(self, question: Callable[[], T]) -> T:
+    def ask(self, function: Callable[[], T]) -> T:
         """Call a blocking function and return its result. Raises OSError."""
-        return question()
+        return function()
 
     def event(self) -> Event:
         """Create an event."""

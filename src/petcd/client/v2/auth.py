@@ -6,7 +6,7 @@ from collections.abc import Mapping, Sequence
 
 from petcd.client.v2.cluster import Cluster, checked, json_object
 from petcd.client.v2.errors import InvalidAnswer, Refused, UnexpectedStatus
-from petcd.client.v2.exchange import Answer, Request
+from petcd.client.v2.exchange import Request, Response
 from petcd.client.v2.members import JSON, json_body, message, texts
 from petcd.client.v2.url import Url, clean_path, escape_path
 
@@ -43,7 +43,7 @@ class Auth:
         self._cluster = cluster
         self._until = until
 
-    def _ask(self, method: str, path: str, fields: Fields | None = None) -> Answer:
+    def _ask(self, method: str, path: str, fields: Fields | None = None) -> Response:
         """Send a request to `path`, relative to `/v2/auth/`."""
 
         def request(url: Url) -> Request:
@@ -52,14 +52,14 @@ class Auth:
                 return Request(method, target)
             return Request(method, target, json_body(fields), JSON)
 
-        answer = self._cluster.ask(request, self._until)
-        if answer.status not in (200, 201):
+        response = self._cluster.ask(request, self._until)
+        if response.status not in (200, 201):
             try:
-                reason = message(answer.body)
+                reason = message(response.body)
             except InvalidAnswer:
-                raise UnexpectedStatus(answer.status) from None
+                raise UnexpectedStatus(response.status) from None
             raise Refused(reason)
-        return answer
+        return response
 
     def enable(self) -> None:
         self._ask("PUT", "enable")
@@ -136,8 +136,8 @@ def _permission(path: str, read: bool, write: bool) -> Fields:
     return {"kv": {"read": [path] if read else None, "write": [path] if write else None}}
 
 
-def _names(answer: Answer, listed: str, named: str) -> list[str]:
-    found = json_object(checked(answer, 200).body).get(listed) or []
+def _names(response: Response, listed: str, named: str) -> list[str]:
+    found = json_object(checked(response, 200).body).get(listed) or []
     if not isinstance(found, list):
         raise InvalidAnswer
     return [str(item.get(named)) for item in found if isinstance(item, dict)]

@@ -26,7 +26,7 @@ from petcd.client.v2.errors import (
     NoEndpoints,
     UnexpectedStatus,
 )
-from petcd.client.v2.exchange import Answer, Request, TimeUp, Wire
+from petcd.client.v2.exchange import HttpConnection, Request, Response, TimeUp
 from petcd.client.v2.url import Url
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
@@ -70,26 +70,28 @@ class Dialer:
 
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
-        self._wires: dict[str, Wire] = {}
+        self._connections: dict[str, HttpConnection] = {}
         self._tls: ClientTls | None = None
 
-    def ask(self, url: Url, request: Request, until: float | None, patient: bool = False) -> Answer:
+    def ask(
+        self, url: Url, request: Request, until: float | None, patient: bool = False
+    ) -> Response:
         """Send a request to one endpoint and follow redirects.
 
         `until` is the overall deadline. `patient` disables the header timeout, for long polls.
         Raises EndpointFailure or DeadlinePassed.
         """
         for _ in range(REDIRECTS_MAX + 1):
-            answer = self._ask_once(url, request, until, patient)
-            if answer.status // 100 != 3:
-                return answer
-            location = answer.headers.get("location", "")
+            response = self._ask_once(url, request, until, patient)
+            if response.status // 100 != 3:
+                return response
+            location = response.headers.get("location", "")
             if not location:
                 raise EndpointFailure("location header not set")
             url, request = _redirected(url, request, location)
         raise EndpointFailure("client: too many redirects")
 
-    def _ask_once(self, url: Url, request: Request, until: float | None, patient: bool) -> Answer:
+    def _ask_once(self, url: Url, request: Request, until: float | None, patient: bool) -> Response:
         settings = self._settings
         if settings.trace is not None:
             settings.trace(url, request)
@@ -109,24 +111,26 @@ class Dialer:
 
     def _exchange(
         self, url: Url, request: Request, head_until: float | None, until: float | None
-    ) -> Answer:
-        wire = self._wires.pop(url.shown, None)
-        if wire is not None:
+    ) -> Response:
+        connection = self._connections.pop(url.shown, None)
+        if connection is not None:
             try:
-                return self._keep(url, wire, wire.ask(request, url.host, head_until, until))
+                return self._keep(
+                    url, connection, connection.ask(request, url.host, head_until, until)
+                )
             except EndpointFailure:
                 # The server may have closed the idle connection. Retry a GET that got no response.
-                if request.method != "GET" or not wire.untouched:
+                if request.method != "GET" or not connection.untouched:
                     raise
-        wire = self._dial(url, head_until)
-        return self._keep(url, wire, wire.ask(request, url.host, head_until, until))
+        connection = self._dial(url, head_until)
+        return self._keep(url, connection, connection.ask(request, url.host, head_until, until))
 
-    def _keep(self, url: Url, wire: Wire, answer: Answer) -> Answer:
-        if wire.usable:
-            self._wires[url.shown] = wire
-        return answer
+    def _keep(self, url: Url, connection: HttpConnection, response: Response) -> Response:
+        if connection.usable:
+            self._connections[url.shown] = connection
+        return response
 
-    def _dial(self, url: Url, head_until: float | None) -> Wire:
+    def _dial(self, url: Url, head_until: float | None) -> HttpConnection:
         now = time.monotonic()
         until = now + self._settings.dial_timeout_s
         ours = head_until is not None and head_until <= until
@@ -147,7 +151,7 @@ class Dialer:
             raise EndpointFailure(str(error), connecting=not error.in_handshake) from None
         except BadUrl as error:
             raise EndpointFailure(str(error)) from None
-        return Wire(sock)
+        return HttpConnection(sock)
 
     def _tls_for(self, endpoint: Endpoint) -> ClientTls | None:
         if endpoint.tls and self._tls is None:
@@ -156,8 +160,8 @@ class Dialer:
         return self._tls
 
     def close(self) -> None:
-        for wire in self._wires.values():
-            wire.close()
+        for connection in self._connections.values():
+            connection.close()
 
 
 def _redirected(url: Url, request: Request, location: str) -> tuple[Url, Request]:
@@ -190,7 +194,7 @@ class Cluster:
         until: float | None,
         one_shot: bool = False,
         patient: bool = False,
-    ) -> Answer:
+    ) -> Response:
         """Try the endpoints in order and return the first response. Raises V2Failure.
 
         `request` builds the request for an endpoint's URL.
@@ -202,8 +206,8 @@ class Cluster:
             position = (self._pinned + step) % len(self._urls)
             url = self._urls[position]
             try:
-                answer = self.dialer.ask(url, request(url), until, patient)
-                _check(url, answer)
+                response = self.dialer.ask(url, request(url), until, patient)
+                _check(url, response)
             except EndpointFailure as failure:
                 if one_shot:
                     self._pinned = (position + 1) % len(self._urls)
@@ -211,7 +215,7 @@ class Cluster:
                 failures.append(failure)
                 continue
             self._pinned = position
-            return answer
+            return response
         raise ClusterUnavailable(failures)
 
     def use(self, endpoints: Sequence[str]) -> None:
@@ -227,11 +231,11 @@ class Cluster:
         self.dialer.close()
 
 
-def _check(url: Url, answer: Answer) -> None:
-    if answer.status in HAS_NO_LEADER:
+def _check(url: Url, response: Response) -> None:
+    if response.status in HAS_NO_LEADER:
         raise EndpointFailure(f"client: etcd member {url.shown} has no leader")
-    if answer.status // 100 == 5:
-        reason = _REASONS.get(answer.status, "")
+    if response.status // 100 == 5:
+        reason = _REASONS.get(response.status, "")
         raise EndpointFailure(f"client: etcd member {url.shown} returns server error [{reason}]")
 
 
@@ -242,11 +246,11 @@ def _shuffled(urls: list[Url]) -> list[Url]:
     return shuffled
 
 
-def checked(answer: Answer, *wanted: int) -> Answer:
+def checked(response: Response, *wanted: int) -> Response:
     """Return the response if its status is one of `wanted`. Otherwise raise UnexpectedStatus."""
-    if answer.status not in wanted:
-        raise UnexpectedStatus(answer.status)
-    return answer
+    if response.status not in wanted:
+        raise UnexpectedStatus(response.status)
+    return response
 
 
 def json_object(body: bytes) -> dict[str, object]:

@@ -37,7 +37,7 @@ class Request:
         self.headers = {"Content-Type": content_type} if content_type else {}
 
 
-class Answer:
+class Response:
     """An HTTP response. Header names are in lower case."""
 
     __slots__ = ("body", "headers", "status")
@@ -52,18 +52,18 @@ class TimeUp(Exception):
     """A deadline passed while sending or receiving."""
 
 
-class Wire:
+class HttpConnection:
     """An HTTP/1.1 connection. `usable` is False after a failure or when the server closes it."""
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock
-        self._beginning = b""  # The first bytes of the current response.
+        self._first_bytes = b""  # The first bytes of the current response.
         self.usable = True
 
     @property
     def untouched(self) -> bool:
         """Whether no byte of the current response has arrived."""
-        return not self._beginning
+        return not self._first_bytes
 
     def close(self) -> None:
         self.usable = False
@@ -71,12 +71,12 @@ class Wire:
 
     def ask(
         self, request: Request, host: str, head_until: float | None, until: float | None
-    ) -> Answer:
+    ) -> Response:
         """Send a request and read its response. Raises EndpointFailure or TimeUp.
 
         `head_until` is the deadline for the response headers, and `until` for the body.
         """
-        self._beginning = b""
+        self._first_bytes = b""
         reader = ResponseReader(bodiless=request.method == "HEAD")
         try:
             self._send(_encoded(request, host), head_until)
@@ -92,31 +92,31 @@ class Wire:
         if reader.surplus or not head.keep_alive:
             self.close()
         fields = {name.decode("latin-1"): value.decode("latin-1") for name, value in head.headers}
-        return Answer(head.status, fields, body)
+        return Response(head.status, fields, body)
 
     def _read(self, reader: ResponseReader, head_until: float | None, until: float | None) -> bytes:
         """Read a response and return its body. The status and headers are left in `reader`."""
         pieces = []
         while not reader.done:
             data = self._receive(head_until if reader.head is None else until)
-            self._beginning = self._beginning or data
+            self._first_bytes = self._first_bytes or data
             try:
                 if data:
                     pieces.append(reader.feed(data))
                 else:
                     reader.finish()
             except MalformedAnswer as error:
-                why = self._why_broken(error, reader) if data else self._why_cut()
+                why = self._malformed_message(error, reader) if data else self._eof_message()
                 raise EndpointFailure(why) from None
         return b"".join(pieces)
 
-    def _why_cut(self) -> str:
-        return "unexpected EOF" if self._beginning else "EOF"
+    def _eof_message(self) -> str:
+        return "unexpected EOF" if self._first_bytes else "EOF"
 
-    def _why_broken(self, error: MalformedAnswer, reader: ResponseReader) -> str:
+    def _malformed_message(self, error: MalformedAnswer, reader: ResponseReader) -> str:
         reason = str(error)
-        if reader.head is None and not self._beginning.startswith(b"HTTP/1."):
-            line = self._beginning.partition(b"\r\n")[0]
+        if reader.head is None and not self._first_bytes.startswith(b"HTTP/1."):
+            line = self._first_bytes.partition(b"\r\n")[0]
             reason = f"malformed HTTP response {quote(line)}"
         return f"net/http: HTTP/1.x transport connection broken: {reason}"
 

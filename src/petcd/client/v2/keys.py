@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from petcd.client.v2.cluster import Cluster, json_object
 from petcd.client.v2.errors import InvalidAnswer, KeysError, Refused
-from petcd.client.v2.exchange import Answer, Request
+from petcd.client.v2.exchange import Request, Response
 from petcd.client.v2.url import Url, clean_path, escape_form, escape_path
 from petcd.go_text.json_strings import json_string
 
@@ -59,13 +59,13 @@ class Event:
 
     __slots__ = ("action", "index", "node", "previous")
 
-    def __init__(self, answer: Answer) -> None:
-        fields = json_object(answer.body)
+    def __init__(self, response: Response) -> None:
+        fields = json_object(response.body)
         self.action = _typed(fields.get("action", ""), str)
         self.node = Node(fields.get("node"))
         previous = fields.get("prevNode")
         self.previous = None if previous is None else Node(previous)
-        index = answer.headers.get("x-etcd-index", "")
+        index = response.headers.get("x-etcd-index", "")
         self.index = int(index) if index.isdigit() else 0
 
     def json(self) -> str:
@@ -165,9 +165,11 @@ class Keys:
         """Wait for the first event at or after `wait_index`. 0 waits for the next change."""
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
         while True:
-            answer = self._cluster.ask(lambda url: _of(url, "GET", key, query), None, patient=True)
-            if answer.body:
-                return _event(answer)
+            response = self._cluster.ask(
+                lambda url: _of(url, "GET", key, query), None, patient=True
+            )
+            if response.body:
+                return _event(response)
 
 
 def _of(
@@ -190,12 +192,12 @@ def _unsigned(number: int) -> str:
     return str(number % (1 << 64))
 
 
-def _event(answer: Answer) -> Event:
-    if answer.status in (200, 201):
-        return Event(answer)
-    if answer.status == TOO_LARGE:
-        raise Refused("the server refuses the request as too large (status 413)")
-    fields = json_object(answer.body)
+def _event(response: Response) -> Event:
+    if response.status in (200, 201):
+        return Event(response)
+    if response.status == TOO_LARGE:
+        raise Refused("the server rejected the request as too large (status 413)")
+    fields = json_object(response.body)
     raise KeysError(
         _typed(fields.get("errorCode", 0), int),
         _typed(fields.get("message", ""), str),

@@ -46,8 +46,8 @@ def json_body(fields: dict[str, object]) -> str:
 
 def member_list(cluster: Cluster, until: float | None) -> list[Member]:
     """List all members. Raises V2Failure."""
-    answer = checked(cluster.ask(lambda url: _request(url, "GET"), until), 200)
-    found = json_object(answer.body).get("members") or []
+    response = checked(cluster.ask(lambda url: _request(url, "GET"), until), 200)
+    found = json_object(response.body).get("members") or []
     if not isinstance(found, list):
         raise InvalidAnswer
     return [Member(fields) for fields in found if isinstance(fields, dict)]
@@ -60,17 +60,17 @@ def sync_endpoints(cluster: Cluster, until: float | None) -> None:
 
 def member_leader(cluster: Cluster, until: float | None) -> Member:
     """Return the leader. Raises V2Failure."""
-    answer = checked(cluster.ask(lambda url: _request(url, "GET", "leader"), until), 200)
-    return Member(json_object(answer.body))
+    response = checked(cluster.ask(lambda url: _request(url, "GET", "leader"), until), 200)
+    return Member(json_object(response.body))
 
 
 def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
     """Add a member. Raises V2Failure; `Refused` carries the server's reason."""
     urls = checked_urls([peer_url])
-    answer = checked(cluster.ask(lambda url: _request(url, "POST", "", urls), until), 201, 409)
-    if answer.status != 201:
-        raise Refused(message(answer.body))
-    return Member(json_object(answer.body))
+    response = checked(cluster.ask(lambda url: _request(url, "POST", "", urls), until), 201, 409)
+    if response.status != 201:
+        raise Refused(message(response.body))
+    return Member(json_object(response.body))
 
 
 def member_update(
@@ -78,9 +78,9 @@ def member_update(
 ) -> None:
     """Replace a member's peer URLs. Raises V2Failure; `Refused` carries the server's reason."""
     urls = checked_urls(peer_urls)
-    answer = cluster.ask(lambda url: _request(url, "PUT", member, urls), until)
-    if checked(answer, 204, 404, 409).status != 204:
-        raise Refused(message(answer.body))
+    response = cluster.ask(lambda url: _request(url, "PUT", member, urls), until)
+    if checked(response, 204, 404, 409).status != 204:
+        raise Refused(message(response.body))
 
 
 def member_remove(cluster: Cluster, member: str, until: float | None) -> None:
