@@ -19,14 +19,25 @@ CYCLES_PER_CLUSTER = 20
 def options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="./dev faults",
-        description="Harms a cluster of real processes under load and checks what clients saw.",
+        description="Inject faults into a cluster under load and check the clients' history.",
         epilog="faults: " + ", ".join(BY_NAME),
     )
-    parser.add_argument("--cycles", type=int, default=20, metavar="N", help="faults in all")
-    parser.add_argument("--minutes", type=float, metavar="N", help="a fault every 20 s instead")
-    parser.add_argument("--seed", type=int, default=2379, help="which faults, and when")
-    parser.add_argument("--members", default="petcd,petcd,petcd", help="`petcd` or `etcd` each")
-    parser.add_argument("--only", action="append", metavar="FAULT", help="only these faults")
+    parser.add_argument("--cycles", type=int, default=20, metavar="N", help="number of faults")
+    parser.add_argument(
+        "--minutes",
+        type=float,
+        metavar="N",
+        help="run a soak test for N minutes, with a fault every 20 s; ignores --cycles and --only",
+    )
+    parser.add_argument("--seed", type=int, default=2379, help="random seed for faults and load")
+    parser.add_argument(
+        "--members",
+        default="petcd,petcd,petcd",
+        help="comma-separated list with `petcd` or `etcd` for each member",
+    )
+    parser.add_argument(
+        "--only", action="append", metavar="FAULT", help="inject only this fault (repeatable)"
+    )
     parser.add_argument(
         "--go-client",
         choices=("auto", "direct", "proxy", "off"),
@@ -37,7 +48,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     chosen = parser.parse_args(arguments)
     unknown = set(chosen.only or ()) - set(BY_NAME)
     if unknown:
-        parser.error(f"no fault {unknown.pop()!r}; there are {', '.join(BY_NAME)}")
+        parser.error(f"unknown fault {unknown.pop()!r}; choose from {', '.join(BY_NAME)}")
     return chosen
 
 
@@ -55,7 +66,7 @@ def report(outcome: Outcome) -> list[str]:
         f"({verdict.unknown} of unknown outcome), {verdict.events} watch events, "
         f"slowest recovery {slowest:.1f} s",
         *([go] if sent else []),
-        *(f"VOID: {reason}" for reason in outcome.void),
+        *(f"INVALID RUN: {reason}" for reason in outcome.void),
         *(f"VIOLATION: {violation}" for violation in verdict.violations[:20]),
     ]
 

@@ -5,18 +5,19 @@ import asyncio
 from bench.servers import Server
 from faults.stand import Stand
 
-HELP = """commands (in the terminal of the cluster, or from another: ./dev cluster kill m1):
-  status               who is up, who leads, how far each is
-  kill NAME            SIGKILL; NAME may be `leader`, `follower` or `all` here and below
-  stop NAME            SIGTERM: a clean stop
-  start NAME           again, on the same data
-  pause NAME           SIGSTOP, until resume
-  resume NAME
-  partition NAME       nothing passes between it and all others, until heal
-  partition NAME NAME  nothing passes between these two
-  slow NAME [MS]       what it says and hears comes late (100 ms)
-  heal                 start, resume and connect all
-  quit                 stop all members, as Ctrl-C does; the data stays"""
+HELP = """commands (type them in the cluster's terminal, or run e.g. ./dev cluster kill m1):
+  status               show each member's state, role, term, index and revision
+  kill NAME            kill a member with SIGKILL
+  stop NAME            stop a member gracefully with SIGTERM
+  start NAME           start a stopped member with its existing data
+  pause NAME           suspend a member with SIGSTOP
+  resume NAME          resume a paused member
+  partition NAME       partition a member from all other members, until heal
+  partition NAME NAME  partition two members from each other, until heal
+  slow NAME [MS]       delay a member's peer traffic by MS milliseconds (default: 100)
+  heal                 start, resume and reconnect all members
+  quit                 stop all members and keep their data, as Ctrl-C does
+NAME is a member's name, `leader`, `follower` or `all`."""
 DELAY_MS = 100
 LEADER_TIMEOUT_S = 5.0
 
@@ -34,11 +35,11 @@ async def obey(stand: Stand, words: list[str]) -> str:
         return await status(stand)
     if name == "heal":
         stand.heal()
-        return "all are started and connected"
+        return "all members are running and connected"
     if name not in ("kill", "stop", "start", "pause", "resume", "partition", "slow"):
-        raise CommandFailed(f"no command {name!r}; help lists them")
+        raise CommandFailed(f"unknown command {name!r}; type help for a list")
     if not targets:
-        raise CommandFailed(f"{name} whom? members are {', '.join(stand.runs)}")
+        raise CommandFailed(f"{name} needs a member name: {', '.join(stand.runs)}")
     if name == "slow":
         delay_ms = int(targets[1]) if targets[1:] and targets[1].isdecimal() else DELAY_MS
         return slow(stand, await find(stand, targets[0]), delay_ms)
@@ -57,14 +58,14 @@ async def find(stand: Stand, word: str) -> list[Server]:
         return [leader] if word == "leader" else followers[:1]
     found = [member for member in stand.members if member.name == word]
     if not found:
-        raise CommandFailed(f"no member {word!r}; there are {', '.join(stand.runs)}")
+        raise CommandFailed(f"unknown member {word!r}; choose from {', '.join(stand.runs)}")
     return found
 
 
 async def harm(stand: Stand, name: str, member: Server) -> str:
     is_up = member.process is not None
     if (name == "start") == is_up:
-        raise CommandFailed(f"{member.name} is {'up' if is_up else 'down'}")
+        raise CommandFailed(f"{member.name} is already {'up' if is_up else 'down'}")
     if name == "kill":
         stand.kill(member)
     elif name == "stop":
@@ -88,7 +89,7 @@ async def partition(stand: Stand, targets: list[str]) -> str:
                 link.held = True
     stand.network.changed()
     who = ", ".join(other.name for other in others if other is not one)
-    return f"nothing passes between {one.name} and {who}"
+    return f"partitioned {one.name} from {who}"
 
 
 def slow(stand: Stand, members: list[Server], delay_ms: int) -> str:
@@ -97,7 +98,7 @@ def slow(stand: Stand, members: list[Server], delay_ms: int) -> str:
             if other is not member:
                 for link in stand.network.both(member.name, other.name):
                     link.delay_s = delay_ms / 1e3
-    return f"{', '.join(member.name for member in members)}: {delay_ms} ms late"
+    return f"{', '.join(member.name for member in members)}: peer traffic delayed by {delay_ms} ms"
 
 
 async def status(stand: Stand) -> str:
@@ -128,5 +129,5 @@ def state(stand: Stand, member: Server) -> str:
         if other is not member
         and any(link.held for link in stand.network.both(member.name, other.name))
     ]
-    apart = f", apart from {', '.join(held)}" if held else ""
+    apart = f", partitioned from {', '.join(held)}" if held else ""
     return f"up (pid {member.process.pid}{apart})"

@@ -52,8 +52,8 @@ class Cycle(NamedTuple):
 
     def __str__(self) -> str:
         return (
-            f"{self.fault} ({self.to}) {self.seconds:.1f} s, all serve {self.recovery_s:.1f} s "
-            f"later; operations/s: {self.before:.0f} before, {self.during:.0f} during, "
+            f"{self.fault} ({self.to}) {self.seconds:.1f} s, recovered in {self.recovery_s:.1f} s; "
+            f"operations/s: {self.before:.0f} before, {self.during:.0f} during, "
             f"{self.after:.0f} after"
         )
 
@@ -118,9 +118,9 @@ class Run:
 
     def judge_traffic(self, cycle: Cycle, fault: Fault, during: int) -> None:
         if min(cycle.before, cycle.after) < FLOOR_PER_SECOND:
-            self.void.append(f"fewer than {FLOOR_PER_SECOND} operations a second: {cycle}")
+            self.void.append(f"fewer than {FLOOR_PER_SECOND} operations per second: {cycle}")
         if fault.majority and cycle.seconds > FAIL_OVER_S and during < FLOOR_DURING:
-            self.void.append(f"fewer than {FLOOR_DURING} operations under the fault: {cycle}")
+            self.void.append(f"fewer than {FLOOR_DURING} operations during the fault: {cycle}")
 
     async def same_hashes(self) -> None:
         """Every member has the same data at a revision that all have reached."""
@@ -137,7 +137,7 @@ class Run:
             except UNREACHABLE:
                 pass  # compacted meanwhile, or busy: ask anew
             if time.monotonic() - begin > HASH_TIMEOUT_S:
-                raise ServerFailed(f"members do not give a hash for {HASH_TIMEOUT_S:.0f} s")
+                raise ServerFailed(f"no comparable hashes within {HASH_TIMEOUT_S:.0f} s")
             await asyncio.sleep(0.1)
 
     async def finish(self) -> Outcome:

@@ -142,7 +142,7 @@ async def hang_disk(stand: Stand) -> str:
     """No sync returns: who leads so must not keep the lead."""
     member = await leader_with_shim(stand)
     if member is None:
-        return "nobody"
+        return "no member"
     member.suffer(sync="hang")
     return member.name
 
@@ -150,7 +150,7 @@ async def hang_disk(stand: Stand) -> str:
 async def slow_disk(stand: Stand) -> str:
     member = await leader_with_shim(stand)
     if member is None:
-        return "nobody"
+        return "no member"
     member.suffer(sync_s=stand.chance.choice((0.02, 0.2, 0.6)))
     return member.name
 
@@ -159,7 +159,7 @@ async def fail_sync(stand: Stand) -> str:
     """The next sync returns an error, and the process has to end by itself."""
     member = await leader_with_shim(stand)
     if member is None:
-        return "nobody"
+        return "no member"
     member.suffer(sync="fail")
     await stand.ended(member)
     member.suffer()
@@ -235,7 +235,7 @@ async def bridge(stand: Stand) -> str:
         for other in rest:
             if one is not other:
                 stand.network.link(one.name, other.name).held = True
-    return f"only {middle.name} hears all"
+    return f"only {middle.name} reaches all members"
 
 
 async def slow(stand: Stand) -> str:

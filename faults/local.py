@@ -49,15 +49,21 @@ def ports(number: int) -> tuple[int, int]:
 def options(arguments: list[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(
         prog="./dev cluster",
-        usage="./dev cluster [N] [OPTIONS] [-- ETCD FLAGS]    start N members (3)\n"
-        "       ./dev cluster COMMAND [NAME ...]              harm or heal the one that runs",
+        usage="./dev cluster [N] [OPTIONS] [-- ETCD FLAGS]    start N members (default: 3)\n"
+        "       ./dev cluster COMMAND [NAME ...]              control a running cluster",
         formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog=HELP,
     )
-    parser.add_argument("words", nargs="*", metavar="N or COMMAND", help="see above")
-    parser.add_argument("--data-dir", type=Path, default=Path("cluster.etcd"), metavar="DIR")
-    parser.add_argument("--members", metavar="KINDS", help="e.g. petcd,etcd,etcd (the real one)")
-    parser.add_argument("--free-ports", action="store_true", help="instead of 2379, 22379, ...")
+    parser.add_argument("words", nargs="*", metavar="N or COMMAND", help="member count or command")
+    parser.add_argument(
+        "--data-dir",
+        type=Path,
+        default=Path("cluster.etcd"),
+        metavar="DIR",
+        help="directory for the members' data and logs (default: cluster.etcd)",
+    )
+    parser.add_argument("--members", metavar="KINDS", help="server of each member: petcd,etcd,...")
+    parser.add_argument("--free-ports", action="store_true", help="use any unused ports")
     own, flags = arguments, []
     if "--" in arguments:
         at = arguments.index("--")
@@ -76,7 +82,9 @@ def make_stand(
     count = len(kinds)
     before = len(list(folder.glob("m*/data")))
     if before not in (0, count):
-        raise ServerFailed(f"{folder} holds {before} members, not {count}; see --data-dir")
+        raise ServerFailed(
+            f"{folder} has data for {before} members, not {count}; choose another --data-dir"
+        )
     both = ports_of(count, folder) if with_free_ports else list(map(ports, range(1, count + 1)))
     members = []
     for number, (kind, (port, _)) in enumerate(zip(kinds, both, strict=True), 1):
@@ -105,7 +113,7 @@ def check_ports(stand: Stand) -> None:
     """The proxies' own ports are noticed when they listen."""
     for member in stand.members:
         if not is_free(member.port):
-            raise ServerFailed(f"port {member.port} is taken; stop who has it, or use --free-ports")
+            raise ServerFailed(f"port {member.port} is in use; free it or pass --free-ports")
 
 
 def is_free(port: int) -> bool:
@@ -160,7 +168,7 @@ class Local:
         for member, endpoint in zip(self.stand.members, endpoints, strict=True):
             say(f"{painted(member.name)} serves at http://{endpoint}")
         say(f"export ETCDCTL_ENDPOINTS={','.join(endpoints)}")
-        say("type help for commands; Ctrl-C stops all and keeps the data")
+        say("type help for commands; Ctrl-C stops all members and keeps the data")
 
     async def show_logs(self) -> None:
         while True:
@@ -169,7 +177,7 @@ class Local:
                     say(line)
             for member in self.stand.running():
                 if member.process is not None and member.process.poll() is not None:
-                    say(f"{painted(member.name)} ended by itself, code {member.process.returncode}")
+                    say(f"{painted(member.name)} exited with code {member.process.returncode}")
                     member.process = None
             await asyncio.sleep(TAIL_PERIOD_S)
 
@@ -210,7 +218,7 @@ class Local:
     async def listen(self) -> None:
         with contextlib.suppress(FileNotFoundError):
             if await asked("status") is not None:
-                raise ServerFailed("a cluster is running on this data directory")
+                raise ServerFailed("a cluster is already running on this data directory")
             os.unlink(CONTROL)
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -248,11 +256,11 @@ def say(line: str) -> None:
 def start(count: int, chosen: argparse.Namespace) -> int:
     kinds = chosen.members.split(",") if chosen.members else ["petcd"] * count
     if set(kinds) - {"petcd", "etcd"}:
-        raise ServerFailed(f"--members takes petcd and etcd, not {chosen.members}")
+        raise ServerFailed(f"--members accepts only petcd and etcd, not {chosen.members}")
     if "etcd" in kinds:
         real_etcd()
     if not 1 <= len(kinds) <= MEMBERS_MAX:
-        raise ServerFailed(f"a cluster has 1 to {MEMBERS_MAX} members here")
+        raise ServerFailed(f"a local cluster must have 1 to {MEMBERS_MAX} members")
     folder = chosen.data_dir.resolve()
     stand = make_stand(kinds, folder, chosen.free_ports, chosen.flags)
     check_ports(stand)
@@ -267,7 +275,7 @@ def send(words: list[str], chosen: argparse.Namespace) -> int:
     except FileNotFoundError:
         answer = None
     if answer is None:
-        raise ServerFailed(f"no cluster runs on {chosen.data_dir}; ./dev cluster 3 starts one")
+        raise ServerFailed(f"no cluster is running in {chosen.data_dir}; run ./dev cluster 3")
     print(answer)
     return 1 if answer.startswith("error: ") else 0
 
@@ -284,7 +292,7 @@ def main(arguments: list[str]) -> int:
     except OSError as error:
         if error.errno != errno.EADDRINUSE:
             raise
-        print(f"cluster: {error.strerror}; stop who has it, or use --free-ports", file=sys.stderr)
+        print(f"cluster: {error.strerror}; free the port or pass --free-ports", file=sys.stderr)
     return 1
 
 

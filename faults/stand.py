@@ -56,7 +56,7 @@ class Stand:
     async def learn_id(self, member: Server) -> None:
         answer = await status(member)
         if answer is None:
-            raise ServerFailed(f"{member.name} does not tell its id: {member.log()}")
+            raise ServerFailed(f"{member.name} did not report its member ID: {member.log()}")
         self.ids[member.name] = member_id(answer)
         self.network.names[member_id(answer)] = member.name
 
@@ -99,12 +99,12 @@ class Stand:
         self.spawn(member)
 
     async def ended(self, member: Server) -> None:
-        """Waits until the process has ended by itself, as it has to."""
+        """Waits until the process has exited unexpectedly, as it has to."""
         assert member.process is not None
         try:
             await asyncio.to_thread(member.process.wait, END_TIMEOUT_S)
         except subprocess.TimeoutExpired:
-            raise ServerFailed(f"{member.name} goes on: {member.log()}") from None
+            raise ServerFailed(f"{member.name} did not exit: {member.log()}") from None
         self.kill(member)
 
     def heal(self) -> None:
@@ -115,7 +115,7 @@ class Stand:
                 member.suffer()
             self.resume(member)
             if member.process is not None and member.process.poll() is not None:
-                raise ServerFailed(f"{member.name} ended by itself: {member.log()}")
+                raise ServerFailed(f"{member.name} exited unexpectedly: {member.log()}")
             if member.process is None:
                 self.spawn(member)
 
@@ -129,7 +129,7 @@ class Stand:
         begin = time.monotonic()
         while (found := await self.leader()) is None:
             if time.monotonic() - begin > timeout_s:
-                raise ServerFailed(f"nobody leads for {timeout_s:.0f} s")
+                raise ServerFailed(f"no leader was elected within {timeout_s:.0f} s")
             await asyncio.sleep(POLL_S)
         return found
 
@@ -144,10 +144,10 @@ class Stand:
                 continue
             assert member.process is not None
             if member.process.poll() is not None:
-                raise ServerFailed(f"{member.name} ended by itself: {member.log()}")
+                raise ServerFailed(f"{member.name} exited unexpectedly: {member.log()}")
             if time.monotonic() - begin > timeout_s:
                 raise ServerFailed(
-                    f"{member.name} does not serve {timeout_s:.0f} s after all was healed: "
+                    f"{member.name} is not serving {timeout_s:.0f} s after the faults ended: "
                     f"{member.log()}"
                 )
             await asyncio.sleep(POLL_S)

@@ -32,7 +32,7 @@ def judge(history: History, alive: Collection[int] = (), final_revision: int = 0
     )
     violations = list(found.violations)
     if found.undecided:
-        violations.append(Violation("decidable", "the search for unknown outcomes gave up"))
+        violations.append(Violation("decidable", "too many operations have unknown outcomes"))
     return Verdict(len(history.operations), unknown, events, violations)
 
 

@@ -82,9 +82,9 @@ def test_members_start_take_commands_and_stop_with_ctrl_c(terminal: Terminal) ->
     status = terminal.until("status", "(?s)(follower.*){2}|follower.*leader.*follower")
     assert "down" not in status
     terminal.send("partition m1")
-    assert "apart from m2, m3" in terminal.send("status").stdout
+    assert "partitioned from m2, m3" in terminal.send("status").stdout
     assert terminal.send("kill m9").returncode == 1
-    assert "no command 'jump'" in terminal.send("jump m1").stdout
+    assert "unknown command 'jump'" in terminal.send("jump m1").stdout
     running = pids(terminal.send("status").stdout)
     assert terminal.end() == 0
     assert not any(Path(f"/proc/{pid}").exists() for pid in running)
@@ -101,7 +101,7 @@ def test_nobody_to_talk_to_and_a_taken_directory_are_told_in_one_line(terminal: 
     terminal.start("3", "--free-ports")
     assert terminal.process is not None and terminal.process.wait(WAIT_S) == 1
     terminal.process = None
-    assert "holds 1 members, not 3" in terminal.log.read_text()
+    assert "has data for 1 members, not 3" in terminal.log.read_text()
 
 
 def test_a_log_line_becomes_readable() -> None:

@@ -20,7 +20,7 @@ FLAGS = (
     Flag("discovery-srv", STRING, "", "DNS domain used to bootstrap initial cluster"),
     Flag("discovery-srv-name", STRING, "", "service name to query when using DNS discovery"),
     Flag("insecure-discovery", BOOL, False, "accept insecure SRV records"),
-    Flag("trusted-ca-file", STRING, "", "authorities that must vouch for discovered endpoints"),
+    Flag("trusted-ca-file", STRING, "", "CA file for verifying the discovered endpoints"),
     Flag("endpoints", STRINGS, ["127.0.0.1:2379"], "comma separated etcd cluster endpoints"),
     Flag("retry-delay", DURATION, 60 * SECOND, "delay before retrying failed endpoints"),
 )

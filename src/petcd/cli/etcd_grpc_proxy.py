@@ -48,59 +48,119 @@ _USED = (
         "advertise-client-url",
         STRING,
         "127.0.0.1:23790",
-        "address of the proxy in the list of members; when not given that of --listen-addr",
+        "proxy address that clients get in the member list; if unset, --listen-addr is used",
     ),
-    Flag("namespace", STRING, "", "prefix of all keys of clients in the cluster"),
-    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records name the endpoints"),
-    Flag("discovery-srv-name", STRING, "", "service name of these records"),
+    Flag("namespace", STRING, "", "prefix that the proxy adds to every key"),
+    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records list the cluster endpoints"),
+    Flag("discovery-srv-name", STRING, "", "service name to query when using DNS discovery"),
     Flag("insecure-discovery", BOOL, False, "accept insecure SRV records"),
-    Flag("max-send-bytes", INT, 1536 << 10, "longest message of a client"),
-    Flag("grpc-keepalive-min-time", DURATION, 5 * SECOND, "shortest interval of clients' pings"),
-    Flag("grpc-keepalive-interval", DURATION, 7200 * SECOND, "interval of pings to clients"),
-    Flag("grpc-keepalive-timeout", DURATION, 20 * SECOND, "wait for the answer to such a ping"),
+    Flag("max-send-bytes", INT, 1536 << 10, "maximum size of a client request in bytes"),
+    Flag(
+        "grpc-keepalive-min-time",
+        DURATION,
+        5 * SECOND,
+        "minimum interval that clients must leave between keepalive pings",
+    ),
+    Flag(
+        "grpc-keepalive-interval",
+        DURATION,
+        7200 * SECOND,
+        "interval between keepalive pings to clients",
+    ),
+    Flag(
+        "grpc-keepalive-timeout",
+        DURATION,
+        20 * SECOND,
+        "time to wait for a client to acknowledge a keepalive ping",
+    ),
     Flag(
         "max-concurrent-streams",
         UINT,
         TransportLimits().max_concurrent_streams,
-        "calls that a connection of a client may hold",
+        "maximum number of concurrent gRPC streams per client connection",
     ),
-    Flag("max-recv-bytes", INT, (1 << 31) - 1, "longest answer of a member"),
-    Flag("dial-keepalive-time", DURATION, 0, "silence after which members are pinged; 0: 10s"),
-    Flag("dial-keepalive-timeout", DURATION, 20 * SECOND, "wait for the answer to such a ping"),
-    Flag("permit-without-stream", BOOL, False, "ping members also while no calls are open"),
-    Flag("endpoints-auto-sync-interval", DURATION, 0, "how often members are asked who they are"),
-    Flag("metrics-addr", STRING, "", "URL at which /metrics and /health are served as well"),
-    Flag("resolver-prefix", STRING, "", "prefix under which proxies register themselves"),
-    Flag("resolver-ttl", INT, 0, "seconds until a proxy that has died is taken off that list"),
+    Flag("max-recv-bytes", INT, (1 << 31) - 1, "maximum size of a member's response in bytes"),
+    Flag(
+        "dial-keepalive-time",
+        DURATION,
+        0,
+        "idle time before the proxy pings a member; 0 means 10s, which is also the minimum",
+    ),
+    Flag(
+        "dial-keepalive-timeout",
+        DURATION,
+        20 * SECOND,
+        "time to wait for a member to acknowledge a keepalive ping",
+    ),
+    Flag(
+        "permit-without-stream",
+        BOOL,
+        False,
+        "send keepalive pings to members even when no calls are open",
+    ),
+    Flag(
+        "endpoints-auto-sync-interval",
+        DURATION,
+        0,
+        "interval for refreshing the endpoints from the member list; 0 disables refreshing",
+    ),
+    Flag("metrics-addr", STRING, "", "additional URL that serves /metrics and /health"),
+    Flag("resolver-prefix", STRING, "", "key prefix under which proxies register for discovery"),
+    Flag(
+        "resolver-ttl",
+        INT,
+        0,
+        "TTL in seconds of the proxy's registration under --resolver-prefix",
+    ),
     Flag(
         "experimental-leasing-prefix",
         STRING,
         "",
-        "prefix under which proxies own keys, to read them without a member",
+        "key prefix for the leasing cache, which serves linearizable reads from the proxy",
     ),
     Flag(
         "experimental-serializable-ordering",
         BOOL,
         False,
-        "no Range or Txn gives less than clients have seen before, whatever member answers",
+        "guarantee monotonic reads: never return a revision older than one a client has seen",
     ),
-    Flag("cacert", STRING, "", "authorities that members are checked against"),
-    Flag("cert", STRING, "", "certificate shown to members"),
-    Flag("key", STRING, "", "its key"),
-    Flag("insecure-skip-tls-verify", BOOL, False, "do not check members' certificates (for tests)"),
-    Flag("cert-file", STRING, "", "certificate shown to clients, who then need TLS"),
-    Flag("key-file", STRING, "", "its key"),
-    Flag("trusted-ca-file", STRING, "", "authorities of clients, who then need a certificate"),
-    Flag("client-crl-file", STRING, "", "revoked certificates of clients"),
-    Flag("listen-cipher-suites", STRINGS, [], "cipher suites for clients with TLS 1.2"),
-    Flag("tls-min-version", STRING, "TLS1.2", "lowest version for clients: TLS1.2 or TLS1.3"),
-    Flag("tls-max-version", STRING, "", "highest version for clients; empty: any"),
-    Flag("auto-tls", BOOL, False, "make the certificate that is shown to clients"),
-    Flag("self-signed-cert-validity", INT, 1, "years that it is valid"),
-    Flag("data-dir", STRING, "default.proxy", "where it is kept"),
-    Flag("debug", BOOL, False, "log what developers want to know"),
+    Flag("cacert", STRING, "", "CA file for verifying members' certificates"),
+    Flag("cert", STRING, "", "TLS client certificate for connections to members"),
+    Flag("key", STRING, "", "private key file for --cert"),
+    Flag(
+        "insecure-skip-tls-verify",
+        BOOL,
+        False,
+        "do not verify members' certificates (for testing only)",
+    ),
+    Flag("cert-file", STRING, "", "TLS server certificate; clients must then use TLS"),
+    Flag("key-file", STRING, "", "private key file for --cert-file"),
+    Flag(
+        "trusted-ca-file",
+        STRING,
+        "",
+        "CA file for verifying clients, which must then present a certificate (mTLS)",
+    ),
+    Flag("client-crl-file", STRING, "", "revocation list (CRL) for client certificates"),
+    Flag("listen-cipher-suites", STRINGS, [], "TLS 1.2 cipher suites for client connections"),
+    Flag(
+        "tls-min-version",
+        STRING,
+        "TLS1.2",
+        "minimum TLS version for client connections: TLS1.2 or TLS1.3",
+    ),
+    Flag(
+        "tls-max-version",
+        STRING,
+        "",
+        "maximum TLS version for client connections; empty means no limit",
+    ),
+    Flag("auto-tls", BOOL, False, "serve clients over TLS with a self-signed certificate"),
+    Flag("self-signed-cert-validity", INT, 1, "validity of the --auto-tls certificate in years"),
+    Flag("data-dir", STRING, "default.proxy", "directory for the --auto-tls certificate"),
+    Flag("debug", BOOL, False, "enable debug logging"),
 )
-_WITHOUT_EFFECT = (Flag("enable-pprof", BOOL, False, "without effect"),)
+_WITHOUT_EFFECT = (Flag("enable-pprof", BOOL, False, "accepted for compatibility; has no effect"),)
 FLAGS = (*_USED, *_WITHOUT_EFFECT)
 
 GROUP_HELP = group_help("grpc-proxy", "grpc-proxy related command", "start the grpc proxy")
@@ -144,10 +204,10 @@ def settings_of(
         if prefix:
             raise Refused(
                 f"--resolver-prefix with --listen-addr {flags.string('listen-addr')} needs "
-                "--advertise-client-url HOST:PORT, where clients reach this proxy"
+                "--advertise-client-url HOST:PORT, the address at which clients reach this proxy"
             )
         log.warn(
-            "clients that follow the list of members cannot reach this proxy by its listen address",
+            "the member list advertises a wildcard address that clients cannot connect to",
             address=flags.string("listen-addr"),
             advice="set --advertise-client-url HOST:PORT",
         )
@@ -185,7 +245,7 @@ def metrics_url(flags: FlagSet) -> str:
     except ValueError:
         is_usable = False
     if url and not is_usable:
-        raise Refused(f"--metrics-addr must be a URL as http://127.0.0.1:2381, not {url!r}")
+        raise Refused(f"--metrics-addr must be a URL such as http://127.0.0.1:2381, not {url!r}")
     if url.startswith("https://") and not (flags.string("cert-file") or flags.boolean("auto-tls")):
         raise Refused("--metrics-addr with https:// needs --cert-file and --key-file")
     return url
@@ -254,10 +314,10 @@ def _warn_of_name(path: str, log: Logger) -> None:
         names = x509.load_pem_x509_certificate(file.read()).subject
     for name in names.get_attributes_for_oid(x509.NameOID.COMMON_NAME):
         log.warn(
-            "the certificate shown to members has a common name",
+            "the client certificate in --cert has a common name",
             common_name=str(name.value),
-            advice="with users on and --client-cert-auth, members of etcd take all clients of this "
-            "proxy for that user: use a certificate without a common name there",
+            advice="with authentication and --client-cert-auth enabled, etcd members treat every "
+            "client of this proxy as that user; use a certificate without a common name",
         )
 
 
@@ -278,7 +338,7 @@ def _served_tls(flags: FlagSet, log: Logger) -> ServerTls | None:
     if not settings.files():
         return None
     if not (settings.cert_file and settings.key_file):
-        raise TlsError("clients can use TLS only with both --cert-file and --key-file")
+        raise TlsError("TLS for clients requires both --cert-file and --key-file")
     return ServerTls(settings, log.warn)
 
 

@@ -115,7 +115,7 @@ def _defragment(
         if status.header is not None and status.header.member_id == wanted.ID:
             yield ask(call, partial(_pass_on, way, _DEFRAGMENT), DefragmentRequest())
             return DefragmentResponse()
-    raise Refused(UNAVAILABLE, "this member does not answer, or is not in --endpoints")
+    raise Refused(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
 
 
 def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None:

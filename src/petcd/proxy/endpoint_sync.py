@@ -56,7 +56,7 @@ class EndpointSync:
             answer = await ask_any(self._upstreams, self._connections, MEMBER_LIST, request)
             return urls_of(MemberListResponse.decode(answer))
         except (ClientError, DecodeError) as error:
-            self._log.warn("failed to ask for the members", error=str(error))
+            self._log.warn("failed to fetch the member list", error=str(error))
             return []
 
 

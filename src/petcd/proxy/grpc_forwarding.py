@@ -191,7 +191,7 @@ class _Passage:
             if not upstream.sid:  # Still queued behind the connection's concurrent stream limit.
                 self._over = True
                 upstream.cancel()
-                call.fail(RESOURCE_EXHAUSTED, "httpproxy: the member takes no more calls")
+                call.fail(RESOURCE_EXHAUSTED, "httpproxy: the member has too many concurrent calls")
                 return
         upstream.send(message)
         if upstream.queued_bytes > UNTAKEN_BYTES_MAX:

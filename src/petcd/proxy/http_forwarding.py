@@ -301,7 +301,7 @@ class _Exchange:
     def _too_slow(self) -> None:
         if self._connection is not None:
             self._connection.close()
-        self.failed(TimeoutError("the member sent nothing in time"))
+        self.failed(TimeoutError("timed out reading from the member"))
 
 
 def _is_watch(target: str) -> bool:

@@ -93,8 +93,8 @@ class KvCalls:
                 self.revision = revision_of(answer)
             except (InvalidArgument, PermissionDenied, Unauthenticated) as error:
                 log.warn(
-                    "with authentication on, what clients saw before this start is not known: "
-                    "ordering begins with the first answer",
+                    "cannot read the current revision because authentication is enabled; "
+                    "ordering begins with the first response",
                     error=str(error),
                 )
                 return

@@ -158,4 +158,4 @@ class LastingStream:
             self._owner.received(message)
         except DecodeError as error:
             assert self._call is not None
-            self._call.cancel(INTERNAL, f"the member's answer cannot be read: {error}")
+            self._call.cancel(INTERNAL, f"cannot decode the member's response: {error}")

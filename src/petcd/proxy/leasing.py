@@ -148,7 +148,7 @@ class Leasing:
             try:
                 await self._own()
             except ClientError as error:
-                self._log.warn("keys are not leased for a while", error=str(error))
+                self._log.warn("key leasing is suspended; retrying", error=str(error))
             await asyncio.sleep(RETRY_S)
 
     async def _own(self) -> None:
@@ -190,7 +190,7 @@ class Leasing:
         try:
             await self._client.transaction([When(name).create_revision == since], [Delete(name)])
         except ClientError as error:
-            self._log.warn("a leased key was not given back", error=str(error))
+            self._log.warn("failed to release a leased key", error=str(error))
             self._end()  # End the lease, so that writers do not wait for the key forever.
 
     def has(self, ownership: KeyValue) -> bool:

@@ -69,7 +69,7 @@ class MemberConnections:
             endpoint = parse_endpoint(url)
             tls = self._tls if endpoint.tls else None
             if endpoint.tls and tls is None:
-                raise OSError(f"{url} without TLS settings")
+                raise OSError(f"cannot connect to {url}: the proxy has no TLS settings")
             settings = self._settings
             connection = await connect(
                 endpoint,

@@ -53,7 +53,7 @@ def parse_members(body: bytes) -> Members:
     """Parse the response of `/members`. Raises ValueError."""
     document = _read_json(body)
     if not isinstance(document, list) or not all(isinstance(each, dict) for each in document):
-        raise ValueError("the answer is not a list of members")
+        raise ValueError("the response is not a list of members")
     return Members(_urls(document, "peerURLs"), _urls(document, "clientURLs"))
 
 

@@ -47,19 +47,19 @@ class ProxyMetrics:
                 _counted("requests", "Requests by method.", ("method",), self._requests),
                 _counted(
                     "handled",
-                    "Requests that a member answered.",
+                    "Requests to which a member responded.",
                     ("method", "code"),
                     self._handled,
                 ),
                 _counted(
                     "dropped",
-                    "Requests that could not be passed on.",
+                    "Requests that could not be forwarded.",
                     ("method", "proxying_error"),
                     self._dropped,
                 ),
                 Family(
                     "etcd_proxy_handling_duration_seconds",
-                    "Time until a member began to answer, by method.",
+                    "Latency until a member's response headers arrived, by method.",
                     "histogram",
                     ("method",),
                     list(self._durations.items()),

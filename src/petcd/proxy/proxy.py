@@ -175,7 +175,7 @@ class Proxy:
         except (OSError, ValueError):
             return False  # An address that cannot be resolved cannot cause a loop.
         if own is not None:
-            self._log.warn("left out an endpoint that is this proxy", endpoint=url)
+            self._log.warn("ignored an endpoint that is this proxy", endpoint=url)
         return own is not None
 
     def _remember(self, peer_urls: tuple[str, ...]) -> None:

@@ -81,7 +81,7 @@ class Registry:
                 try:
                     await lease.revoke(timeout=GOODBYE_S)
                 except ClientError as error:
-                    self._log.warn("the proxy stays registered for a while", error=str(error))
+                    self._log.warn("failed to deregister the proxy", error=str(error))
 
     # -- all proxies -------------------------------------------------------------------------------
 
@@ -94,7 +94,7 @@ class Registry:
                     self._add(kv)
                 await self._watch(page.revision + 1)
             except ClientError as error:
-                self._log.warn("failed to follow the registered proxies", error=str(error))
+                self._log.warn("failed to watch the registered proxies", error=str(error))
             await asyncio.sleep(RETRY_S)
 
     async def _watch(self, revision: int) -> None:
@@ -108,7 +108,7 @@ class Registry:
     def _add(self, kv: KeyValue[bytes]) -> None:
         member = member_of(kv.raw_value)
         if member is None:
-            self._log.warn("left out a registered proxy that cannot be read", key=kv.key)
+            self._log.warn("ignored a malformed proxy registration", key=kv.key)
         else:
             self._proxies[kv.raw_key] = member
 

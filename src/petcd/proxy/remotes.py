@@ -61,4 +61,4 @@ class Remotes:
             left -= remote.weight
             if left < 0:
                 return remote
-        raise AssertionError(f"chance gave a number beyond the weights: {left}")
+        raise AssertionError(f"the random number exceeds the total weight: {left}")

@@ -56,7 +56,7 @@ def test_help_of_start_names_all_flags(capsys):
             ["--tls-min-version", "TLS1.3", "--listen-cipher-suites", "a"],
             "cipher suites cannot be configured when only TLS1.3 is enabled",
         ),
-        (["--cert-file", "a"], "clients can use TLS only with both --cert-file and --key-file"),
+        (["--cert-file", "a"], "TLS for clients requires both --cert-file and --key-file"),
         (["--cacert", "/none"], "cannot read /none: no such file or directory"),
         (["--cert", "a"], "KeyFile and CertFile must both be present[key: , cert: a]"),
         (["--endpoints", "nonsense"], 'error parsing endpoint "nonsense"'),

@@ -48,7 +48,7 @@ def test_a_proxy_never_forwards_to_itself(world, tmp_path):
             itself.port = proxy.address[1]
             a.cluster = [itself]
             await world.until(lambda: proxy.upstreams.urls == [])
-            assert "left out an endpoint that is this proxy" in log.messages()
+            assert "ignored an endpoint that is this proxy" in log.messages()
             assert (await client.ask("GET / HTTP/1.1"))[0] == 503
 
     world.run(main())
