@@ -34,6 +34,7 @@ from bench.servers import (
     command_of,
     compiled,
 )
+from faults.outcomes import response_to
 from faults.workload import POLL_S, Workload
 from sim.check import history as h
 
@@ -117,8 +118,7 @@ class GoWrites:
     async def _write(self, client: int, puts: tuple[h.Put, ...], timeout_ms: int) -> bool:
         """Send and record one write; return whether it was acknowledged."""
         recorder, write_id = self._workload.recorder, next(self._ids)
-        is_txn = len(puts) > 1
-        request = h.Txn((), puts) if is_txn else puts[0]
+        request = h.Txn((), puts) if len(puts) > 1 else puts[0]
         # The Go client picks a member for each attempt, so every write is a session of its own.
         session = next(recorder.sessions)
         operation = recorder.history.begin(client, session, 0, recorder.now(), request)
@@ -127,9 +127,7 @@ class GoWrites:
         pairs = b" ".join(put.key + b" " + put.value for put in puts)
         self._requests.write(b"%d %d %s\n" % (write_id, timeout_ms, pairs))
         if revision := await result:
-            responses = tuple(h.PutResponse() for _ in puts)
-            response = h.TxnResponse(True, responses) if is_txn else responses[0]
-            recorder.history.end(operation, recorder.now(), response, revision)
+            recorder.history.end(operation, recorder.now(), response_to(request), revision)
         return revision > 0
 
 

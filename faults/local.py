@@ -54,7 +54,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
         formatter_class=argparse.RawDescriptionHelpFormatter,
         epilog=HELP,
     )
-    parser.add_argument("words", nargs="*", metavar="N or COMMAND", help="member count or command")
+    parser.add_argument("words", nargs="*", metavar="N or COMMAND", help="size, or a command")
     parser.add_argument(
         "--data-dir",
         type=Path,

@@ -6,6 +6,8 @@ from typing import NamedTuple
 
 from bench.servers import ROOT
 from faults.duplicates import duplicate_writes
+from faults.go_client import CLIENTS as GO_CLIENTS
+from faults.outcomes import resolved
 from sim.check.history import History, Violation
 from sim.check.judge import judge as judged
 
@@ -27,8 +29,9 @@ def judge(history: History, alive: Collection[int] = (), final_revision: int = 0
     if duplicates := duplicate_writes(history):
         # The run has failed already, and searching for a linearization would take minutes.
         return Verdict(len(history.operations), unknown, events, duplicates)
+    complete = resolved(history, GO_CLIENTS)
     found = judged(
-        history, CLOCK_DRIFT, alive=alive, final_revision=final_revision, patience=PATIENCE
+        complete, CLOCK_DRIFT, alive=alive, final_revision=final_revision, patience=PATIENCE
     )
     violations = list(found.violations)
     if found.undecided:

@@ -3,6 +3,7 @@
 import pytest
 
 from faults.duplicates import AT_MOST_ONCE, duplicate_writes
+from faults.go_client import CLIENTS
 from faults.verdict import judge
 from sim.check.history import Event, History, KeyValue, Message, Put, PutResponse, Txn, Watch
 from sim.check.judge import judge as check_linearizability
@@ -42,3 +43,22 @@ def test_a_write_whose_retry_was_acknowledged_is_a_duplicate():
 @pytest.mark.parametrize("second", [PUT, Put(b"k", b"", ignore_value=True)])
 def test_a_value_that_clients_wrote_twice_is_not_a_duplicate(second):
     assert not duplicate_writes(history_of([PUT, second], 2))
+
+
+def test_timed_out_writes_of_the_go_client_are_resolved_from_watch_events():
+    history = history_of([], 1)
+    history.begin(CLIENTS[0], 1, 0, 0.1, PUT)
+    for number in range(2, 5_000):
+        history.begin(CLIENTS[1], number, 0, 0.1, Put(b"k", b"%d" % number))
+    verdict = judge(history)
+    assert (verdict.unknown, verdict.violations) == (4_999, [])
+    assert all(operation.response is None for operation in history.operations)
+
+
+def test_resolving_does_not_hide_a_partly_applied_transaction():
+    history = history_of([], 1)
+    unseen = Put(b"other", b"unseen")
+    for puts in ((PUT, unseen), (unseen, PUT)):
+        history.operations.clear()
+        history.begin(CLIENTS[0], 1, 0, 0.1, Txn((), puts))
+        assert judge(history, alive=[1], final_revision=2).violations
