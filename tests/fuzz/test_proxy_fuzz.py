@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 
 from petcd.client.endpoint import AddressError, split_host_port
 from petcd.proxy.membership import ClusterFile, parse_members
-from petcd.proxy.request_lines import HOP_BY_HOP, Unspeakable, request_bytes
+from petcd.proxy.request_lines import HOP_BY_HOP, InvalidRequest, request_bytes
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, initial_cluster
 from petcd.transport.http import HttpRequest
@@ -35,7 +35,7 @@ def is_urls(found):
 @ROUNDS
 @given(st.binary(max_size=60) | JSON.map(lambda value: json.dumps(value).encode()))
 @example(b"[" * 100_000)
-def test_any_answer_is_members_or_refused(body):
+def test_any_response_is_members_or_refused(body):
     try:
         members = parse_members(body)
     except ValueError:
@@ -112,12 +112,12 @@ def test_what_a_client_asks_is_one_request_at_the_member_or_refused(method, targ
     request = HttpRequest(method, target, headers, body, "10.0.0.1:5")
     try:
         data = request_bytes(request, "member:2379")
-    except Unspeakable:
+    except InvalidRequest:
         return
     follower = b"GET /follower HTTP/1.1\r\nhost: h\r\n\r\n"
-    seen, answers = requests_in(data + follower)
+    seen, responses = requests_in(data + follower)
     if not seen:  # the member refused it as a whole, and what follows too
-        assert answers.startswith(b"HTTP/1.1 4") and answers.count(b"HTTP/1.1 ") == 1
+        assert responses.startswith(b"HTTP/1.1 4") and responses.count(b"HTTP/1.1 ") == 1
         return
     assert [each.target for each in seen][-1] == "/follower" and len(seen) == 2
     assert (seen[0].method, seen[0].target) == (method, target)

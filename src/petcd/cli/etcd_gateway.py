@@ -29,7 +29,7 @@ GROUP_HELP = group_help("gateway", "gateway related command", "start the gateway
 USAGE = usage_of("etcd gateway start", FLAGS)
 
 
-class Refused(Exception):
+class StartupError(Exception):
     """The gateway cannot start. The message is the text that etcd prints to standard output."""
 
 
@@ -43,8 +43,8 @@ def run(words: Sequence[str]) -> int:
     try:
         host, port = listen_address(flags.string("listen-addr"))
         remotes = find_remotes(flags, log)
-        refuse_loops(remotes, host, port)
-    except Refused as error:
+        reject_loops(remotes, host, port)
+    except StartupError as error:
         print(error)
         return 1
     except LookupFailed as error:
@@ -91,24 +91,24 @@ def flags_of_start(
 
 
 def listen_address(text: str) -> tuple[str, int]:
-    """Parse --listen-addr into a host and a port. Raises Refused."""
+    """Parse --listen-addr into a host and a port. Raises StartupError."""
     try:
         host, port = split_host_port(text)
         number = int(port)
     except (AddressError, ValueError):
-        raise Refused(f"failed to validate listen address: {text}") from None
+        raise StartupError(f"failed to validate listen address: {text}") from None
     try:
         addresses_of(host)
     except OSError:
-        raise Refused(f"failed to resolve listen host: {host}") from None
+        raise StartupError(f"failed to resolve listen host: {host}") from None
     return host, number
 
 
 def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") -> list[Remote]:
     """Return the endpoints from DNS discovery, or from --endpoints if discovery finds none.
 
-    `ca_flag` names the flag with the CA file for validating discovered endpoints. Raises Refused or
-    LookupFailed.
+    `ca_flag` names the flag with the CA file for validating discovered endpoints. Raises
+    StartupError or LookupFailed.
     """
     remotes: list[Remote] = []
     domain = flags.string("discovery-srv")
@@ -126,22 +126,22 @@ def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") 
             try:
                 remotes.append(remote_of(endpoint))
             except ValueError:
-                raise Refused(f'error parsing endpoint "{endpoint}"') from None
+                raise StartupError(f'error parsing endpoint "{endpoint}"') from None
     if not remotes:
-        raise Refused("no endpoints found")
+        raise StartupError("no endpoints found")
     return remotes
 
 
-def refuse_loops(remotes: Sequence[Remote], host: str, port: int) -> None:
-    """Raise Refused if an endpoint cannot be resolved or is the gateway's own address."""
+def reject_loops(remotes: Sequence[Remote], host: str, port: int) -> None:
+    """Raise StartupError if an endpoint cannot be resolved or is the gateway's own address."""
     for remote in remotes:
         try:
             addresses_of(remote.host)
             own = own_address((remote.host, remote.port), [(host, port)])
         except OSError:
-            raise Refused(f"failed to resolve endpoint host: {remote.host}") from None
+            raise StartupError(f"failed to resolve endpoint host: {remote.host}") from None
         if own is not None:
-            raise Refused(
+            raise StartupError(
                 f"SRV or endpoint ({remote.address}->{own}:{remote.port}) should not resolve to "
                 f"the gateway listen addr ({host}:{port})"
             )

@@ -10,11 +10,11 @@ from dataclasses import replace
 from urllib.parse import urlsplit
 
 from petcd.cli.etcd_gateway import (
-    Refused,
+    StartupError,
     find_remotes,
     flags_of_start,
     listen_address,
-    refuse_loops,
+    reject_loops,
 )
 from petcd.cli.flags import BOOL, DURATION, INT, STRING, STRINGS, UINT, Flag, FlagSet
 from petcd.cli.go_usage import group_help, usage_of
@@ -178,9 +178,9 @@ def run(words: Sequence[str]) -> int:
     try:
         host, port = listen_address(flags.string("listen-addr"))
         remotes = find_remotes(flags, log, "cacert")
-        refuse_loops(remotes, host, port)
+        reject_loops(remotes, host, port)
         serve(GrpcProxy(settings_of(flags, host, port, urls_of(flags, remotes), log), log), log)
-    except (Refused, LookupFailed, TlsError) as error:
+    except (StartupError, LookupFailed, TlsError) as error:
         sys.stderr.write(f"{error}\n")
         return 1
     except OSError as error:
@@ -192,17 +192,17 @@ def run(words: Sequence[str]) -> int:
 def settings_of(
     flags: FlagSet, host: str, port: int, urls: Sequence[str], log: Logger
 ) -> GrpcProxySettings:
-    """Validate the flags and build the proxy's settings. Raises Refused or TlsError."""
+    """Validate the flags and build the proxy's settings. Raises StartupError or TlsError."""
     prefix, ttl_s = flags.string("resolver-prefix"), flags.integer("resolver-ttl")
     if prefix and ttl_s < 1:
-        raise Refused(f"invalid resolver-ttl {ttl_s}")
+        raise StartupError(f"invalid resolver-ttl {ttl_s}")
     if ttl_s > 0 and not prefix:
-        raise Refused('invalid resolver-prefix ""')
+        raise StartupError('invalid resolver-prefix ""')
     if prefix and not advertised(flags):
-        raise Refused('invalid advertise-client-url ""')
+        raise StartupError('invalid advertise-client-url ""')
     if host in _EVERYWHERE and "advertise-client-url" not in flags.given:
         if prefix:
-            raise Refused(
+            raise StartupError(
                 f"--resolver-prefix with --listen-addr {flags.string('listen-addr')} needs "
                 "--advertise-client-url HOST:PORT, the address at which clients reach this proxy"
             )
@@ -237,7 +237,7 @@ def _is_secured(urls: Sequence[str]) -> bool:
 
 
 def metrics_url(flags: FlagSet) -> str:
-    """Return the validated --metrics-addr URL, which may be empty. Raises Refused."""
+    """Return the validated --metrics-addr URL, which may be empty. Raises StartupError."""
     url = flags.string("metrics-addr")
     try:
         parts = urlsplit(url)
@@ -245,9 +245,11 @@ def metrics_url(flags: FlagSet) -> str:
     except ValueError:
         is_usable = False
     if url and not is_usable:
-        raise Refused(f"--metrics-addr must be a URL such as http://127.0.0.1:2381, not {url!r}")
+        raise StartupError(
+            f"--metrics-addr must be a URL such as http://127.0.0.1:2381, not {url!r}"
+        )
     if url.startswith("https://") and not (flags.string("cert-file") or flags.boolean("auto-tls")):
-        raise Refused("--metrics-addr with https:// needs --cert-file and --key-file")
+        raise StartupError("--metrics-addr with https:// needs --cert-file and --key-file")
     return url
 
 
@@ -258,7 +260,7 @@ def dialling_of(flags: FlagSet) -> Dialling:
         keepalive_s=max(flags.seconds("dial-keepalive-time"), KEEPALIVE_S),
         keepalive_timeout_s=flags.seconds("dial-keepalive-timeout") or KEEPALIVE_TIMEOUT_S,
         pings_idle=flags.boolean("permit-without-stream"),
-        answer_bytes_max=flags.integer("max-recv-bytes") or Dialling().answer_bytes_max,
+        response_bytes_max=flags.integer("max-recv-bytes") or Dialling().response_bytes_max,
     )
 
 

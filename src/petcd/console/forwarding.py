@@ -153,7 +153,7 @@ def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None
             left[way] = one
 
 
-class _OneAnswer:
+class _UnaryAsStream:
     """Adapts a unary call to the streaming interface that `GrpcForwarding` uses."""
 
     peer = "console"
@@ -167,7 +167,7 @@ class _OneAnswer:
         self.on_drain: Callable[[], None] | None = None
         self.trailers: list[Field] | None = None
         self._call = call
-        self._answer = b""
+        self._response = b""
 
     def __setattr__(self, name: str, value: Any) -> None:
         """Propagate `on_cancel`, so that a blocking call such as Lock ends when its client leaves.
@@ -187,12 +187,12 @@ class _OneAnswer:
 
     def send(self, message: bytes) -> None:
         """Store the response message until `finish`."""
-        self._answer = message
+        self._response = message
 
     def finish(self, code: int = OK, message: str = "") -> None:
         """Complete the wrapped call with the stored response, or with an error status."""
         if code == OK:
-            self._call.reply(self._answer)
+            self._call.reply(self._response)
         else:
             self._call.fail(code, message)
 
@@ -200,7 +200,7 @@ class _OneAnswer:
 
 
 def _pass_on(forwarding: GrpcForwarding, path: bytes, call: Any, body: bytes) -> Any:
-    one: Any = _OneAnswer(call)
+    one: Any = _UnaryAsStream(call)
     forwarding.pass_on(one, path)
     one.on_message(body)
     one.on_half_close()

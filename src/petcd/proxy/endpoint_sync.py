@@ -11,7 +11,7 @@ from petcd.client.errors import ClientError
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.member_list import MEMBER_LIST
-from petcd.proxy.route import ask_any
+from petcd.proxy.route import read_from_any
 from petcd.proxy.upstreams import Upstreams
 from petcd.wire.cluster import MemberListRequest, MemberListResponse
 from petcd.wire.codec import DecodeError
@@ -53,14 +53,14 @@ class EndpointSync:
         """Return the members' client URLs, or an empty list if no member responds."""
         request = MemberListRequest().encode()
         try:
-            answer = await ask_any(self._upstreams, self._connections, MEMBER_LIST, request)
-            return urls_of(MemberListResponse.decode(answer))
+            response = await read_from_any(self._upstreams, self._connections, MEMBER_LIST, request)
+            return urls_of(MemberListResponse.decode(response))
         except (ClientError, DecodeError) as error:
             self._log.warn("failed to fetch the member list", error=str(error))
             return []
 
 
-def urls_of(answer: MemberListResponse) -> list[str]:
+def urls_of(response: MemberListResponse) -> list[str]:
     """Return the client URLs of all started members except learners, which do not serve clients."""
-    members = [member for member in answer.members if member.name and not member.isLearner]
+    members = [member for member in response.members if member.name and not member.isLearner]
     return [url for member in members for url in member.clientURLs]

@@ -1,8 +1,8 @@
 """Forwards gRPC calls of any service to a member, message by message.
 
 ```
-  client  Call --messages, half-close, cancel--> _Passage --> ClientCall  member
-          Call <--headers, messages, trailers--- _Passage <-- ClientCall
+  client  Call --messages, half-close, cancel--> _ForwardedCall --> ClientCall  member
+          Call <--headers, messages, trailers--- _ForwardedCall <-- ClientCall
 ```
 
 Every call is forwarded as a bidirectional stream, so the proxy does not need to know the method.
@@ -11,7 +11,7 @@ flow-control window. The deadline is forwarded as described in `deadlines`, and 
 either side ends the call on the other side. Only messages of the methods in `rewritings` are
 modified.
 
-The client's messages are buffered (up to `KEPT_BYTES_MAX`) until a member starts to respond, so
+The client's messages are buffered (up to `REPLAY_BYTES_MAX`) until a member starts to respond, so
 that a call that one member certainly did not process can be replayed to the next member. Any other
 failure is returned to the client.
 """
@@ -43,9 +43,9 @@ from petcd.wire.codec import DecodeError
 
 PROXIED = (b"petcd-proxied", b"true")
 """Metadata that tells a petcd member that the TLS certificate is the proxy's, not the client's."""
-KEPT_BYTES_MAX = 4 << 20
+REPLAY_BYTES_MAX = 4 << 20
 """A call that sends more than this before the response starts is not retried on another member."""
-UNTAKEN_BYTES_MAX = 64 << 10
+QUEUED_BYTES_MAX = 64 << 10
 """The proxy stops reading from one side while more than this is queued for the other side."""
 READING = frozenset(
     (
@@ -99,10 +99,10 @@ class GrpcForwarding:
         if self._readonly and path not in READING:
             call.fail(UNIMPLEMENTED, "httpproxy: this proxy is read-only")
             return
-        _Passage(self, call, path).start()
+        _ForwardedCall(self, call, path).start()
 
 
-class _Passage:
+class _ForwardedCall:
     """One call that is being forwarded. `_upstream` is None until a member is connected."""
 
     __slots__ = (
@@ -165,7 +165,7 @@ class _Passage:
             upstream.half_close()
         if upstream.status is not None:
             self._member_ended()
-        elif upstream.queued_bytes > UNTAKEN_BYTES_MAX:
+        elif upstream.queued_bytes > QUEUED_BYTES_MAX:
             upstream.on_drain = call.resume_reading
         else:
             call.resume_reading()
@@ -186,7 +186,7 @@ class _Passage:
             self._kept.append(message)
         if upstream is None:
             return
-        if self._sent_bytes > KEPT_BYTES_MAX:
+        if self._sent_bytes > REPLAY_BYTES_MAX:
             self._kept = None
             if not upstream.sid:  # Still queued behind the connection's concurrent stream limit.
                 self._over = True
@@ -194,7 +194,7 @@ class _Passage:
                 call.fail(RESOURCE_EXHAUSTED, "httpproxy: the member has too many concurrent calls")
                 return
         upstream.send(message)
-        if upstream.queued_bytes > UNTAKEN_BYTES_MAX:
+        if upstream.queued_bytes > QUEUED_BYTES_MAX:
             call.pause_reading()
             upstream.on_drain = call.resume_reading
 
@@ -219,11 +219,11 @@ class _Passage:
         call, upstream = self._call, self._upstream
         assert upstream is not None
         if self._rewriting is not None:
-            message = self._rewriting.answer(message)
+            message = self._rewriting.response(message)
         if self._forwarding.passed is not None:
             self._forwarding.passed(call, message)
         call.send(message)
-        if call.queued_bytes > UNTAKEN_BYTES_MAX:
+        if call.queued_bytes > QUEUED_BYTES_MAX:
             upstream.pause_reading()
             call.on_drain = upstream.resume_reading
 

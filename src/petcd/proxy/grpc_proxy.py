@@ -22,7 +22,7 @@ from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, address_text, bind_tcp
 from petcd.transport.tls.contexts import ServerTls
 
-ANSWER_TIMEOUT_S = 30.0
+RESPONSE_TIMEOUT_S = 30.0
 KEEPALIVE_S = 30
 """The TCP keepalive interval for client connections, as in etcd's proxy."""
 _TEXT = (b"content-type", b"text/plain; charset=utf-8")
@@ -47,7 +47,7 @@ class GrpcProxy:
         await self._services.prepare()
         self._client = HttpClient(DIAL_TIMEOUT_S, self._tls.http)
         timeouts = Timeouts(
-            write_s=ANSWER_TIMEOUT_S, read_s=ANSWER_TIMEOUT_S, answer_s=ANSWER_TIMEOUT_S
+            write_s=RESPONSE_TIMEOUT_S, read_s=RESPONSE_TIMEOUT_S, response_s=RESPONSE_TIMEOUT_S
         )
         self._http = HttpForwarding(
             upstreams=self._services.upstreams,

@@ -122,7 +122,7 @@ class GrpcServices:
         router.add(Method(KEEP_ALIVE, BIDI, self._keep_alive))
         if self._settings.advertise_client_url:
             members = MemberList(self._settings.advertise_client_url, self._registry)
-            router.add(Method(MEMBER_LIST, UNARY, members.answer))
+            router.add(Method(MEMBER_LIST, UNARY, members.response))
         return router
 
     def _keep_alive(self, call: Call) -> None:

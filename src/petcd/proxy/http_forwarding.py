@@ -27,7 +27,7 @@ from urllib.parse import urlsplit
 from petcd.proxy import metrics as m
 from petcd.proxy.log import Log
 from petcd.proxy.metrics import ProxyMetrics
-from petcd.proxy.request_lines import Unspeakable, end_to_end, request_bytes
+from petcd.proxy.request_lines import InvalidRequest, end_to_end, request_bytes
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient
@@ -49,23 +49,23 @@ class Timeouts:
     """Timeouts in seconds; 0 disables a timeout.
 
     `write_s` limits writing a request to the member's socket. `read_s` limits the time between two
-    chunks of a response. `answer_s` limits the wait for the response to a v2 request other than a
+    chunks of a response. `response_s` limits the wait for the response to a v2 request other than a
     watch, which a member sends within a bounded time unless it hangs.
     """
 
-    __slots__ = ("answer_s", "read_s", "write_s")
+    __slots__ = ("read_s", "response_s", "write_s")
 
-    def __init__(self, *, write_s: float, read_s: float, answer_s: float) -> None:
+    def __init__(self, *, write_s: float, read_s: float, response_s: float) -> None:
         self.write_s = write_s
         self.read_s = read_s
-        self.answer_s = answer_s
+        self.response_s = response_s
 
-    def until_answer_s(self, target: str) -> float | None:
+    def until_response_s(self, target: str) -> float | None:
         """Return how long to wait for the start of the response to `target`, or None for no limit.
         """
         bounded = target.startswith("/v2/") and not _is_watch(target)
         return (
-            min(self.read_s or self.answer_s, self.answer_s) if bounded else self.read_s
+            min(self.read_s or self.response_s, self.response_s) if bounded else self.read_s
         ) or None
 
 
@@ -153,7 +153,7 @@ class _Exchange:
             tried += 1
             try:
                 again = await self._try(url)
-            except Unspeakable as error:
+            except InvalidRequest as error:
                 self._refuse(400, str(error))
                 return
             if again is None:
@@ -180,7 +180,7 @@ class _Exchange:
                 self._note_failure(url, error)
                 return True
             self._connection = connection
-            fault = await self._answer(connection)
+            fault = await self._response(connection)
             if fault is None:
                 return None
             connection.close()
@@ -189,19 +189,19 @@ class _Exchange:
             self._note_failure(url, fault)
             return may_repeat
 
-    async def _answer(self, connection: Connection) -> Exception | None:
+    async def _response(self, connection: Connection) -> Exception | None:
         """Wait for the response headers. Returns None on success, and otherwise the error."""
         timeouts = self._forwarding.timeouts
         try:
             async with asyncio.timeout(timeouts.write_s or None):
                 await connection.writable()
-            async with asyncio.timeout(timeouts.until_answer_s(self._request.target)):
+            async with asyncio.timeout(timeouts.until_response_s(self._request.target)):
                 return await self._began
         except (ExchangeFailed, TimeoutError) as error:
             began = self._began
             # A response can precede the write's end.
-            answered = began.done() and not began.cancelled()
-            return began.result() if answered else error
+            has_result = began.done() and not began.cancelled()
+            return began.result() if has_result else error
 
     def _note_failure(self, url: str, error: Exception) -> None:
         forwarding = self._forwarding

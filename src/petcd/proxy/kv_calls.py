@@ -18,14 +18,14 @@ import asyncio
 from collections.abc import Callable, Iterable, Mapping
 
 from petcd.client.errors import ClientError, InvalidArgument, PermissionDenied, Unauthenticated
-from petcd.proxy.asking import Asking
 from petcd.proxy.grpc_forwarding import GrpcForwarding
 from petcd.proxy.leased_writes import LeasedWrite
 from petcd.proxy.leasing import Leasing
 from petcd.proxy.log import Log
-from petcd.proxy.range_cache import AGE_S, Kept, Question, RangeCache
+from petcd.proxy.range_cache import AGE_S, CacheEntry, CacheKey, RangeCache
 from petcd.proxy.rewriting import Rewriting, unchanged
-from petcd.proxy.route import ask_any
+from petcd.proxy.route import read_from_any
+from petcd.proxy.unary_call import UnaryForwarder
 from petcd.transport.grpc_status import INTERNAL, UNKNOWN
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router
@@ -87,10 +87,10 @@ class KvCalls:
         members = self._forwarding
         while not self.revision:
             try:
-                answer = await ask_any(
+                response = await read_from_any(
                     members.upstreams, members.connections, KV + b"Range", request
                 )
-                self.revision = revision_of(answer)
+                self.revision = revision_of(response)
             except (InvalidArgument, PermissionDenied, Unauthenticated) as error:
                 log.warn(
                     "cannot read the current revision because authentication is enabled; "
@@ -108,7 +108,7 @@ class KvCalls:
         if path.startswith(AUTH) and path != AUTH + b"Authenticate":
             self.cache.clear()  # Permissions may have changed.
             if self.leasing is not None:
-                self.leasing.forget_answers()
+                self.leasing.forget_responses()
         self.saw(call.peer, revision_of(message))
 
     # -- reading ---------------------------------------------------------------------------------
@@ -116,46 +116,46 @@ class KvCalls:
     def _range(self, call: Call, body: bytes) -> None:
         request = RangeRequest.decode(body)
         was_serializable, request.serializable = request.serializable, True
-        who, question = credentials_of(call), None
+        who, cache_key = credentials_of(call), None
         if request.revision <= 0:
-            question = Question(who, request.encode())
+            cache_key = CacheKey(who, request.encode())
             if was_serializable:
                 floor = self.revision if self._is_ordered else 0
-                kept = self.cache.get(question, call.peer, floor)
+                kept = self.cache.get(cache_key, call.peer, floor)
                 if kept is not None:
                     call.reply(kept)
                     return
         request.serializable = was_serializable
         if self.leasing is not None and not who and self.leasing.read(call, request):
             return  # Reads with credentials skip leasing: only a member can check permissions.
-        self._ask_range(call, body, request, question)
+        self._ask_range(call, body, request, cache_key)
 
     def _ask_range(
         self,
         call: Call,
         body: bytes,
         request: RangeRequest,
-        question: Question | None,
+        cache_key: CacheKey | None,
         lagging: str = "",
     ) -> None:
         written, floor = self.cache.written, self.revision
 
-        def answered(message: bytes, member: str) -> None:
+        def on_response(message: bytes, member: str) -> None:
             revision = revision_of(message)
             if self._is_ordered and revision < floor and request.serializable:
                 request.serializable = False
-                self._ask_range(call, request.encode(), request, question, member)
+                self._ask_range(call, request.encode(), request, cache_key, member)
                 return
             if self._is_ordered and revision < floor:
                 call.fail(UNKNOWN, NO_GREATER_REVISION)
                 return
-            if question is not None:
+            if cache_key is not None:
                 until = self._forwarding.time() + AGE_S
-                kept = Kept(message, revision, until, request.key, request.range_end)
-                self.cache.add(question, kept, written)
+                kept = CacheEntry(message, revision, until, request.key, request.range_end)
+                self.cache.add(cache_key, kept, written)
             call.reply(message)
 
-        self.ask(call, b"Range", body, answered, lagging)
+        self.ask(call, b"Range", body, on_response, lagging)
 
     def _read_txn(self, call: Call, request: TxnRequest, lagging: str = "") -> None:
         """Forward a read-only transaction and enforce ordering.
@@ -165,7 +165,7 @@ class KvCalls:
         """
         floor = self.revision
 
-        def answered(message: bytes, member: str) -> None:
+        def on_response(message: bytes, member: str) -> None:
             if revision_of(message) >= floor:
                 call.reply(message)
             elif lagging:
@@ -174,7 +174,7 @@ class KvCalls:
                 _linearize(request)
                 self._read_txn(call, request, member)
 
-        self.ask(call, b"Txn", request.encode(), answered, lagging)
+        self.ask(call, b"Txn", request.encode(), on_response, lagging)
 
     # -- writing ---------------------------------------------------------------------------------
 
@@ -202,7 +202,7 @@ class KvCalls:
         """Forward a write. Its keys are evicted twice, because a concurrent read may cache old
         data."""
 
-        def answered(message: bytes, _: str) -> None:
+        def on_response(message: bytes, _: str) -> None:
             self._wrote(writes)
             call.reply(message)
 
@@ -213,10 +213,10 @@ class KvCalls:
                 call=call,
                 operation=operation,
                 writes=writes,
-                answered=answered,
+                on_response=on_response,
             )
         else:
-            self.ask(call, name, body, answered)
+            self.ask(call, name, body, on_response)
 
     def _wrote(self, writes: list[Write]) -> None:
         for key, range_end in writes:
@@ -227,28 +227,28 @@ class KvCalls:
         call: Call,
         name: bytes,
         body: bytes,
-        answered: Callable[[bytes, str], None],
+        on_response: Callable[[bytes, str], None],
         lagging: str = "",
-        given_up: Callable[[], bool] | None = None,
+        on_no_response: Callable[[], bool] | None = None,
     ) -> None:
-        """Send a client's request to a member, applying the namespace. `Asking` describes the
-        callbacks."""
+        """Send a client's request to a member, applying the namespace. `UnaryForwarder` describes
+        the callbacks."""
         path = KV + name
         rewriting = self._rewritings.get(path, _AS_IT_IS)
 
         def came(message: bytes, member: str) -> None:
-            answer = rewriting.answer(message)
-            self.saw(call.peer, revision_of(answer))
-            answered(answer, member)
+            response = rewriting.response(message)
+            self.saw(call.peer, revision_of(response))
+            on_response(response, member)
 
-        Asking(
+        UnaryForwarder(
             forwarding=self._forwarding,
             call=call,
             path=path,
             request=rewriting.request(body),
-            answered=came,
+            on_response=came,
             last=lagging,
-            given_up=given_up,
+            on_no_response=on_no_response,
         )
 
 
@@ -280,24 +280,24 @@ def credentials_of(call: Call) -> bytes:
     return call.head.first(b"token") or call.head.first(b"authorization") or b""
 
 
-def revision_of(answer: bytes) -> int:
+def revision_of(response: bytes) -> int:
     """Return the revision in an encoded response's header, or 0 if there is none.
 
     Each RangeStream chunk wraps a range response, and only the last one has a header. The others
     start with key-value pairs, whose arbitrary bytes must not be mistaken for a header.
     """
     try:
-        if answer[0] != _HEADER:
+        if response[0] != _HEADER:
             return 0
-        size, pos = read_varint(answer, 1)
-        if answer[pos] == _HEADER:
-            size, pos = read_varint(answer, pos + 1)
+        size, pos = read_varint(response, 1)
+        if response[pos] == _HEADER:
+            size, pos = read_varint(response, pos + 1)
         end = pos + size
         while pos < end:
-            tag = answer[pos]
+            tag = response[pos]
             if tag & 7:  # Not a varint field, so this message is not a header.
                 return 0
-            value, pos = read_varint(answer, pos + 1)
+            value, pos = read_varint(response, pos + 1)
             if tag == _REVISION:
                 return value
     except (IndexError, DecodeError):

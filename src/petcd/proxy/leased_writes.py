@@ -15,7 +15,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Sequence
 
-from petcd.proxy.leasing import REVOKE, Answered, Leasing, Owned, range_end_of
+from petcd.proxy.leasing import REVOKE, Leasing, OnResponse, Owned, range_end_of
 from petcd.transport.http2.call import Call
 from petcd.wire.kv import (
     Compare,
@@ -47,13 +47,13 @@ class LeasedWrite:
         call: Call,
         operation: RequestOp,
         writes: Sequence[Write],
-        answered: Answered,
+        on_response: OnResponse,
     ) -> None:
         self._leasing = leasing
         self._call = call
         self._operation = operation
         self._writes = list(dict.fromkeys(writes))
-        self._answered = answered
+        self._on_response = on_response
         self._known: dict[Write, int] = {}
         """For each range, the revision up to which all ownerships in it belong to this proxy."""
         self._touched: list[tuple[bytes, Owned]] = []
@@ -67,9 +67,9 @@ class LeasedWrite:
             (key, owned) for write in self._writes for key, owned in self._leasing.owned_in(*write)
         ]
         for _, owned in self._touched:
-            owned.answer = None
+            owned.response = None
             owned.writes += 1
-            owned.under_way += 1
+            owned.in_flight += 1
         request = TxnRequest(
             compare=[self._guard(write) for write in self._writes],
             success=[self._operation],
@@ -78,10 +78,15 @@ class LeasedWrite:
         self._ask(request, self._tried, self._unknown)
 
     def _ask(
-        self, request: TxnRequest, answered: Answered, given_up: Callable[[], bool] | None = None
+        self,
+        request: TxnRequest,
+        on_response: OnResponse,
+        on_no_response: Callable[[], bool] | None = None,
     ) -> None:
         body = request.encode()
-        self._leasing.asks.ask(self._call, b"Txn", body, answered, given_up=given_up)
+        self._leasing.sender.ask(
+            self._call, b"Txn", body, on_response, on_no_response=on_no_response
+        )
 
     def _guard(self, write: Write) -> Compare:
         """Build the comparison that no key in `write` has an owner unknown to this proxy."""
@@ -103,16 +108,16 @@ class LeasedWrite:
         return RequestOp(request_range=RangeRequest(key=prefix + write[0], range_end=end))
 
     def _tried(self, message: bytes, member: str) -> None:
-        answer = TxnResponse.decode(message)
+        response = TxnResponse.decode(message)
         for _, owned in self._touched:
-            owned.under_way -= 1
-        if answer.succeeded:
-            assert answer.header is not None
+            owned.in_flight -= 1
+        if response.succeeded:
+            assert response.header is not None
             for write in self._writes:
-                self._leasing.wrote(*write, answer.header.revision)
-            self._answered(_answer_of(answer), member)
+                self._leasing.wrote(*write, response.header.revision)
+            self._on_response(_response_of(response), member)
             return
-        owners = self._other_owners(answer)
+        owners = self._other_owners(response)
         if owners:
             self._revoke([owner for owner in owners if owner.value != REVOKE])
         else:
@@ -128,16 +133,16 @@ class LeasedWrite:
 
     # -- owners ----------------------------------------------------------------------------------
 
-    def _other_owners(self, answer: TxnResponse) -> list[KeyValue]:
+    def _other_owners(self, response: TxnResponse) -> list[KeyValue]:
         """Return the ownership keys in a failed transaction's response that are not this proxy's.
         """
         others = []
-        for write, response in zip(self._writes, answer.responses, strict=True):
-            assert response.response_range is not None and answer.header is not None
-            found = [kv for kv in response.response_range.kvs if not self._leasing.has(kv)]
+        for write, result in zip(self._writes, response.responses, strict=True):
+            assert result.response_range is not None and response.header is not None
+            found = [kv for kv in result.response_range.kvs if not self._leasing.has(kv)]
             others += found
             if write[1] and not found:
-                self._known[write] = answer.header.revision
+                self._known[write] = response.header.revision
         return others
 
     def _revoke(self, owners: list[KeyValue]) -> None:
@@ -158,10 +163,10 @@ class LeasedWrite:
         self._ask(request, lambda _message, _member: self._revoke(owners))
 
 
-def _answer_of(answer: TxnResponse) -> bytes:
+def _response_of(response: TxnResponse) -> bytes:
     """Extract the response to the write from the response to its wrapping transaction."""
-    (response,) = answer.responses
-    done = response.response_put or response.response_delete_range or response.response_txn
-    assert done is not None, response
-    done.header = answer.header
+    (result,) = response.responses
+    done = result.response_put or result.response_delete_range or result.response_txn
+    assert done is not None, result
+    done.header = response.header
     return done.encode()

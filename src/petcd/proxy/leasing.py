@@ -63,17 +63,17 @@ RETRY_S = 1.0
 REVOKED_S = 2.0
 """How long the proxy waits before it tries again to acquire a key that it lost or failed to
 acquire. Every attempt is a write."""
-ANSWER_S_MAX = 10.0
+RESPONSE_S_MAX = 10.0
 """An ownership is released if the response that grants it takes longer than this, because a
 revocation in the meantime may already have been forgotten."""
 OWNED_MAX = 10_000
 LOST_MAX = 100_000
 """The maximum number of keys for which a loss or a failed acquisition is remembered."""
 
-Answered = Callable[[bytes, str], None]
+OnResponse = Callable[[bytes, str], None]
 
 
-class Asks(Protocol):
+class Sender(Protocol):
     """Sends a client's request to a member. `KvCalls` implements this protocol."""
 
     revision: int
@@ -85,35 +85,35 @@ class Asks(Protocol):
         call: Call,
         name: bytes,
         body: bytes,
-        answered: Answered,
+        on_response: OnResponse,
         lagging: str = "",
-        given_up: Callable[[], bool] | None = None,
+        on_no_response: Callable[[], bool] | None = None,
     ) -> None: ...
 
 
 class Owned:
     """The state of an owned key.
 
-    `since` is the revision at which this proxy acquired the key. `answer` is the cached result, or
-    None if the key must be read from a member. `writes` counts the writes that have started, and
-    `under_way` the writes that are still in flight.
+    `since` is the revision at which this proxy acquired the key. `response` is the cached result,
+    or None if the key must be read from a member. `writes` counts the writes that have started, and
+    `in_flight` the writes that are still in flight.
     """
 
-    __slots__ = ("answer", "header", "since", "under_way", "writes")
+    __slots__ = ("header", "in_flight", "response", "since", "writes")
 
     def __init__(self, since: int) -> None:
         self.since = since
-        self.answer: list[KeyValue] | None = None
+        self.response: list[KeyValue] | None = None
         self.header = ResponseHeader()
         self.writes = 0
-        self.under_way = 0
+        self.in_flight = 0
 
 
 class Leasing:
     """The keys that one proxy owns. `client` uses the same namespace as the proxy's clients."""
 
-    def __init__(self, asks: Asks, client: AsyncClient[bytes], prefix: bytes, log: Log) -> None:
-        self.asks = asks
+    def __init__(self, sender: Sender, client: AsyncClient[bytes], prefix: bytes, log: Log) -> None:
+        self.sender = sender
         self.prefix = prefix
         self.owned: dict[bytes, Owned] = {}
         self._client = client
@@ -181,11 +181,11 @@ class Leasing:
     def release(self, key: bytes, since: int, revision: int = 0) -> None:
         """Evict a key from the cache, then delete its ownership key in the background."""
         self._lose(key, max(revision, since))
-        task = asyncio.get_running_loop().create_task(self._give_back(key, since))
+        task = asyncio.get_running_loop().create_task(self._delete_ownership(key, since))
         self._releases.add(task)
         task.add_done_callback(self._releases.discard)
 
-    async def _give_back(self, key: bytes, since: int) -> None:
+    async def _delete_ownership(self, key: bytes, since: int) -> None:
         name = self.prefix + key
         try:
             await self._client.transaction([When(name).create_revision == since], [Delete(name)])
@@ -210,11 +210,11 @@ class Leasing:
             if overlap((name, b""), written) or overlap((self.prefix + name, b""), written)
         ]
 
-    def forget_answers(self) -> None:
+    def forget_responses(self) -> None:
         """Invalidate all cached values, because read permissions may have changed."""
         self._forgot_at = self._time()
         for owned in self.owned.values():
-            owned.answer = None
+            owned.response = None
             owned.writes += 1
 
     def wrote(self, key: bytes, range_end: bytes, revision: int) -> None:
@@ -239,31 +239,31 @@ class Leasing:
             return False
         if owned is None:
             return self._acquire(call, request, lease)
-        if owned.answer is None:
+        if owned.response is None:
             self._ask_again(call, request, owned)
         else:
             # The key has not been written, so its value is also valid at the latest known revision.
-            owned.header.revision = max(owned.header.revision, self.asks.revision)
-            self.asks.saw(call.peer, owned.header.revision)
-            call.reply(_answer_of(owned.answer, owned.header, request))
+            owned.header.revision = max(owned.header.revision, self.sender.revision)
+            self.sender.saw(call.peer, owned.header.revision)
+            call.reply(_response_of(owned.response, owned.header, request))
         return True
 
     def _ask_again(self, call: Call, request: RangeRequest, owned: Owned) -> None:
-        writes, is_quiet = owned.writes, not owned.under_way
+        writes, is_quiet = owned.writes, not owned.in_flight
 
-        def answered(message: bytes, _: str) -> None:
-            answer = RangeResponse.decode(message)
+        def on_response(message: bytes, _: str) -> None:
+            response = RangeResponse.decode(message)
             if is_quiet and owned.writes == writes:  # Otherwise the value may predate a write.
-                self._learn(request.key, owned, answer)
-            call.reply(_answer_of(answer.kvs, answer.header, request))
+                self._learn(request.key, owned, response)
+            call.reply(_response_of(response.kvs, response.header, request))
 
-        self.asks.ask(call, b"Range", RangeRequest(key=request.key).encode(), answered)
+        self.sender.ask(call, b"Range", RangeRequest(key=request.key).encode(), on_response)
 
-    def _learn(self, key: bytes, owned: Owned, answer: RangeResponse) -> None:
-        if not answer.kvs or answer.kvs[0].lease:
+    def _learn(self, key: bytes, owned: Owned, response: RangeResponse) -> None:
+        if not response.kvs or response.kvs[0].lease:
             self.release(key, owned.since)
-        elif answer.header is not None:
-            owned.answer, owned.header = answer.kvs, answer.header
+        elif response.header is not None:
+            owned.response, owned.header = response.kvs, response.header
 
     def _acquire(self, call: Call, request: RangeRequest, lease: AsyncLease) -> bool:
         """Read a key and try to acquire it. Returns False if the proxy may not try now."""
@@ -273,30 +273,30 @@ class Leasing:
         if len(self.owned) >= OWNED_MAX or asked_at - left_at < REVOKED_S:
             return False
 
-        def answered(message: bytes, _: str) -> None:
-            answer = TxnResponse.decode(message)
-            found = answer.responses[0].response_range
-            assert found is not None and answer.header is not None
-            found.header = answer.header
-            if answer.succeeded:
+        def on_response(message: bytes, _: str) -> None:
+            response = TxnResponse.decode(message)
+            found = response.responses[0].response_range
+            assert found is not None and response.header is not None
+            found.header = response.header
+            if response.succeeded:
                 self._acquired(key, found, lease, asked_at)
             else:
                 self._refuse(key)
-                self._release_leftover(answer.responses[1].response_range, lease)
-            call.reply(_answer_of(found.kvs, found.header, request))
+                self._release_leftover(response.responses[1].response_range, lease)
+            call.reply(_response_of(found.kvs, found.header, request))
 
-        def given_up() -> bool:
+        def on_no_response() -> bool:
             """Fall back to a plain read, which returns any error to the client.
 
             The acquisition may have succeeded anyway; `_release_leftover` handles that case.
             """
             if not call.has_ended:
                 body = request.encode()
-                self.asks.ask(call, b"Range", body, lambda message, _: call.reply(message))
+                self.sender.ask(call, b"Range", body, lambda message, _: call.reply(message))
             return True
 
-        take = _taking(key, self.prefix + key, lease.id).encode()
-        self.asks.ask(call, b"Txn", take, answered, given_up=given_up)
+        take = _acquire_txn(key, self.prefix + key, lease.id).encode()
+        self.sender.ask(call, b"Txn", take, on_response, on_no_response=on_no_response)
         return True
 
     def _refuse(self, key: bytes) -> None:
@@ -317,7 +317,7 @@ class Leasing:
     ) -> None:
         assert found.header is not None
         since = found.header.revision
-        is_late = self._time() - asked_at > ANSWER_S_MAX or asked_at <= self._forgot_at
+        is_late = self._time() - asked_at > RESPONSE_S_MAX or asked_at <= self._forgot_at
         is_late = is_late or lease is not self._lease
         if is_late or self._lost.get(key, (0, 0.0))[0] >= since:
             self.release(key, since)
@@ -330,7 +330,7 @@ def _nothing() -> None:
     pass
 
 
-def _taking(key: bytes, name: bytes, lease_id: int) -> TxnRequest:
+def _acquire_txn(key: bytes, name: bytes, lease_id: int) -> TxnRequest:
     """Build a transaction that reads a key and acquires it if it exists, has no owner and has no
     lease."""
     read = RequestOp(request_range=RangeRequest(key=key))
@@ -346,7 +346,7 @@ def _taking(key: bytes, name: bytes, lease_id: int) -> TxnRequest:
     return TxnRequest(compare=[is_free, exists, stays], success=[read, take], failure=[read, owner])
 
 
-def _answer_of(
+def _response_of(
     pairs: list[KeyValue], header: ResponseHeader | None, request: RangeRequest
 ) -> bytes:
     """Encode the response to a single-key read."""

@@ -34,7 +34,7 @@ class Dialling(NamedTuple):
     keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S
     pings_idle: bool = False
     """Whether the proxy also pings while no calls are open."""
-    answer_bytes_max: int = RECEIVE_BYTES_MAX
+    response_bytes_max: int = RECEIVE_BYTES_MAX
 
 
 class MemberConnections:
@@ -81,7 +81,7 @@ class MemberConnections:
                 keepalive_timeout_s=settings.keepalive_timeout_s,
             )
             connection.pings_idle = settings.pings_idle
-            connection.engine.max_message_bytes = settings.answer_bytes_max
+            connection.engine.max_message_bytes = settings.response_bytes_max
         except AddressError as error:
             raise OSError(str(error)) from None
         finally:

@@ -21,7 +21,7 @@ class MemberList:
         self._advertised = advertised
         self._registry = registry
 
-    def answer(self, call: UnaryCall, _request: bytes) -> None:
+    def response(self, call: UnaryCall, _request: bytes) -> None:
         """List the registered proxies, or only this proxy if none is registered.
 
         As in etcd, the response has no header.

@@ -19,7 +19,7 @@ from typing import NamedTuple
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.response import ExchangeFailed
 
-ANSWER_TIMEOUT_S = 10.0
+RESPONSE_TIMEOUT_S = 10.0
 DIRECTORY_MODE = 0o700
 FILE_MODE = 0o600
 
@@ -40,10 +40,10 @@ async def ask_members(client: HttpClient, peer_urls: Sequence[str]) -> Members:
     faults = []
     for url in peer_urls:
         try:
-            answer = await client.fetch(url, "GET", "/members", timeout_s=ANSWER_TIMEOUT_S)
-            if answer.status != 200:
-                raise ValueError(f"status {answer.status}")
-            return parse_members(answer.body)
+            response = await client.fetch(url, "GET", "/members", timeout_s=RESPONSE_TIMEOUT_S)
+            if response.status != 200:
+                raise ValueError(f"status {response.status}")
+            return parse_members(response.body)
         except (ExchangeFailed, OSError, ValueError) as error:
             faults.append(f"{url}: {' '.join(str(error).split()) or type(error).__name__}")
     raise MembersUnknown("; ".join(faults) or "no peer URL is known")

@@ -57,18 +57,18 @@ class Namespace:
         self._end = prefix_end(prefix)
         kv, lock, election = b"/etcdserverpb.KV/", b"/v3lockpb.Lock/", b"/v3electionpb.Election/"
         self.methods = {
-            kv + b"Range": Rewriting(self._range, self._range_answer),
-            kv + b"RangeStream": Rewriting(self._range, self._range_stream_answer),
-            kv + b"Put": Rewriting(self._put, self._put_answer),
-            kv + b"DeleteRange": Rewriting(self._delete, self._delete_answer),
-            kv + b"Txn": Rewriting(self._txn, self._txn_answer),
-            b"/etcdserverpb.Watch/Watch": Rewriting(self._watch, self._watch_answer),
-            b"/etcdserverpb.Lease/LeaseTimeToLive": Rewriting(unchanged, self._lease_answer),
-            lock + b"Lock": Rewriting(self._lock, self._lock_answer),
+            kv + b"Range": Rewriting(self._range, self._range_response),
+            kv + b"RangeStream": Rewriting(self._range, self._range_stream_response),
+            kv + b"Put": Rewriting(self._put, self._put_response),
+            kv + b"DeleteRange": Rewriting(self._delete, self._delete_response),
+            kv + b"Txn": Rewriting(self._txn, self._txn_response),
+            b"/etcdserverpb.Watch/Watch": Rewriting(self._watch, self._watch_response),
+            b"/etcdserverpb.Lease/LeaseTimeToLive": Rewriting(unchanged, self._lease_response),
+            lock + b"Lock": Rewriting(self._lock, self._lock_response),
             lock + b"Unlock": Rewriting(self._unlock, unchanged),
-            election + b"Campaign": Rewriting(self._campaign, self._campaign_answer),
-            election + b"Leader": Rewriting(self._leader, self._leader_answer),
-            election + b"Observe": Rewriting(self._leader, self._leader_answer),
+            election + b"Campaign": Rewriting(self._campaign, self._campaign_response),
+            election + b"Leader": Rewriting(self._leader, self._leader_response),
+            election + b"Observe": Rewriting(self._leader, self._leader_response),
             election + b"Proclaim": Rewriting(self._proclaim, unchanged),
             election + b"Resign": Rewriting(self._resign, unchanged),
         }
@@ -135,35 +135,35 @@ class Namespace:
         elif op.request_txn is not None:
             self._enclose_txn(op.request_txn)
 
-    def _range_answer(self, message: bytes) -> bytes:
-        answer = RangeResponse.decode(message)
-        self._strip(answer.kvs)
-        return answer.encode()
+    def _range_response(self, message: bytes) -> bytes:
+        response = RangeResponse.decode(message)
+        self._strip(response.kvs)
+        return response.encode()
 
-    def _range_stream_answer(self, message: bytes) -> bytes:
-        answer = RangeStreamResponse.decode(message)
-        if answer.range_response is not None:
-            self._strip(answer.range_response.kvs)
-        return answer.encode()
+    def _range_stream_response(self, message: bytes) -> bytes:
+        response = RangeStreamResponse.decode(message)
+        if response.range_response is not None:
+            self._strip(response.range_response.kvs)
+        return response.encode()
 
-    def _put_answer(self, message: bytes) -> bytes:
-        answer = PutResponse.decode(message)
-        self._strip([answer.prev_kv])
-        return answer.encode()
+    def _put_response(self, message: bytes) -> bytes:
+        response = PutResponse.decode(message)
+        self._strip([response.prev_kv])
+        return response.encode()
 
-    def _delete_answer(self, message: bytes) -> bytes:
-        answer = DeleteRangeResponse.decode(message)
-        self._strip(answer.prev_kvs)
-        return answer.encode()
+    def _delete_response(self, message: bytes) -> bytes:
+        response = DeleteRangeResponse.decode(message)
+        self._strip(response.prev_kvs)
+        return response.encode()
 
-    def _txn_answer(self, message: bytes) -> bytes:
-        answer = TxnResponse.decode(message)
-        self._strip_txn(answer)
-        return answer.encode()
+    def _txn_response(self, message: bytes) -> bytes:
+        response = TxnResponse.decode(message)
+        self._strip_txn(response)
+        return response.encode()
 
-    def _strip_txn(self, answer: TxnResponse) -> None:
-        for response in answer.responses:
-            self._strip_op(response)
+    def _strip_txn(self, response: TxnResponse) -> None:
+        for result in response.responses:
+            self._strip_op(result)
 
     def _strip_op(self, response: ResponseOp) -> None:
         if response.response_range is not None:
@@ -184,16 +184,16 @@ class Namespace:
             self._enclose(request.create_request)
         return request.encode()
 
-    def _watch_answer(self, message: bytes) -> bytes:
-        answer = WatchResponse.decode(message)
-        for event in answer.events:
+    def _watch_response(self, message: bytes) -> bytes:
+        response = WatchResponse.decode(message)
+        for event in response.events:
             self._strip([event.kv, event.prev_kv])
-        return answer.encode()
+        return response.encode()
 
-    def _lease_answer(self, message: bytes) -> bytes:
-        answer = LeaseTimeToLiveResponse.decode(message)
-        answer.keys = [self.outer(key) for key in answer.keys if key.startswith(self._prefix)]
-        return answer.encode()
+    def _lease_response(self, message: bytes) -> bytes:
+        response = LeaseTimeToLiveResponse.decode(message)
+        response.keys = [self.outer(key) for key in response.keys if key.startswith(self._prefix)]
+        return response.encode()
 
     # -- locks and elections ---------------------------------------------------------------------
 
@@ -202,10 +202,10 @@ class Namespace:
         request.name = self._prefix + request.name
         return request.encode()
 
-    def _lock_answer(self, message: bytes) -> bytes:
-        answer = LockResponse.decode(message)
-        answer.key = self.outer(answer.key)
-        return answer.encode()
+    def _lock_response(self, message: bytes) -> bytes:
+        response = LockResponse.decode(message)
+        response.key = self.outer(response.key)
+        return response.encode()
 
     def _unlock(self, message: bytes) -> bytes:
         request = UnlockRequest.decode(message)
@@ -217,22 +217,22 @@ class Namespace:
         request.name = self._prefix + request.name
         return request.encode()
 
-    def _campaign_answer(self, message: bytes) -> bytes:
-        answer = CampaignResponse.decode(message)
-        if answer.leader is not None:
-            answer.leader.name = self.outer(answer.leader.name)
-            answer.leader.key = self.outer(answer.leader.key)
-        return answer.encode()
+    def _campaign_response(self, message: bytes) -> bytes:
+        response = CampaignResponse.decode(message)
+        if response.leader is not None:
+            response.leader.name = self.outer(response.leader.name)
+            response.leader.key = self.outer(response.leader.key)
+        return response.encode()
 
     def _leader(self, message: bytes) -> bytes:
         request = LeaderRequest.decode(message)
         request.name = self._prefix + request.name
         return request.encode()
 
-    def _leader_answer(self, message: bytes) -> bytes:
-        answer = LeaderResponse.decode(message)
-        self._strip([answer.kv])
-        return answer.encode()
+    def _leader_response(self, message: bytes) -> bytes:
+        response = LeaderResponse.decode(message)
+        self._strip([response.kv])
+        return response.encode()
 
     def _enclose_leader(self, leader: LeaderKey | None) -> None:
         if leader is not None:

@@ -59,7 +59,7 @@ class ProxySettings:
     dial_timeout_s: float
     write_timeout_s: float
     read_timeout_s: float
-    answer_timeout_s: float
+    response_timeout_s: float
     limits: TransportLimits
 
 
@@ -94,7 +94,7 @@ class Proxy:
             timeouts=Timeouts(
                 write_s=settings.write_timeout_s,
                 read_s=settings.read_timeout_s,
-                answer_s=settings.answer_timeout_s,
+                response_s=settings.response_timeout_s,
             ),
             metrics=self._metrics,
             log=log,
@@ -203,11 +203,11 @@ class Proxy:
         if request.method == "OPTIONS":
             respond.send(200, more, b"")
         elif path == CONFIG_PATH:
-            self._tell_config(request, respond, more)
+            self._send_config(request, respond, more)
         else:
             self._http.handle(request, respond, more)
 
-    def _tell_config(
+    def _send_config(
         self, request: HttpRequest, respond: HttpResponder, more: list[Header]
     ) -> None:
         if request.method != "GET":

@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 ENTRIES_MAX = 2048
 """The maximum number of entries, as in etcd's proxy."""
-ANSWER_BYTES_MAX = 256 << 10
+RESPONSE_BYTES_MAX = 256 << 10
 """Larger responses are not cached, which limits the cache to 512 MiB."""
 AGE_S = 1.0
 """How long a write that bypasses this proxy can stay invisible. etcd's proxy has no limit."""
@@ -28,14 +28,14 @@ CLIENTS_MAX = 20_000
 """The number of clients whose revisions are tracked; equal to a listener's connection limit."""
 
 
-class Question(NamedTuple):
+class CacheKey(NamedTuple):
     """A cache key: `who` is the client's credentials, and `request` is the encoded RangeRequest."""
 
     who: bytes
     request: bytes
 
 
-class Kept(NamedTuple):
+class CacheEntry(NamedTuple):
     """A cached response. `range_end` is empty for a single key."""
 
     message: bytes
@@ -52,8 +52,8 @@ class RangeCache:
         self.hits = 0
         self.misses = 0
         self._clock = clock
-        self._kept: OrderedDict[Question, Kept] = OrderedDict()
-        self._places: dict[tuple[bytes, bytes], set[Question]] = {}
+        self._kept: OrderedDict[CacheKey, CacheEntry] = OrderedDict()
+        self._places: dict[tuple[bytes, bytes], set[CacheKey]] = {}
         """The cache keys of the entries for each key or range."""
         self._ranges: set[tuple[bytes, bytes]] = set()
         """The keys of `_places` that are ranges rather than single keys."""
@@ -67,29 +67,29 @@ class RangeCache:
 
     # -- reading ---------------------------------------------------------------------------------
 
-    def get(self, question: Question, client: str, revision_min: int = 0) -> bytes | None:
+    def get(self, cache_key: CacheKey, client: str, revision_min: int = 0) -> bytes | None:
         """Return a cached response, or None if it is missing, expired, or older than `revision_min`
         or than a revision that this client has seen."""
-        kept = self._kept.get(question)
+        kept = self._kept.get(cache_key)
         floor = max(self._seen.get(client, 0), revision_min)
         if kept is None or kept.revision < floor or kept.until < self._clock():
             self.misses += 1
             return None
         self.hits += 1
-        self._kept.move_to_end(question)
+        self._kept.move_to_end(cache_key)
         self.saw(client, kept.revision)
         return kept.message
 
-    def add(self, question: Question, answer: Kept, written: int) -> None:
+    def add(self, cache_key: CacheKey, response: CacheEntry, written: int) -> None:
         """Cache a response. `written` is the value of `self.written` when the read was sent."""
-        if len(answer.message) > ANSWER_BYTES_MAX or self._was_written(answer, written):
+        if len(response.message) > RESPONSE_BYTES_MAX or self._was_written(response, written):
             return
-        self._drop(question)
+        self._drop(cache_key)
         self._drop_expired()
-        self._kept[question] = answer
-        place = (answer.key, answer.range_end)
-        self._places.setdefault(place, set()).add(question)
-        if answer.range_end:
+        self._kept[cache_key] = response
+        place = (response.key, response.range_end)
+        self._places.setdefault(place, set()).add(cache_key)
+        if response.range_end:
             self._ranges.add(place)
         if len(self._kept) > ENTRIES_MAX:
             self._drop(next(iter(self._kept)))
@@ -98,17 +98,17 @@ class RangeCache:
         """Evict expired entries in least-recently-used order, up to the first unexpired entry."""
         now = self._clock()
         while self._kept:
-            question, kept = next(iter(self._kept.items()))
+            cache_key, kept = next(iter(self._kept.items()))
             if kept.until >= now:
                 return
-            self._drop(question)
+            self._drop(cache_key)
 
-    def _was_written(self, answer: Kept, written: int) -> bool:
+    def _was_written(self, response: CacheEntry, written: int) -> bool:
         since = self.written - written
         if since > len(self._writes):
             return True
         recent = list(self._writes)[len(self._writes) - since :]
-        return any(overlap((answer.key, answer.range_end), write) for write in recent)
+        return any(overlap((response.key, response.range_end), write) for write in recent)
 
     # -- tracking revisions and writes -------------------------------------------------------------
 
@@ -127,8 +127,8 @@ class RangeCache:
         places = list(self._places) if range_end else [write, *self._ranges]
         for place in places:
             if place in self._places and overlap(place, write):
-                for question in list(self._places[place]):
-                    self._drop(question)
+                for cache_key in list(self._places[place]):
+                    self._drop(cache_key)
 
     def clear(self) -> None:
         """Evict all entries, and prevent reads in flight from being cached."""
@@ -137,11 +137,11 @@ class RangeCache:
         self._ranges.clear()
         self.written += WRITES_KEPT + 1
 
-    def _drop(self, question: Question) -> None:
-        kept = self._kept.pop(question, None)
+    def _drop(self, cache_key: CacheKey) -> None:
+        kept = self._kept.pop(cache_key, None)
         if kept is not None:
             place = (kept.key, kept.range_end)
-            self._places[place].remove(question)
+            self._places[place].remove(cache_key)
             if not self._places[place]:
                 del self._places[place]
                 self._ranges.discard(place)

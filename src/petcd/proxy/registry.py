@@ -21,7 +21,7 @@ from petcd.proxy.log import Log
 from petcd.wire.cluster import Member
 
 RETRY_S = 1.0
-GOODBYE_S = 1.0
+DEREGISTER_TIMEOUT_S = 1.0
 
 
 class Registry:
@@ -79,7 +79,7 @@ class Registry:
         finally:
             if not lost.is_set():
                 try:
-                    await lease.revoke(timeout=GOODBYE_S)
+                    await lease.revoke(timeout=DEREGISTER_TIMEOUT_S)
                 except ClientError as error:
                     self._log.warn("failed to deregister the proxy", error=str(error))
 

@@ -34,12 +34,12 @@ class Remote:
 
 
 class Remotes:
-    """The endpoints of one gateway. `chance(n)` returns a random integer from 0 to n-1."""
+    """The endpoints of one gateway. `randrange(n)` returns a random integer from 0 to n-1."""
 
-    def __init__(self, remotes: Sequence[Remote], chance: Callable[[int], int]) -> None:
+    def __init__(self, remotes: Sequence[Remote], randrange: Callable[[int], int]) -> None:
         self.all = list(remotes)
-        self._chance = chance
-        self._turn = 0
+        self._randrange = randrange
+        self._round_robin_count = 0
 
     def pick(self) -> Remote | None:
         """Return the endpoint for the next connection, or None if no endpoint is active."""
@@ -50,13 +50,13 @@ class Remotes:
         candidates = [remote for remote in active if remote.priority == best]
         weighted = [remote for remote in candidates if remote.weight]
         weightless = [remote for remote in candidates if not remote.weight]
-        if weighted and not (weightless and self._chance(WEIGHTLESS_ONE_IN) == 0):
+        if weighted and not (weightless and self._randrange(WEIGHTLESS_ONE_IN) == 0):
             return self._by_weight(weighted)
-        self._turn += 1
-        return weightless[(self._turn - 1) % len(weightless)]
+        self._round_robin_count += 1
+        return weightless[(self._round_robin_count - 1) % len(weightless)]
 
     def _by_weight(self, weighted: Sequence[Remote]) -> Remote:
-        left = self._chance(sum(remote.weight for remote in weighted))
+        left = self._randrange(sum(remote.weight for remote in weighted))
         for remote in weighted:
             left -= remote.weight
             if left < 0:

@@ -12,8 +12,8 @@ stream when it denies a renewal.
 from __future__ import annotations
 
 from petcd.proxy.grpc_forwarding import PROXIED
-from petcd.proxy.lasting_stream import LastingStream
 from petcd.proxy.member_connections import MemberConnections
+from petcd.proxy.reconnecting_stream import ReconnectingStream
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
 from petcd.transport.http2.call import Call
@@ -21,7 +21,7 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 KEEP_ALIVE = b"/etcdserverpb.Lease/LeaseKeepAlive"
-UNANSWERED_MAX = 1_000
+PENDING_MAX = 1_000
 """The proxy stops reading from a client that has this many keep-alives pending."""
 
 
@@ -55,12 +55,12 @@ class RenewalCalls:
 class _Client:
     """One client's LeaseKeepAlive stream."""
 
-    __slots__ = ("_half_closed", "_stream", "_unanswered", "call")
+    __slots__ = ("_half_closed", "_pending", "_stream", "call")
 
     def __init__(self, call: Call, stream: _SharedStream) -> None:
         self.call = call
         self._stream = stream
-        self._unanswered = 0
+        self._pending = 0
         self._half_closed = False
         call.on_message = self._receive
         call.on_half_close = self._ended
@@ -72,8 +72,8 @@ class _Client:
         except DecodeError as error:
             self.call.end(INTERNAL, f"grpc: error unmarshalling request: {error}")
             return
-        self._unanswered += 1
-        if self._unanswered == UNANSWERED_MAX:
+        self._pending += 1
+        if self._pending == PENDING_MAX:
             self.call.pause_reading()
         self._stream.renew(lease_id, self)
 
@@ -81,23 +81,23 @@ class _Client:
         self._half_closed = True
         self._finish_if_done()
 
-    def answer(self, message: bytes) -> None:
+    def response(self, message: bytes) -> None:
         """Send the client a keep-alive response: the lease was renewed or no longer exists."""
         self.call.send(message)
-        self._unanswered -= 1
-        if self._unanswered == UNANSWERED_MAX // 2 and self.call.read_paused:
+        self._pending -= 1
+        if self._pending == PENDING_MAX // 2 and self.call.read_paused:
             self.call.resume_reading()
         self._finish_if_done()
 
     def _finish_if_done(self) -> None:
-        if self._half_closed and not self._unanswered:
+        if self._half_closed and not self._pending:
             self.call.finish()
             self._stream.left(self)
 
     @property
     def is_waiting(self) -> bool:
         """Whether the client has keep-alives pending."""
-        return self._unanswered > 0
+        return self._pending > 0
 
 
 class _SharedStream:
@@ -113,7 +113,7 @@ class _SharedStream:
         self._next: dict[int, list[_Client]] = {}
         """For each lease, the clients whose requests arrived after that renewal was sent."""
         self._is_open = False
-        self._stream = LastingStream(
+        self._stream = ReconnectingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,
             path=KEEP_ALIVE,
@@ -175,9 +175,9 @@ class _SharedStream:
             self._ask(lease_id)
         for client in clients:
             if client in self._clients:
-                client.answer(message)
+                client.response(message)
 
-    def unserved(self, reason: str) -> None:
+    def unavailable(self, reason: str) -> None:
         """Fail the clients with pending keep-alives: they must learn that their leases may expire.
         """
         self._asked.clear()

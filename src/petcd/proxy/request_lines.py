@@ -24,12 +24,12 @@ _TARGET = re.compile(r"[\x21-\x7e]+")
 _VALUE = re.compile(rb"[\t\x20-\x7e\x80-\xff]*")
 
 
-class Unspeakable(ValueError):
+class InvalidRequest(ValueError):
     """The request cannot be represented in HTTP/1.1."""
 
 
 def request_bytes(request: HttpRequest, authority: str) -> bytes:
-    """Return the headers and body to send to the member at `authority`. Raises Unspeakable."""
+    """Return the headers and body to send to the member at `authority`. Raises InvalidRequest."""
     headers = end_to_end(request.headers)
     host = request.header(b"host") or authority.encode()
     fields = [(b"host", host)]
@@ -39,10 +39,10 @@ def request_bytes(request: HttpRequest, authority: str) -> bytes:
         fields.append((b"content-length", b"%d" % len(request.body)))
     for name, value in fields:
         if not _TOKEN.fullmatch(name) or not _VALUE.fullmatch(value):
-            raise Unspeakable("malformed header")
+            raise InvalidRequest("malformed header")
     method = request.method.encode("ascii", "replace")
     if not _TOKEN.fullmatch(method) or not _TARGET.fullmatch(request.target):
-        raise Unspeakable("malformed request line")
+        raise InvalidRequest("malformed request line")
     lines = [method + b" " + request.target.encode() + b" HTTP/1.1\r\n"]
     lines += [name + b": " + value + b"\r\n" for name, value in fields]
     return b"".join([*lines, b"\r\n", request.body])

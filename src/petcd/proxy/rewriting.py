@@ -13,7 +13,7 @@ class Rewriting(NamedTuple):
     """The rewriters for one method's requests and responses."""
 
     request: Rewriter
-    answer: Rewriter
+    response: Rewriter
 
 
 def unchanged(message: bytes) -> bytes:

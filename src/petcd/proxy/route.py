@@ -13,7 +13,7 @@ from petcd.client.errors import ClientError, Unavailable
 from petcd.proxy.member_connections import MemberConnections
 from petcd.proxy.upstreams import Upstreams
 
-ANSWER_TIMEOUT_S = 5.0
+RESPONSE_TIMEOUT_S = 5.0
 
 
 class Route:
@@ -67,7 +67,7 @@ class Route:
         self._connections.dial(url).add_done_callback(dialled)
 
 
-async def ask_any(
+async def read_from_any(
     upstreams: Upstreams, connections: MemberConnections, path: bytes, request: bytes
 ) -> bytes:
     """Send one of the proxy's own reads and return the first member's successful response.
@@ -77,7 +77,7 @@ async def ask_any(
     last: ClientError = Unavailable("no endpoint is available")
     for url in upstreams.available():
         try:
-            async with asyncio.timeout(ANSWER_TIMEOUT_S):
+            async with asyncio.timeout(RESPONSE_TIMEOUT_S):
                 connection = connections.usable(url) or await asyncio.shield(connections.dial(url))
                 return await connection.unary(path, request)
         except ClientError as error:

@@ -21,7 +21,8 @@ Invariants:
   requests for the whole stream. Such a watch is recreated at the current revision, and `position`
   filters out the earlier events.
 
-`lasting_stream` handles the connection to the member, and `watch_clients` the clients' streams.
+`reconnecting_stream` handles the connection to the member, and `watch_clients` the clients'
+streams.
 """
 
 from __future__ import annotations
@@ -46,7 +47,7 @@ NO_WATCH_ID = -1
 _WATCH_ID_TAG = b"\x10"
 
 
-class Wanted(NamedTuple):
+class Selection(NamedTuple):
     """The events that a watch selects. Watches with equal selections can be merged."""
 
     key: bytes
@@ -58,7 +59,7 @@ class Wanted(NamedTuple):
 class ClientWatch(Protocol):
     """A client's watch. Only `SharedWatches` modifies `position` and `source`."""
 
-    wanted: Wanted
+    selection: Selection
     position: int
     """The next revision to deliver; 0 until the member has reported its current revision."""
     is_created: bool
@@ -66,24 +67,24 @@ class ClientWatch(Protocol):
     wants_progress: bool
     source: MemberWatch | None
 
-    def created(self, answer: WatchResponse) -> bool:
+    def created(self, response: WatchResponse) -> bool:
         """Handle the watch's creation on the member. Returns False to have the watch removed."""
         ...
 
-    def refused(self, answer: WatchResponse) -> None:
+    def refused(self, response: WatchResponse) -> None:
         """Handle the member's rejection of a new watch."""
         ...
 
-    def take(self, answer: SharedAnswer) -> None:
+    def take(self, response: SharedResponse) -> None:
         """Deliver events or a progress notification. This call may remove watches."""
         ...
 
-    def ended(self, answer: WatchResponse) -> None:
+    def ended(self, response: WatchResponse) -> None:
         """Handle the member's cancellation of the watch, or its refusal to recreate the watch."""
         ...
 
 
-class SharedAnswer:
+class SharedResponse:
     """A response for several watches. Everything except the watch ID is encoded only once."""
 
     __slots__ = ("_head", "_tail", "message")
@@ -100,7 +101,7 @@ class SharedAnswer:
             return self._head + self._tail
         return b"".join((self._head, _WATCH_ID_TAG, svarint(watch_id), self._tail))
 
-    def fragments(self, bytes_max: int) -> list[SharedAnswer]:
+    def fragments(self, bytes_max: int) -> list[SharedResponse]:
         """Split the response into fragments below `bytes_max`. A single event is never split."""
         if len(self._tail) < bytes_max or len(self.message.events) < 2:
             return [self]
@@ -113,24 +114,24 @@ class SharedAnswer:
                 size = 0
             pieces[-1].events.append(event)
             size += event_bytes
-        return [SharedAnswer(piece) for piece in pieces]
+        return [SharedResponse(piece) for piece in pieces]
 
 
 class MemberWatch:
     """A watch on the member.
 
     `position` is the next revision expected from the member, or 0 to start at the current revision.
-    `is_level` is True once the watch is known to have caught up with the current revision.
+    `is_caught_up` is True once the watch is known to have caught up with the current revision.
     """
 
-    __slots__ = ("clients", "is_created", "is_level", "position", "wanted", "watch_id")
+    __slots__ = ("clients", "is_caught_up", "is_created", "position", "selection", "watch_id")
 
-    def __init__(self, watch_id: int, wanted: Wanted, position: int) -> None:
+    def __init__(self, watch_id: int, selection: Selection, position: int) -> None:
         self.watch_id = watch_id
-        self.wanted = wanted
+        self.selection = selection
         self.position = position
         self.is_created = False
-        self.is_level = False
+        self.is_caught_up = False
         self.clients: dict[ClientWatch, None] = {}
         """The client watches that this watch serves, in the order in which they were attached."""
 
@@ -147,10 +148,10 @@ class SharedWatches:
         self._rewriting = rewriting
         self._last_id = 0
         self._watches: dict[int, MemberWatch] = {}
-        self._alike: dict[Wanted, list[MemberWatch]] = {}
+        self._by_selection: dict[Selection, list[MemberWatch]] = {}
         self._creating: deque[tuple[MemberWatch, int]] = deque()
         """Pending create requests, each with its start revision."""
-        self._asking: dict[Callable[[ResponseHeader], None], None] = {}
+        self._progress_callbacks: dict[Callable[[ResponseHeader], None], None] = {}
         self._is_open = False
 
     def __len__(self) -> int:
@@ -165,15 +166,15 @@ class SharedWatches:
 
     def add(self, client: ClientWatch) -> None:
         """Start delivering events to a client watch, from its position."""
-        watch = self._new(client.wanted, client.position)
+        watch = self._new(client.selection, client.position)
         self._attach(client, watch)
         if self._is_open:
             self._create(watch, watch.position)
 
-    def _new(self, wanted: Wanted, position: int) -> MemberWatch:
+    def _new(self, selection: Selection, position: int) -> MemberWatch:
         self._last_id += 1
-        watch = self._watches[self._last_id] = MemberWatch(self._last_id, wanted, position)
-        self._alike.setdefault(wanted, []).append(watch)
+        watch = self._watches[self._last_id] = MemberWatch(self._last_id, selection, position)
+        self._by_selection.setdefault(selection, []).append(watch)
         return watch
 
     def remove(self, client: ClientWatch) -> None:
@@ -185,18 +186,18 @@ class SharedWatches:
             if not watch.clients:
                 self._cancel(watch)
 
-    def ask_progress(self, told: Callable[[ResponseHeader], None]) -> None:
-        """Request a progress notification, and pass its header to `told`.
+    def request_progress(self, callback: Callable[[ResponseHeader], None]) -> None:
+        """Request a progress notification, and pass its header to `callback`.
 
-        The member ignores the request while it still has events to send. `told` is called once,
+        The member ignores the request while it still has events to send. `callback` is called once,
         even if it was registered several times.
         """
-        self._asking[told] = None
+        self._progress_callbacks[callback] = None
         self._request(WatchRequest(progress_request=WatchProgressRequest()))
 
-    def forget_question(self, told: Callable[[ResponseHeader], None]) -> None:
-        """Unregister a callback that was passed to `ask_progress`."""
-        self._asking.pop(told, None)
+    def cancel_progress(self, callback: Callable[[ResponseHeader], None]) -> None:
+        """Unregister a callback that was passed to `request_progress`."""
+        self._progress_callbacks.pop(callback, None)
 
     # -- events from the member's stream -----------------------------------------------------------
 
@@ -217,52 +218,52 @@ class SharedWatches:
     def received(self, message: bytes) -> None:
         """Handle a response from the member. Raises DecodeError."""
         if self._rewriting is not None:
-            message = self._rewriting.answer(message)
-        answer = WatchResponse.decode(message)
-        self.header = answer.header
-        if answer.created:
-            self._created(*self._creating.popleft(), answer)
+            message = self._rewriting.response(message)
+        response = WatchResponse.decode(message)
+        self.header = response.header
+        if response.created:
+            self._created(*self._creating.popleft(), response)
             return
-        if answer.watch_id == NO_WATCH_ID:
-            asking, self._asking = self._asking, {}
-            for told in asking:
-                told(answer.header or ResponseHeader())
+        if response.watch_id == NO_WATCH_ID:
+            callbacks, self._progress_callbacks = self._progress_callbacks, {}
+            for callback in callbacks:
+                callback(response.header or ResponseHeader())
             return
-        watch = self._watches.get(answer.watch_id)
+        watch = self._watches.get(response.watch_id)
         if watch is None:
             return  # The watch has been cancelled in the meantime.
-        if answer.canceled:
-            self._ended(watch, answer)
+        if response.canceled:
+            self._ended(watch, response)
         else:
-            self._deliver(watch, answer)
-            self._join(watch.wanted)
+            self._deliver(watch, response)
+            self._join(watch.selection)
 
-    def _created(self, watch: MemberWatch, start: int, answer: WatchResponse) -> None:
+    def _created(self, watch: MemberWatch, start: int, response: WatchResponse) -> None:
         if not watch.clients:
             return  # The watch has been cancelled in the meantime.
-        if answer.canceled:
+        if response.canceled:
             self._forget(watch)
             for client in list(watch.clients):
                 client.source = None
-                (client.ended if client.is_created else client.refused)(answer)
+                (client.ended if client.is_created else client.refused)(response)
             return
-        now = revision_of(answer)
+        now = revision_of(response)
         watch.is_created = True
-        watch.is_level = not watch.position or watch.position > now
+        watch.is_caught_up = not watch.position or watch.position > now
         watch.position = watch.position or now + 1
         for client in list(watch.clients):
             client.position = max(client.position, watch.position)
-            if not client.is_created and not client.created(answer):
+            if not client.is_created and not client.created(response):
                 self.remove(client)
-        self._join(watch.wanted)
+        self._join(watch.selection)
         if watch.clients and start > now:
-            self._begin_again(watch, 0)
+            self._recreate(watch, 0)
         elif watch.clients and not start and watch.position <= now:  # Its revision has passed.
-            self._begin_again(watch, watch.position)
+            self._recreate(watch, watch.position)
 
-    def _begin_again(self, watch: MemberWatch, start: int) -> None:
+    def _recreate(self, watch: MemberWatch, start: int) -> None:
         """Replace a watch with one that starts at `start`, or at the current revision if 0."""
-        again = self._new(watch.wanted, watch.position)
+        again = self._new(watch.selection, watch.position)
         self._move(watch, again)
         self._create(again, start)
 
@@ -273,43 +274,43 @@ class SharedWatches:
         watch.clients.clear()
         self._cancel(watch)
 
-    def _deliver(self, watch: MemberWatch, answer: WatchResponse) -> None:
+    def _deliver(self, watch: MemberWatch, response: WatchResponse) -> None:
         """Deliver events or a progress notification to the client watches that need them."""
-        events = answer.events
-        now = revision_of(answer)
+        events = response.events
+        now = revision_of(response)
         first, last = now + 1, now
         if events:
             first, last = revision_of_event(events[0]), revision_of_event(events[-1])
         watch.position = max(watch.position, last + 1)
-        watch.is_level = watch.is_level or last >= now
+        watch.is_caught_up = watch.is_caught_up or last >= now
         # Select all recipients first: a delivery can fill a client's send buffer, which removes all
         # of that client's watches.
         level = [client for client in watch.clients if client.position <= first]
         ahead = [client for client in watch.clients if first < client.position <= last]
         if not events:
             level = [client for client in level if client.wants_progress]
-        later = [(client, later_events(answer, client.position)) for client in ahead]
+        later = [(client, later_events(response, client.position)) for client in ahead]
         self.joined_events += max(len(level) + len(ahead) - 1, 0)
-        shared = SharedAnswer(answer)
+        shared = SharedResponse(response)
         for client in level:
             client.take(shared)
         for client, rest in later:
-            client.take(SharedAnswer(rest))
+            client.take(SharedResponse(rest))
 
-    def _ended(self, watch: MemberWatch, answer: WatchResponse) -> None:
+    def _ended(self, watch: MemberWatch, response: WatchResponse) -> None:
         self._forget(watch)
         for client in list(watch.clients):
             client.source = None
-            client.ended(answer)
+            client.ended(response)
 
     # -- merging -----------------------------------------------------------------------------------
 
-    def _join(self, wanted: Wanted) -> None:
+    def _join(self, selection: Selection) -> None:
         """Merge the watches with this selection that have caught up with the current revision."""
-        alike = self._alike.get(wanted, ())
+        alike = self._by_selection.get(selection, ())
         if len(alike) < 2:
             return
-        level = [watch for watch in alike if watch.is_created and watch.is_level]
+        level = [watch for watch in alike if watch.is_created and watch.is_caught_up]
         if not level:
             return
         target = min(level, key=lambda watch: watch.position)
@@ -325,16 +326,16 @@ class SharedWatches:
     # -- requests --------------------------------------------------------------------------------
 
     def _create(self, watch: MemberWatch, start: int) -> None:
-        watch.is_created = watch.is_level = False
+        watch.is_created = watch.is_caught_up = False
         self._creating.append((watch, start))
-        wanted = watch.wanted
+        selection = watch.selection
         create = WatchCreateRequest(
-            key=wanted.key,
-            range_end=wanted.range_end,
+            key=selection.key,
+            range_end=selection.range_end,
             start_revision=start,
             progress_notify=True,
-            filters=sorted(wanted.filters),
-            prev_kv=wanted.prev_kv,
+            filters=sorted(selection.filters),
+            prev_kv=selection.prev_kv,
             watch_id=watch.watch_id,
         )
         self._request(WatchRequest(create_request=create))
@@ -345,10 +346,10 @@ class SharedWatches:
 
     def _forget(self, watch: MemberWatch) -> None:
         del self._watches[watch.watch_id]
-        alike = self._alike[watch.wanted]
+        alike = self._by_selection[watch.selection]
         alike.remove(watch)
         if not alike:
-            del self._alike[watch.wanted]
+            del self._by_selection[watch.selection]
 
     def _request(self, request: WatchRequest) -> None:
         if self._is_open:
@@ -356,9 +357,9 @@ class SharedWatches:
             self._send(message if self._rewriting is None else self._rewriting.request(message))
 
 
-def revision_of(answer: WatchResponse) -> int:
+def revision_of(response: WatchResponse) -> int:
     """Return the store revision in a response's header, or 0 if there is no header."""
-    return 0 if answer.header is None else answer.header.revision
+    return 0 if response.header is None else response.header.revision
 
 
 def revision_of_event(event: Event) -> int:
@@ -367,7 +368,7 @@ def revision_of_event(event: Event) -> int:
     return event.kv.mod_revision
 
 
-def later_events(answer: WatchResponse, position: int) -> WatchResponse:
+def later_events(response: WatchResponse, position: int) -> WatchResponse:
     """Return a copy of the response without the events before revision `position`."""
-    events = [event for event in answer.events if revision_of_event(event) >= position]
-    return WatchResponse(header=answer.header, events=events)
+    events = [event for event in response.events if revision_of_event(event) >= position]
+    return WatchResponse(header=response.header, events=events)

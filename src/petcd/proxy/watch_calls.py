@@ -12,8 +12,8 @@ from math import inf
 from typing import NamedTuple
 
 from petcd.proxy.grpc_forwarding import PROXIED
-from petcd.proxy.lasting_stream import NO_LEADER, LastingStream
 from petcd.proxy.member_connections import MemberConnections
+from petcd.proxy.reconnecting_stream import NO_LEADER, ReconnectingStream
 from petcd.proxy.rewriting import Rewriting
 from petcd.proxy.shared_watches import SharedWatches
 from petcd.proxy.upstreams import Upstreams
@@ -100,7 +100,7 @@ class _SharedStream:
         self._time = asyncio.get_running_loop().time
         self._report_no_leader_at: float | None = None
         """None while a member serves the stream; infinite once the whole cluster was down."""
-        self._stream: LastingStream = LastingStream(
+        self._stream: ReconnectingStream = ReconnectingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,
             path=WATCH,
@@ -137,7 +137,7 @@ class _SharedStream:
         self._stream.close()
         self._on_end()
 
-    def unserved(self, reason: str) -> None:
+    def unavailable(self, reason: str) -> None:
         """Fail the clients that require a leader if the running cluster has lost its quorum.
 
         All clients wait while no member is reachable. They also wait while the cluster starts up

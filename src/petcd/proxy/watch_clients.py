@@ -14,9 +14,9 @@ from collections.abc import Callable
 from petcd.proxy.shared_watches import (
     NO_WATCH_ID,
     MemberWatch,
-    SharedAnswer,
+    Selection,
+    SharedResponse,
     SharedWatches,
-    Wanted,
     revision_of,
 )
 from petcd.transport.grpc_status import INTERNAL, UNAVAILABLE
@@ -25,7 +25,7 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
-UNTAKEN_BYTES_MAX = 1 << 20
+QUEUED_BYTES_MAX = 1 << 20
 """The size of a stream's send buffer at which its watches are paused. Members use the same limit.
 """
 REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -52,17 +52,17 @@ class ClientWatch:
         "is_created",
         "is_over",
         "position",
+        "selection",
         "source",
         "stream",
         "takes_fragments",
-        "wanted",
         "wants_progress",
         "watch_id",
     )
 
     def __init__(self, stream: WatchClient, request: WatchCreateRequest) -> None:
         self.stream = stream
-        self.wanted = Wanted(
+        self.selection = Selection(
             request.key, request.range_end, frozenset(request.filters), request.prev_kv
         )
         self.position = request.start_revision
@@ -76,18 +76,18 @@ class ClientWatch:
         self.is_over = False
         self.source: MemberWatch | None = None
 
-    def created(self, answer: WatchResponse) -> bool:
-        return self.stream.created(self, answer)
+    def created(self, response: WatchResponse) -> bool:
+        return self.stream.created(self, response)
 
-    def refused(self, answer: WatchResponse) -> None:
+    def refused(self, response: WatchResponse) -> None:
         # etcd's members add the status prefix to the reason, but etcd's proxy does not.
-        reason = plain_reason(answer.cancel_reason)
-        self.stream.refused(self, answer.header, reason, answer.compact_revision)
+        reason = plain_reason(response.cancel_reason)
+        self.stream.refused(self, response.header, reason, response.compact_revision)
 
-    def take(self, answer: SharedAnswer) -> None:
-        pieces = [answer]
+    def take(self, response: SharedResponse) -> None:
+        pieces = [response]
         if self.takes_fragments:
-            pieces = answer.fragments(self.stream.fragment_bytes_max)
+            pieces = response.fragments(self.stream.fragment_bytes_max)
         for piece in pieces:
             self.stream.send(piece.encoded(self.watch_id), revision_of(piece.message))
 
@@ -97,16 +97,16 @@ class ClientWatch:
         source = self.source
         return source is not None and source.is_created and self.position <= revision + 1
 
-    def ended(self, answer: WatchResponse) -> None:
-        reason = plain_reason(answer.cancel_reason)
+    def ended(self, response: WatchResponse) -> None:
+        reason = plain_reason(response.cancel_reason)
         if reason in _STALE_CREDENTIALS:
             # The token expired, or a restart invalidated it, before the proxy recreated the watch.
             # UNAVAILABLE makes the client reconnect, authenticate and resume from its revision.
             self.stream.call.end(UNAVAILABLE, f"httpproxy: cannot resume the watch: {reason}")
             return
         self.is_over = True  # Its ID stays in use until the client also cancels the watch.
-        answer.created, answer.watch_id = False, self.watch_id
-        self.stream.send(answer.encode())
+        response.created, response.watch_id = False, self.watch_id
+        self.stream.send(response.encode())
 
 
 class WatchClient:
@@ -148,7 +148,7 @@ class WatchClient:
             self._shared.remove(watch)
         self._watches.clear()
         self._creating.clear()
-        self._shared.forget_question(self._tell_progress)
+        self._shared.cancel_progress(self._send_progress)
 
     # -- requests from the client ------------------------------------------------------------------
 
@@ -165,19 +165,19 @@ class WatchClient:
         elif request.cancel_request is not None:
             self._cancel(request.cancel_request.watch_id)
         elif request.progress_request is not None:
-            self._shared.ask_progress(self._tell_progress)
+            self._shared.request_progress(self._send_progress)
 
     def _cancel(self, watch_id: int) -> None:
         watch = self._watches.pop(watch_id, None)
         if watch is not None:
             self._shared.remove(watch)
-            answer = WatchResponse(header=self._shared.header, watch_id=watch_id, canceled=True)
-            self.send(answer.encode())
+            response = WatchResponse(header=self._shared.header, watch_id=watch_id, canceled=True)
+            self.send(response.encode())
         elif watch_id:
             for creating in self._creating:
                 creating.is_cancelled |= creating.asked_id == watch_id
 
-    def _tell_progress(self, header: ResponseHeader) -> None:
+    def _send_progress(self, header: ResponseHeader) -> None:
         """Send a progress notification, but only if every watch has reached its revision."""
         watches = [watch for watch in self._watches.values() if not watch.is_over]
         if watches and all(watch.has_all_until(header.revision) for watch in watches):
@@ -185,17 +185,17 @@ class WatchClient:
 
     # -- results of create requests ----------------------------------------------------------------
 
-    def created(self, watch: ClientWatch, answer: WatchResponse) -> bool:
+    def created(self, watch: ClientWatch, response: WatchResponse) -> bool:
         """Confirm to the client that a watch was created. Returns False if its ID is in use."""
         if watch.asked_id in self._watches and watch.asked_id:
-            self.refused(watch, answer.header, REASON_DUPLICATE_ID)
+            self.refused(watch, response.header, REASON_DUPLICATE_ID)
             return False
         self._creating.discard(watch)
         watch.watch_id = watch.asked_id or self._free_id()
         watch.is_created = True
         self._watches[watch.watch_id] = watch
-        told = WatchResponse(header=answer.header, watch_id=watch.watch_id, created=True)
-        self.send(told.encode(), revision_of(answer))
+        confirmation = WatchResponse(header=response.header, watch_id=watch.watch_id, created=True)
+        self.send(confirmation.encode(), revision_of(response))
         if watch.is_cancelled:
             self._cancel(watch.watch_id)
         return True
@@ -209,7 +209,7 @@ class WatchClient:
     ) -> None:
         """Send the client the response that rejects a watch."""
         self._creating.discard(watch)
-        answer = WatchResponse(
+        response = WatchResponse(
             header=header,
             watch_id=NO_WATCH_ID,
             created=True,
@@ -217,7 +217,7 @@ class WatchClient:
             cancel_reason=reason,
             compact_revision=compact_revision,
         )
-        self.send(answer.encode())
+        self.send(response.encode())
 
     def _free_id(self) -> int:
         """Allocate the next watch ID, skipping IDs that the client chose itself."""
@@ -232,7 +232,7 @@ class WatchClient:
         """Send a response, and pause all watches if the send buffer is full."""
         self._saw(self.call.peer, revision)
         self.call.send(message)
-        if self.call.queued_bytes >= UNTAKEN_BYTES_MAX:
+        if self.call.queued_bytes >= QUEUED_BYTES_MAX:
             self._is_full = True
             for watch in self._watches.values():
                 self._shared.remove(watch)

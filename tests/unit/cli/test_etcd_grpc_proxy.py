@@ -5,7 +5,7 @@ from certificates import Authority
 
 from petcd.cli import etcd_grpc_proxy
 from petcd.cli.etcd import run
-from petcd.cli.etcd_gateway import Refused
+from petcd.cli.etcd_gateway import StartupError
 from petcd.cli.flags import FlagSet
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.server.log import Logger
@@ -28,7 +28,7 @@ def test_help_of_start_names_all_flags(capsys):
     [
         (
             ["--metrics-addr", "a"],
-            "--metrics-addr must be a URL as http://127.0.0.1:2381, not 'a'",
+            "--metrics-addr must be a URL such as http://127.0.0.1:2381, not 'a'",
         ),
         (
             ["--metrics-addr", "https://127.0.0.1:1"],
@@ -129,7 +129,7 @@ def test_a_wildcard_is_no_address_to_register():
     settings()
     assert advice == ["set --advertise-client-url HOST:PORT"]
     register = ("--resolver-prefix", "a", "--resolver-ttl", "5")
-    with pytest.raises(Refused, match="needs --advertise-client-url"):
+    with pytest.raises(StartupError, match="needs --advertise-client-url"):
         settings(*register)
     assert settings(*register, "--advertise-client-url", "a:7").advertise_client_url == "a:7"
     assert len(advice) == 1
@@ -147,6 +147,6 @@ def test_flags_become_settings():
     )
     settings = etcd_grpc_proxy.settings_of(flags, "127.0.0.1", 7, ["http://127.0.0.1:2"], log)
     assert (settings.namespace, settings.advertise_client_url) == (b"ns", "127.0.0.1:7")
-    assert (settings.dialling.keepalive_s, settings.dialling.answer_bytes_max) == (60.0, 9)
+    assert (settings.dialling.keepalive_s, settings.dialling.response_bytes_max) == (60.0, 9)
     assert (settings.auto_sync_interval_s, settings.limits.max_concurrent_streams) == (90.0, 5)
     assert settings.metrics_url == "http://127.0.0.1:8"

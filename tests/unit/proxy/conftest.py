@@ -47,7 +47,7 @@ class FakeMember:
         self.listener = None
         self.port = 0
         self.requests = []
-        self.answer = self.tell_name
+        self.response = self.tell_name
         self.cluster = [self]
 
     @property
@@ -73,7 +73,7 @@ class FakeMember:
             )
             return
         self.requests.append(request)
-        self.answer(request, respond)
+        self.response(request, respond)
 
     def tell_name(self, request, respond):
         respond.send(200, [(b"x-member", self.name.encode())], self.name.encode())
@@ -106,7 +106,7 @@ async def proxying(directory, peer_urls, readonly=False, cors=no_cors, log=None,
         "dial_timeout_s": 1.0,
         "write_timeout_s": 5.0,
         "read_timeout_s": 0.0,
-        "answer_timeout_s": 10.0,
+        "response_timeout_s": 10.0,
         **times,
     }
     settings = ProxySettings(readonly=readonly, limits=TransportLimits(), **given)
@@ -182,7 +182,7 @@ class HttpClient:
         headers = dict(line.lower().split(": ", 1) for line in lines if line)
         return int(first.split()[1]), headers
 
-    async def answer(self):
+    async def response(self):
         """(status, headers, body) of an answer with a length."""
         status, headers = await self.head()
         return status, headers, await self.reader.readexactly(int(headers["content-length"]))
@@ -194,7 +194,7 @@ class HttpClient:
 
     async def ask(self, head, body=b""):
         self.send(head, body)
-        return await self.answer()
+        return await self.response()
 
 
 @asynccontextmanager

@@ -145,17 +145,17 @@ def test_what_a_client_sends_before_it_is_connected_is_not_lost(run):
             client.sendall(b"early")
             client.shutdown(socket.SHUT_WR)
             client.setblocking(False)
-            answer = b""
-            while not answer.endswith(b"!"):
-                answer += await asyncio.get_running_loop().sock_recv(client, 100)
-            assert answer == b"1early!"
+            response = b""
+            while not response.endswith(b"!"):
+                response += await asyncio.get_running_loop().sock_recv(client, 100)
+            assert response == b"1early!"
         await gateway.stop()
         await endpoint.stop()
 
     run(main())
 
 
-def test_a_dead_endpoint_is_left_out_and_taken_back_when_it_answers(run):
+def test_a_dead_endpoint_is_left_out_and_taken_back_when_it_responses(run):
     async def main():
         alive, dead = await Endpoint(b"a").start(), Endpoint(b"d")
         dead.port = free_port()

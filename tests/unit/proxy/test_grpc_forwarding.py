@@ -59,9 +59,11 @@ def test_unary_calls_of_any_service_pass_and_stay_with_one_member(world, tmp_pat
                 world.grpc_client(proxy) as engine,
             ):
                 calls = [engine.unary(UNARY_PATH, b"%d" % n) for n in range(50)]
-                answers = [(await ended(call))[1][0] for call in calls]
-                (name,) = {answer.split()[0] for answer in answers}
-                assert [answer.split()[1] for answer in answers] == [b"%d" % n for n in range(50)]
+                responses = [(await ended(call))[1][0] for call in calls]
+                (name,) = {response.split()[0] for response in responses}
+                assert [response.split()[1] for response in responses] == [
+                    b"%d" % n for n in range(50)
+                ]
                 assert name in b"abc"
 
     world.run(main())
@@ -233,9 +235,9 @@ def test_a_call_that_a_stopping_member_did_not_take_goes_to_the_next(world, tmp_
                 at = next(member for member in members if member.name == first)
                 (connection,) = (c for c in at.listener.connections if hasattr(c.engine, "streams"))
                 connection.engine.draining = True  # refuses new streams, as after its GOAWAY
-                answer = await ended(engine.unary(UNARY_PATH, b"y"))
+                response = await ended(engine.unary(UNARY_PATH, b"y"))
                 other = next(member for member in members if member is not at)
-                assert answer == (0, [other.name.encode() + b" y"])
+                assert response == (0, [other.name.encode() + b" y"])
                 connection.engine.draining = False
 
     world.run(main())

@@ -8,19 +8,19 @@ import pytest
 from petcd.proxy.http_forwarding import UNSENT_BYTES_MAX
 
 
-def test_requests_and_answers_pass_and_a_client_stays_with_its_member(world, tmp_path):
+def test_requests_and_responses_pass_and_a_client_stays_with_its_member(world, tmp_path):
     async def main():
         async with (
             world.serving("a", "b", "c") as members,
             world.proxying(tmp_path, [members[0].url]) as proxy,
             world.http_client(proxy) as client,
         ):
-            answers = [
+            responses = [
                 await client.ask("PUT /v2/keys/x HTTP/1.1", b"value=%d" % n) for n in range(5)
             ]
-            assert {status for status, _, _ in answers} == {200}
-            (name,) = {body.decode() for _, _, body in answers}
-            assert answers[0][1]["x-member"] == name
+            assert {status for status, _, _ in responses} == {200}
+            (name,) = {body.decode() for _, _, body in responses}
+            assert responses[0][1]["x-member"] == name
             (member,) = (member for member in members if member.name == name)
             assert [request.body for request in member.requests] == [
                 b"value=%d" % n for n in range(5)
@@ -30,7 +30,7 @@ def test_requests_and_answers_pass_and_a_client_stays_with_its_member(world, tmp
     world.run(main())
 
 
-def test_a_member_that_is_gone_is_left_out_and_another_answers(world, tmp_path):
+def test_a_member_that_is_gone_is_left_out_and_another_responses(world, tmp_path):
     async def main():
         async with (
             world.serving("a", "b") as members,
@@ -79,7 +79,7 @@ def test_only_a_request_that_changes_nothing_is_sent_a_second_time(world, tmp_pa
             world.http_client(proxy) as client,
         ):
             for member in members:
-                member.answer = lambda request, respond, member=member: [
+                member.response = lambda request, respond, member=member: [
                     connection.transport.abort() for connection in list(member.listener.connections)
                 ]
             status, _, body = await client.ask(f"{method} / HTTP/1.1", b"x" * (method != "GET"))
@@ -103,7 +103,7 @@ def test_a_watch_passes_piece_by_piece_and_ends_with_its_client(world, tmp_path)
             world.serving("a") as (member,),
             world.proxying(tmp_path, [member.url]) as proxy,
         ):
-            member.answer = watch
+            member.response = watch
             async with world.http_client(proxy) as client:
                 client.send("GET /v2/keys/a?wait=true&stream=true HTTP/1.1")
                 status, headers = await client.head()  # before any event
@@ -124,11 +124,11 @@ def test_a_long_poll_waits_as_long_as_it_takes(world, tmp_path):
             world.proxying(tmp_path, [member.url]) as proxy,
             world.http_client(proxy) as client,
         ):
-            member.answer = lambda request, respond: held.append(respond)
+            member.response = lambda request, respond: held.append(respond)
             client.send("GET /v2/keys/a?wait=true HTTP/1.1")
             await world.until(lambda: held)
             held[0].send(200, [], b"event")
-            assert (await client.answer())[2] == b"event"
+            assert (await client.response())[2] == b"event"
 
     world.run(main())
 
@@ -154,7 +154,7 @@ def test_a_client_that_does_not_read_holds_up_its_member_and_not_the_memory(worl
             world.http_client(proxy) as client,
         ):
             client.reader._limit = 1 << 10
-            member.answer = flood
+            member.response = flood
             client.send("GET / HTTP/1.1")
             before = -1
             while progress[0] != before:
@@ -168,7 +168,7 @@ def test_a_client_that_does_not_read_holds_up_its_member_and_not_the_memory(worl
     world.run(main())
 
 
-def test_after_a_long_answer_the_connection_to_the_member_serves_on(world, tmp_path):
+def test_after_a_long_response_the_connection_to_the_member_serves_on(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -176,14 +176,14 @@ def test_after_a_long_answer_the_connection_to_the_member_serves_on(world, tmp_p
             world.http_client(proxy) as client,
         ):
             for size in range(1 << 18, 1 << 21, 1 << 17):
-                member.answer = lambda request, respond, size=size: respond.send(
+                member.response = lambda request, respond, size=size: respond.send(
                     200, [], bytes(size)
                 )
                 client.send("GET / HTTP/1.1")
                 await client.head()
                 while await client.chunk():
                     pass
-                member.answer = member.tell_name
+                member.response = member.tell_name
                 async with asyncio.timeout(5):
                     assert (await client.ask("GET / HTTP/1.1"))[2] == b"a"
 
@@ -203,7 +203,7 @@ CHUNKED = b"Transfer-Encoding: chunked\r\n\r\n4\r\nhalf\r\n"
         ("/v2/keys/a?wait=true&stream=true", CHUNKED, True),
     ],
 )
-def test_of_a_lost_member_a_watch_may_end_but_half_an_answer_is_shown_as_such(
+def test_of_a_lost_member_a_watch_may_end_but_half_an_response_is_shown_as_such(
     world, tmp_path, target, rest, looks_whole
 ):
     async def main():
@@ -236,7 +236,7 @@ def test_of_a_lost_member_a_watch_may_end_but_half_an_answer_is_shown_as_such(
     world.run(main())
 
 
-def test_the_head_of_an_answer_tells_the_length_of_its_body(world, tmp_path):
+def test_the_head_of_an_response_tells_the_length_of_its_body(world, tmp_path):
     async def main():
         async with (
             world.serving("abc") as (member,),
@@ -252,25 +252,25 @@ def test_the_head_of_an_answer_tells_the_length_of_its_body(world, tmp_path):
 
 
 @pytest.mark.parametrize("status", [204, 304])
-def test_an_answer_without_a_body_announces_none(world, tmp_path, status):
+def test_an_response_without_a_body_announces_none(world, tmp_path, status):
     async def main():
         async with (
             world.serving("a") as (member,),
             world.proxying(tmp_path, [member.url]) as proxy,
             world.http_client(proxy) as client,
         ):
-            member.answer = lambda request, respond: respond.send(status, [], b"")
+            member.response = lambda request, respond: respond.send(status, [], b"")
             client.send("DELETE /v2/members/1 HTTP/1.1")
             seen, headers = await client.head()
             assert seen == status
             assert "transfer-encoding" not in headers and "content-length" not in headers
-            member.answer = member.tell_name
+            member.response = member.tell_name
             assert (await client.ask("GET / HTTP/1.1"))[2] == b"a"
 
     world.run(main())
 
 
-def test_an_answer_before_the_request_is_taken_counts(world, tmp_path):
+def test_an_response_before_the_request_is_taken_counts(world, tmp_path):
     async def main():
         async def refuse(reader, writer):
             await reader.readuntil(b"\r\n\r\n")
@@ -288,8 +288,8 @@ def test_an_answer_before_the_request_is_taken_counts(world, tmp_path):
             world.http_client(proxy) as client,
         ):
             proxy.upstreams.replace([f"http://{host}:{port}"])
-            answer = await client.ask("PUT / HTTP/1.1", bytes(3 << 20))
-            assert (answer[0], answer[2]) == (413, b"no!")
+            response = await client.ask("PUT / HTTP/1.1", bytes(3 << 20))
+            assert (response[0], response[2]) == (413, b"no!")
             over.set()
             await gone.wait()
         strict.close()
@@ -319,7 +319,7 @@ def test_a_member_that_stays_silent_is_given_up_after_the_read_timeout(world, tm
             world.proxying(tmp_path, [member.url], read_timeout_s=0.05) as proxy,
             world.http_client(proxy) as client,
         ):
-            member.answer = lambda request, respond: None
+            member.response = lambda request, respond: None
             assert (await client.ask("GET / HTTP/1.1"))[0] == 502
 
     world.run(main())
@@ -329,28 +329,28 @@ def test_a_member_that_hangs_is_given_up_unless_a_watch_waits(world, tmp_path):
     async def main():
         async with (
             world.serving("a", "b") as members,
-            world.proxying(tmp_path, [members[0].url], answer_timeout_s=0.05) as proxy,
+            world.proxying(tmp_path, [members[0].url], response_timeout_s=0.05) as proxy,
             world.http_client(proxy) as client,
             world.http_client(proxy) as watcher,
         ):
             watcher.send("GET /v2/keys/a?wait=true HTTP/1.1")
             await world.until(lambda: members[0].requests or members[1].requests)
             for member in members:
-                member.answer = lambda request, respond: None
+                member.response = lambda request, respond: None
             watcher.send("GET /v2/keys/a?wait=true HTTP/1.1")
             status, _, _ = await client.ask("PUT /v2/keys/a HTTP/1.1", b"value=1")
             assert status == 502
             assert len(proxy.upstreams.available()) == 1
             assert (await client.ask("GET /v2/keys/a HTTP/1.1"))[0] == 502
-            assert (await watcher.answer())[0] == 200
+            assert (await watcher.response())[0] == 200
             with pytest.raises(TimeoutError):
                 async with asyncio.timeout(0.15):
-                    await watcher.answer()
+                    await watcher.response()
 
     world.run(main())
 
 
-def test_a_readonly_proxy_answers_501_to_everything_but_get(world, tmp_path):
+def test_a_readonly_proxy_responses_501_to_everything_but_get(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (member,),
@@ -404,7 +404,7 @@ def test_the_headers_for_browsers_are_there_once(world, tmp_path):
             world.proxying(tmp_path, [member.url], cors=lambda request: mine) as proxy,
             world.http_client(proxy) as client,
         ):
-            member.answer = with_cors
+            member.response = with_cors
             client.send("GET / HTTP/1.1")
             head = await client.reader.readuntil(b"\r\n\r\n")
             assert head.count(b"Access-Control-Allow-Origin") == 1

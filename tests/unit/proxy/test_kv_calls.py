@@ -89,19 +89,19 @@ def test_ordered_reads_leave_a_member_that_lags(world):
             asked = []
 
             def serve(member):
-                def answer(call, request):
+                def response(call, request):
                     asked.append((member.name, request.serializable))
                     revision = 5 if member is lagging else 9
                     call.reply(RangeResponse(header=ResponseHeader(revision=revision)).encode())
 
-                def answer_range(call, body):
-                    answer(call, RangeRequest.decode(body))
+                def response_range(call, body):
+                    response(call, RangeRequest.decode(body))
 
-                def answer_txn(call, body):
-                    answer(call, TxnRequest.decode(body).success[0].request_range)
+                def response_txn(call, body):
+                    response(call, TxnRequest.decode(body).success[0].request_range)
 
-                member.router.add(Method(KV + b"Range", UNARY, answer_range))
-                member.router.add(Method(KV + b"Txn", UNARY, answer_txn))
+                member.router.add(Method(KV + b"Range", UNARY, response_range))
+                member.router.add(Method(KV + b"Txn", UNARY, response_txn))
 
             async def read(engine, method, request):
                 call = engine.unary(KV + method, request)
@@ -113,16 +113,16 @@ def test_ordered_reads_leave_a_member_that_lags(world):
             serve(fresh)
             serve(lagging)
             async with world.grpc_proxying(members, serializable_ordering=True) as proxy:
-                for question in ((b"Range", request.encode()), (b"Txn", txn.encode())):
+                for cache_key in ((b"Range", request.encode()), (b"Txn", txn.encode())):
                     asked.clear()
                     proxy._services._kv.revision = 9
                     while ("lagging", True) not in asked:  # each has another that it asks first
                         async with world.grpc_client(proxy) as engine:
-                            assert await read(engine, *question) == 9
+                            assert await read(engine, *cache_key) == 9
                     assert asked[-1] == ("fresh", False)
                     proxy._services._kv.revision = 10
                     async with world.grpc_client(proxy) as engine:
-                        assert await read(engine, *question) == NO_GREATER_REVISION
+                        assert await read(engine, *cache_key) == NO_GREATER_REVISION
 
     world.run(main())
 
@@ -139,7 +139,7 @@ def test_ordering_begins_anew_where_only_users_may_read(world):
                 asyncio.timeout(5),
                 world.grpc_proxying(members, serializable_ordering=True) as proxy,
             ):
-                assert "ordering begins with the first answer" in proxy._log.messages()[-2]
+                assert "ordering begins with the first response" in proxy._log.messages()[-2]
 
     world.run(main())
 
@@ -194,7 +194,7 @@ def test_endpoints_follow_the_members(world):
     world.run(main())
 
 
-def test_revisions_are_found_in_any_answer():
+def test_revisions_are_found_in_any_response():
     header = ResponseHeader(cluster_id=1 << 63, member_id=7, revision=300, raft_term=2)
     assert revision_of(PutResponse(header=header).encode()) == 300
     assert revision_of(PutResponse(header=ResponseHeader(raft_term=2)).encode()) == 0

@@ -52,12 +52,12 @@ class Asked:
     def reply(self, message):
         self.replies.append(message)
 
-    def ask(self, call, name, body, answered, given_up=None):
-        self.questions.append(answered)
+    def ask(self, call, name, body, on_response, on_no_response=None):
+        self.questions.append(on_response)
 
-    def answer(self, response, question=0):
+    def response(self, response, cache_key=0):
         response.header = ResponseHeader(revision=9)
-        self.questions.pop(question)(response.encode(), "member")
+        self.questions.pop(cache_key)(response.encode(), "member")
 
     def own(self, key):
         self.leasing.owned[key] = Owned(since=2)
@@ -71,7 +71,7 @@ class Asked:
             call=self,
             operation=operation,
             writes=writes,
-            answered=lambda message, _: self.reply(message),
+            on_response=lambda message, _: self.reply(message),
         )
 
 
@@ -200,7 +200,7 @@ def test_no_read_is_older_than_a_write_that_was_acknowledged(world, monkeypatch)
                         key = random.choice(("a", "b"))
                         at_least = newest[key]
                         owned = owned_by(proxy).get(key.encode())
-                        hits += owned is not None and owned.answer is not None
+                        hits += owned is not None and owned.response is not None
                         found = await client.get(key)
                         assert int(found.value if found else 0) >= at_least
 
@@ -256,11 +256,11 @@ def test_what_was_read_during_a_write_is_not_kept(world):
         members.own(b"k")
         members.write(PUT, (b"k", b""))
         members.read(b"k")
-        members.answer(HAS_PUT)
-        members.answer(RangeResponse(kvs=[KeyValue(key=b"k", value=b"1")]))
+        members.response(HAS_PUT)
+        members.response(RangeResponse(kvs=[KeyValue(key=b"k", value=b"1")]))
         members.read(b"k")
         assert len(members.questions) == 1  # a member is asked again
-        members.answer(RangeResponse(kvs=[KeyValue(key=b"k", value=b"2")]))
+        members.response(RangeResponse(kvs=[KeyValue(key=b"k", value=b"2")]))
         members.read(b"k")
         assert not members.questions
         values = [RangeResponse.decode(reply).kvs[0].value for reply in members.replies[1:]]
@@ -278,9 +278,9 @@ def test_a_dead_proxy_may_have_owned_any_number_of_keys(world):
             for number in range(1000)
         ]
         found = ResponseOp(response_range=RangeResponse(kvs=owners))
-        members.answer(TxnResponse(responses=[found]))
+        members.response(TxnResponse(responses=[found]))
         await world.until(lambda: members.questions)  # they were asked to give them back before
-        members.answer(HAS_PUT)
+        members.response(HAS_PUT)
         assert members.replies
 
     world.run(main())
@@ -293,10 +293,10 @@ def test_keys_whose_ownerships_were_deleted_are_not_owned(world):
             members.own(b"k")
             members.own(b"k2")
             members.write(PUT, write)
-            members.answer(HAS_PUT)
+            members.response(HAS_PUT)
             assert list(members.leasing.owned) == ([] if write[1] else [b"k2"])
         members.write(PUT, (b"k2", b""))
-        members.answer(HAS_PUT)
+        members.response(HAS_PUT)
         assert list(members.leasing.owned) == [b"k2"]
 
     world.run(main())
@@ -307,10 +307,10 @@ def test_a_key_that_cannot_be_owned_is_not_tried_again_until_it_is_written(world
         members = Asked()
         members.read(b"k")
         nothing = [ResponseOp(response_range=RangeResponse()) for _ in range(2)]
-        members.answer(TxnResponse(responses=nothing))
+        members.response(TxnResponse(responses=nothing))
         assert not members.leasing.read(members, RangeRequest(key=b"k"))  # an ordinary read
         members.write(PUT, (b"k", b""))
-        members.answer(HAS_PUT)
+        members.response(HAS_PUT)
         members.read(b"k")
 
     world.run(main())
@@ -322,7 +322,9 @@ def test_keys_that_could_not_be_owned_are_forgotten_once_they_may_be_tried_again
         for key, now in ((b"k1", 0.0), (b"k2", REVOKED_S + 1)):
             members.leasing._time = lambda now=now: now
             members.read(key)
-            members.answer(TxnResponse(responses=[ResponseOp(response_range=RangeResponse())] * 2))
+            members.response(
+                TxnResponse(responses=[ResponseOp(response_range=RangeResponse())] * 2)
+            )
         assert list(members.leasing._refused) == [b"k2"]
 
     world.run(main())
@@ -332,7 +334,7 @@ def test_an_owned_key_is_not_served_when_the_lease_is_about_to_expire(world):
     async def main():
         members = Asked()
         members.own(b"k")
-        members.leasing.owned[b"k"].answer = [KeyValue(key=b"k", value=b"1")]
+        members.leasing.owned[b"k"].response = [KeyValue(key=b"k", value=b"1")]
         members.read(b"k")
         assert len(members.replies) == 1
         members.remaining = lambda: 0.001

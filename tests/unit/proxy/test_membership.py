@@ -37,7 +37,7 @@ def test_urls_of_all_members_are_gathered_and_sorted():
         b"\xff",
     ],
 )
-def test_an_answer_that_is_no_list_of_members_is_refused(body):
+def test_an_response_that_is_no_list_of_members_is_refused(body):
     with pytest.raises(ValueError):
         parse_members(body)
 

@@ -32,9 +32,9 @@ def sent(path, request):
     return type(request).decode(METHODS[path].request(request.encode()))
 
 
-def answered(path, answer):
+def on_response(path, response):
     """What the client gets."""
-    return type(answer).decode(METHODS[path].answer(answer.encode()))
+    return type(response).decode(METHODS[path].response(response.encode()))
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_every_key_of_a_transaction_is_rewritten():
     assert sent(KV + b"Txn", outer) == txn(b"ns/a", b"ns/b", b"ns/c", b"ns/d", b"ns/e", b"ns0")
 
 
-def test_answers_name_the_keys_of_clients():
+def test_responses_name_the_keys_of_clients():
     def pair(key):
         return KeyValue(key=key, value=b"v")
 
@@ -98,11 +98,11 @@ def test_answers_name_the_keys_of_clients():
         )
 
     inner = txn(b"ns/a", b"ns/b", b"ns/c", b"ns/")
-    assert answered(KV + b"Txn", inner) == txn(b"a", b"b", b"c", b"")
+    assert on_response(KV + b"Txn", inner) == txn(b"a", b"b", b"c", b"")
     a, c = inner.responses[:2]
-    range_answer = answered(KV + b"Range", a.response_range)
-    assert [each.key for each in range_answer.kvs] == [b"a", b"b"]
-    assert answered(KV + b"Put", c.response_put).prev_kv.key == b"c"
+    range_response = on_response(KV + b"Range", a.response_range)
+    assert [each.key for each in range_response.kvs] == [b"a", b"b"]
+    assert on_response(KV + b"Put", c.response_put).prev_kv.key == b"c"
 
 
 def test_watches_see_the_namespace_and_nothing_else():
@@ -111,21 +111,21 @@ def test_watches_see_the_namespace_and_nothing_else():
     create = request.create_request
     assert (create.key, create.range_end) == (b"ns/\0", b"ns0")
     event = Event(kv=KeyValue(key=b"ns/a"), prev_kv=KeyValue(key=b"ns/a", value=b"v"))
-    answer = answered(watch, WatchResponse(events=[event, Event(kv=KeyValue(key=b"ns/b"))]))
-    first, second = answer.events
+    response = on_response(watch, WatchResponse(events=[event, Event(kv=KeyValue(key=b"ns/b"))]))
+    first, second = response.events
     assert (first.kv.key, first.prev_kv.key, second.kv.key) == (b"a", b"a", b"b")
 
 
 def test_of_a_lease_only_keys_of_the_namespace_are_told():
-    answer = LeaseTimeToLiveResponse(ID=1, keys=[b"ns/a", b"other", b"n"])
-    assert answered(b"/etcdserverpb.Lease/LeaseTimeToLive", answer).keys == [b"a"]
+    response = LeaseTimeToLiveResponse(ID=1, keys=[b"ns/a", b"other", b"n"])
+    assert on_response(b"/etcdserverpb.Lease/LeaseTimeToLive", response).keys == [b"a"]
 
 
 def test_locks_and_elections_lie_in_the_namespace():
     lock, election = b"/v3lockpb.Lock/Lock", b"/v3electionpb.Election/"
     assert sent(lock, LockRequest(name=b"l", lease=7)) == LockRequest(name=b"ns/l", lease=7)
-    assert answered(lock, LockResponse(key=b"ns/l/7")).key == b"l/7"
+    assert on_response(lock, LockResponse(key=b"ns/l/7")).key == b"l/7"
     inner = LeaderKey(name=b"ns/e", key=b"ns/e/7", rev=3, lease=7)
     outer = LeaderKey(name=b"e", key=b"e/7", rev=3, lease=7)
-    assert answered(election + b"Campaign", CampaignResponse(leader=inner)).leader == outer
+    assert on_response(election + b"Campaign", CampaignResponse(leader=inner)).leader == outer
     assert sent(election + b"Resign", ResignRequest(leader=outer)).leader == inner

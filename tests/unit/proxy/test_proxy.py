@@ -54,7 +54,7 @@ def test_a_proxy_never_forwards_to_itself(world, tmp_path):
     world.run(main())
 
 
-def test_the_first_peer_that_answers_is_enough(world, tmp_path):
+def test_the_first_peer_that_responses_is_enough(world, tmp_path):
     async def main():
         async with (
             world.serving("a") as (a,),

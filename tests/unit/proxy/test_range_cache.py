@@ -6,13 +6,13 @@ from petcd.proxy.range_cache import (
     AGE_S,
     ENTRIES_MAX,
     WRITES_KEPT,
-    Kept,
-    Question,
+    CacheEntry,
+    CacheKey,
     RangeCache,
     overlap,
 )
 
-A = Question(b"", b"a")
+A = CacheKey(b"", b"a")
 
 
 @pytest.fixture
@@ -22,23 +22,23 @@ def cache():
     return made
 
 
-def keep(cache, question=A, revision=5, key=b"a", range_end=b"", written=None):
-    answer = Kept(b"answer", revision, cache.now + AGE_S, key, range_end)
-    cache.add(question, answer, cache.written if written is None else written)
+def keep(cache, cache_key=A, revision=5, key=b"a", range_end=b"", written=None):
+    response = CacheEntry(b"answer", revision, cache.now + AGE_S, key, range_end)
+    cache.add(cache_key, response, cache.written if written is None else written)
 
 
-def test_an_answer_is_given_again_for_a_while_and_to_the_same_asker(cache):
+def test_an_response_is_given_again_for_a_while_and_to_the_same_asker(cache):
     keep(cache)
     assert cache.get(A, "client") == b"answer"
-    assert cache.get(Question(b"token", b"a"), "client") is None
+    assert cache.get(CacheKey(b"token", b"a"), "client") is None
     cache.now += AGE_S + 0.1
     assert cache.get(A, "client") is None
     assert (cache.hits, cache.misses) == (1, 2)
 
 
-def test_expired_answers_are_dropped(cache):
+def test_expired_responses_are_dropped(cache):
     for number in range(3):
-        keep(cache, Question(b"", b"%d" % number), key=b"%d" % number)
+        keep(cache, CacheKey(b"", b"%d" % number), key=b"%d" % number)
     cache.now += AGE_S + 0.1
     keep(cache)
     assert len(cache) == 1
@@ -50,8 +50,8 @@ def test_a_client_gets_nothing_older_than_what_it_has_seen(cache):
     assert cache.get(A, "reader") is None
     assert cache.get(A, "other") == b"answer"
     assert cache.get(A, "third", 6) is None
-    keep(cache, Question(b"", b"b"), revision=4, key=b"b")
-    assert cache.get(Question(b"", b"b"), "other") is None
+    keep(cache, CacheKey(b"", b"b"), revision=4, key=b"b")
+    assert cache.get(CacheKey(b"", b"b"), "other") is None
 
 
 @pytest.mark.parametrize(
@@ -75,7 +75,7 @@ def test_a_write_takes_away_what_it_may_have_changed(cache, place, write, has_go
     assert len(cache) == (not has_gone)
 
 
-def test_an_answer_that_met_a_write_on_its_way_is_not_kept(cache):
+def test_an_response_that_met_a_write_on_its_way_is_not_kept(cache):
     asked = cache.written
     cache.wrote(b"b")
     keep(cache, written=asked)
@@ -93,11 +93,11 @@ def test_an_answer_that_met_a_write_on_its_way_is_not_kept(cache):
     assert len(cache) == 0
 
 
-def test_the_answers_that_were_used_last_stay(cache):
+def test_the_responses_that_were_used_last_stay(cache):
     for number in range(ENTRIES_MAX):
-        keep(cache, Question(b"", b"%d" % number), key=b"%d" % number)
-    cache.get(Question(b"", b"0"), "client")
+        keep(cache, CacheKey(b"", b"%d" % number), key=b"%d" % number)
+    cache.get(CacheKey(b"", b"0"), "client")
     keep(cache)
     assert len(cache) == ENTRIES_MAX
-    assert cache.get(Question(b"", b"0"), "client") is not None
-    assert cache.get(Question(b"", b"1"), "client") is None
+    assert cache.get(CacheKey(b"", b"0"), "client") is not None
+    assert cache.get(CacheKey(b"", b"1"), "client") is None

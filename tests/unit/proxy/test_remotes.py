@@ -5,7 +5,7 @@ import random
 from petcd.proxy.remotes import Remote, Remotes
 
 
-def picks(remotes, count, chance=None):
+def picks(remotes, count, randrange=None):
     return [remotes.pick().host for _ in range(count)]
 
 
@@ -36,8 +36,8 @@ def test_a_higher_priority_number_waits_until_the_lower_ones_failed():
 
 
 def test_weights_decide_in_their_proportion_and_no_weight_gets_one_in_a_hundred():
-    chance = random.Random(1).randrange
-    remotes = Remotes([Remote("3", 1, 0, 3), Remote("1", 1, 0, 1), Remote("0", 1)], chance)
+    randrange = random.Random(1).randrange
+    remotes = Remotes([Remote("3", 1, 0, 3), Remote("1", 1, 0, 1), Remote("0", 1)], randrange)
     chosen = picks(remotes, 20_000)
     assert 14_000 < chosen.count("3") < 15_600
     assert 4_600 < chosen.count("1") < 5_400

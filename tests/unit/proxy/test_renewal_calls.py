@@ -21,7 +21,7 @@ class Lessor:
     def renew(self, message):
         self.asked.append(LeaseKeepAliveRequest.decode(message).ID)
 
-    def answer(self, lease_id, ttl=9):
+    def response(self, lease_id, ttl=9):
         self.call.send(LeaseKeepAliveResponse(ID=lease_id, TTL=ttl).encode())
 
 
@@ -51,11 +51,11 @@ def test_who_asks_while_a_renewal_is_under_way_shares_the_next(world):
                 others = [renew(engine, 7, 8), renew(engine, 7)]
                 others[1].half_close()
                 await world.until(lambda: lessor.asked == [7, 8])
-                lessor.answer(7)
+                lessor.response(7)
                 await world.until(lambda: ids_of(first) == [7] and lessor.asked == [7, 8, 7])
                 assert ids_of(others[0]) == ids_of(others[1]) == []
-                lessor.answer(7)
-                lessor.answer(8)
+                lessor.response(7)
+                lessor.response(8)
                 await world.until(lambda: others[1].status == 0 and ids_of(others[0]) == [7, 8])
                 assert ids_of(first) == [7]
 
@@ -76,7 +76,7 @@ def test_a_renewal_goes_to_the_next_member_when_the_first_dies(world):
                 member = members[lessors.index(first)]
                 await member.stop()
                 await world.until(lambda: second.asked == [7])
-                second.answer(7)
+                second.response(7)
                 await world.until(lambda: ids_of(call) == [7])
                 await members[lessors.index(second)].stop()
                 call.send(LeaseKeepAliveRequest(ID=7).encode())

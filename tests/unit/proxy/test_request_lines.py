@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.proxy.request_lines import Unspeakable, end_to_end, request_bytes
+from petcd.proxy.request_lines import InvalidRequest, end_to_end, request_bytes
 from petcd.transport.http import HttpRequest
 
 
@@ -59,5 +59,5 @@ def test_what_belongs_to_one_connection_stays_there():
     ],
 )
 def test_what_http_1_would_read_differently_is_refused(bad):
-    with pytest.raises(Unspeakable):
+    with pytest.raises(InvalidRequest):
         written(**bad)

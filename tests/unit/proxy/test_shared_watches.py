@@ -12,7 +12,7 @@ import pytest
 from petcd.mvcc.store import Store
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.proxy.shared_watches import NO_WATCH_ID, SharedWatches
-from petcd.proxy.watch_clients import REASON_DUPLICATE_ID, UNTAKEN_BYTES_MAX, WatchClient
+from petcd.proxy.watch_clients import QUEUED_BYTES_MAX, REASON_DUPLICATE_ID, WatchClient
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
@@ -45,7 +45,7 @@ class Link:
         return ResponseHeader(revision=revision, raft_term=1).encode()
 
     def open(self):
-        self.requests, self.answers = deque(), deque()
+        self.requests, self.responses = deque(), deque()
         self.stream = self.hub.open(self)
         self.shared.opened()
 
@@ -74,22 +74,22 @@ class Link:
         while most:
             most -= 1
             is_behind = self.hub.catch_up_step()
-            if not (self.requests or self.answers or is_behind):
+            if not (self.requests or self.responses or is_behind):
                 return
             if self.requests:
                 self.stream.receive(WatchRequest.decode(self.requests.popleft()))
-            if self.answers:
-                self.shared.received(self.answers.popleft())
+            if self.responses:
+                self.shared.received(self.responses.popleft())
 
     # the member's way out
     def ready(self):
         return True
 
     def send(self, response):
-        self.answers.append(response)
+        self.responses.append(response)
 
     def send_many(self, responses):
-        self.answers.extend(responses)
+        self.responses.extend(responses)
 
 
 class Taker:
@@ -97,7 +97,7 @@ class Taker:
 
     def __init__(self, link, fragment_bytes_max=1 << 20):
         self.queued_bytes = 0
-        self.answers = []
+        self.responses = []
         self.asked = deque()
         self.watches = {}
         self.peer = "client"
@@ -109,16 +109,16 @@ class Taker:
         self.revision = max(self.revision, revision)
 
     def send(self, message):
-        answer = WatchResponse.decode(message)
-        self.answers.append(answer)
-        if answer.created:
+        response = WatchResponse.decode(message)
+        self.responses.append(response)
+        if response.created:
             request = self.asked.popleft()
-            if not answer.canceled:
-                self.watches[answer.watch_id] = Watched(request, answer.header.revision)
-        elif answer.events:
-            self.watches[answer.watch_id].take(answer)
-        elif answer.canceled:
-            self.watches[answer.watch_id].is_cancelled = True
+            if not response.canceled:
+                self.watches[response.watch_id] = Watched(request, response.header.revision)
+        elif response.events:
+            self.watches[response.watch_id].take(response)
+        elif response.canceled:
+            self.watches[response.watch_id].is_cancelled = True
 
     def ask(self, **request):
         self.on_message(WatchRequest(**request).encode())
@@ -141,9 +141,9 @@ class Watched:
         self.came = []
         self.is_cancelled = False
 
-    def take(self, answer):
+    def take(self, response):
         assert not self.is_cancelled
-        self.came += [(e.kv.mod_revision, int(e.type), e.kv.key) for e in answer.events]
+        self.came += [(e.kv.mod_revision, int(e.type), e.kv.key) for e in response.events]
 
     def wants(self, change):
         revision, kind, key = change
@@ -153,10 +153,10 @@ class Watched:
         return key == first if not end else first <= key and (end == b"\0" or key < end)
 
     def check(self, happened):
-        wanted = [change for change in happened if self.wants(change)]
+        selection = [change for change in happened if self.wants(change)]
         if self.is_cancelled:
-            wanted = wanted[: len(self.came)]
-        assert self.came == wanted
+            selection = selection[: len(self.came)]
+        assert self.came == selection
 
 
 def wander(seed):
@@ -166,23 +166,23 @@ def wander(seed):
     takers = [Taker(link) for _ in range(4)]
     for _ in range(300):
         taker = random.choice(takers)
-        chance = random.random()
-        if chance < 0.35:
+        randrange = random.random()
+        if randrange < 0.35:
             keys = random.sample(KEYS, random.randint(1, 2))
             link.write(*((key, random.choice((b"", b"v"))) for key in keys))
-        elif chance < 0.5:
+        elif randrange < 0.5:
             key, end = random.choice(RANGES)
             start = random.choice((0, 0, random.randint(1, link.store.revision + 3)))
             filters = random.choice(([], [], [FilterType.NOPUT]))
             taker.create(key=key, range_end=end, start_revision=start, filters=filters)
-        elif chance < 0.8:
+        elif randrange < 0.8:
             link.carry(random.randint(1, 6))
-        elif chance < 0.83:
+        elif randrange < 0.83:
             link.lose()
-        elif chance < 0.88 and taker.watches:
+        elif randrange < 0.88 and taker.watches:
             taker.cancel(random.choice(list(taker.watches)))
-        elif chance < 0.94:
-            taker.queued_bytes = UNTAKEN_BYTES_MAX
+        elif randrange < 0.94:
+            taker.queued_bytes = QUEUED_BYTES_MAX
         else:
             taker.queued_bytes = 0
             taker.on_drain()
@@ -211,10 +211,10 @@ def test_a_watch_made_while_its_client_catches_up_gets_events_once():
     taker = Taker(link)
     taker.create(key=b"a")
     link.carry()
-    taker.queued_bytes = UNTAKEN_BYTES_MAX
+    taker.queued_bytes = QUEUED_BYTES_MAX
     link.write((b"a", b"v"))
     link.carry()
-    taker.queued_bytes = UNTAKEN_BYTES_MAX // 2
+    taker.queued_bytes = QUEUED_BYTES_MAX // 2
     taker.create(key=b"b")
     link.carry()
     taker.queued_bytes = 0
@@ -234,8 +234,14 @@ def test_ids_and_refusals_are_a_members():
     taker.create(key=b"b", range_end=b"a")
     taker.create(key=b"b")
     link.carry()
-    assert [answer.watch_id for answer in taker.answers] == [0, 1, NO_WATCH_ID, NO_WATCH_ID, 2]
-    reasons = [answer.cancel_reason for answer in taker.answers[2:4]]
+    assert [response.watch_id for response in taker.responses] == [
+        0,
+        1,
+        NO_WATCH_ID,
+        NO_WATCH_ID,
+        2,
+    ]
+    reasons = [response.cancel_reason for response in taker.responses[2:4]]
     assert reasons == [REASON_DUPLICATE_ID, "mvcc: watcher range is empty"]
 
 
@@ -247,12 +253,12 @@ def test_watches_from_a_compacted_revision_end_with_what_is_left():
     link.store.compact(3)
     taker.create(key=b"a", start_revision=1)
     link.carry()
-    created, ended = taker.answers
+    created, ended = taker.responses
     assert created.created and (ended.canceled, ended.compact_revision) == (True, 3)
     taker.on_drain()
     taker.cancel(0)
     link.carry()
-    assert [answer.canceled for answer in taker.answers] == [False, True, True]
+    assert [response.canceled for response in taker.responses] == [False, True, True]
 
 
 def test_progress_is_told_when_all_events_have_come():
@@ -264,13 +270,13 @@ def test_progress_is_told_when_all_events_have_come():
     link.write((b"a", b"v"))
     taker.ask(progress_request=WatchProgressRequest())
     link.carry()
-    events, progress = taker.answers[1:]
+    events, progress = taker.responses[1:]
     assert events.events and taker.revision == 2
     assert (progress.watch_id, progress.header.revision) == (NO_WATCH_ID, 2)
-    assert len(other.answers) == 2
+    assert len(other.responses) == 2
 
 
-def test_a_long_answer_comes_in_pieces_where_that_was_asked_for():
+def test_a_long_response_comes_in_pieces_where_that_was_asked_for():
     link = Link()
     whole, pieces = Taker(link), Taker(link, fragment_bytes_max=40)
     whole.create(key=b"a", range_end=b"\0")
@@ -278,8 +284,8 @@ def test_a_long_answer_comes_in_pieces_where_that_was_asked_for():
     link.carry()
     link.write(*((key, b"v" * 20) for key in KEYS))
     link.carry()
-    assert [len(answer.events) for answer in whole.answers] == [0, 3]
-    assert [(len(each.events), each.fragment) for each in pieces.answers[1:]] == [
+    assert [len(response.events) for response in whole.responses] == [0, 3]
+    assert [(len(each.events), each.fragment) for each in pieces.responses[1:]] == [
         (1, True),
         (1, True),
         (1, False),
@@ -294,13 +300,13 @@ def test_a_watch_from_a_later_revision_silences_nobody():
     waiting.create(key=b"b", range_end=b"c", start_revision=2)
     for _ in range(3):
         left.ask(progress_request=WatchProgressRequest())
-    assert len(link.shared._asking) == 1
+    assert len(link.shared._progress_callbacks) == 1
     left.client.close()
-    assert not link.shared._asking
+    assert not link.shared._progress_callbacks
     link.carry()
     taker.ask(progress_request=WatchProgressRequest())
     link.carry()
-    assert taker.answers[-1].watch_id == NO_WATCH_ID
+    assert taker.responses[-1].watch_id == NO_WATCH_ID
     for _ in range(4):
         link.write((b"b", b"v"))
         link.carry()
@@ -330,7 +336,7 @@ def test_a_watch_that_is_cancelled_before_it_is_created_ends():
     link.carry()
     link.write((b"a", b"v"))
     link.carry()
-    assert [(answer.created, answer.canceled) for answer in taker.answers] == [
+    assert [(response.created, response.canceled) for response in taker.responses] == [
         (True, False),
         (False, True),
         (True, False),
@@ -355,4 +361,4 @@ def test_a_joined_watch_goes_on_from_where_its_clients_are():
     link.carry()
     link.write((b"a", b"v"))
     link.carry()
-    assert [answer.canceled for answer in second.answers] == [False, False]
+    assert [response.canceled for response in second.responses] == [False, False]

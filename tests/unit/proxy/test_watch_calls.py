@@ -6,7 +6,7 @@ from petcd.api.v3.watch import CallSink
 from petcd.mvcc.store import Store
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.proxy import watch_calls
-from petcd.proxy.lasting_stream import NO_LEADER
+from petcd.proxy.reconnecting_stream import NO_LEADER
 from petcd.proxy.watch_calls import NEEDS_LEADER, WATCH
 from petcd.storage.memory import MemoryBackend
 from petcd.transport.grpc_status import UNAVAILABLE, UNIMPLEMENTED
@@ -57,12 +57,12 @@ class Watching:
         self.call.send(WatchRequest(create_request=WatchCreateRequest(key=key)).encode())
 
     @property
-    def answers(self):
+    def responses(self):
         return [WatchResponse.decode(message) for message in self.call.messages]
 
     @property
     def revisions(self):
-        return [event.kv.mod_revision for answer in self.answers for event in answer.events]
+        return [event.kv.mod_revision for response in self.responses for event in response.events]
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def test_clients_share_a_watch_and_miss_nothing_when_members_die(world, data):
                 world.grpc_client(proxy) as engine,
             ):
                 clients = [Watching(engine) for _ in range(3)]
-                await world.until(lambda: all(client.answers for client in clients))
+                await world.until(lambda: all(client.responses for client in clients))
                 written = [data.put(b"k")]
                 await world.until(lambda: all(client.revisions == written for client in clients))
                 assert sum(map(len, data.streams)) == 1
@@ -109,11 +109,11 @@ def test_a_namespace_holds_for_watches(world, data):
                 world.grpc_client(proxy) as engine,
             ):
                 client = Watching(engine)
-                await world.until(lambda: client.answers)
+                await world.until(lambda: client.responses)
                 data.put(b"k")
                 written = data.put(b"ns/k")
                 await world.until(lambda: client.revisions == [written])
-                assert client.answers[-1].events[0].kv.key == b"k"
+                assert client.responses[-1].events[0].kv.key == b"k"
 
     world.run(main())
 
@@ -150,7 +150,7 @@ def test_quorum_loss_fails_only_the_clients_that_require_a_leader(world, data, m
                 assert (strict.call.status, strict.call.details) == (UNAVAILABLE, NO_LEADER)
                 assert member.rejected > 1
                 member.has_leader = True
-                await world.until(lambda: waiting.answers)
+                await world.until(lambda: waiting.responses)
 
     world.run(main())
 
@@ -167,7 +167,7 @@ def test_a_watch_that_requires_a_leader_resumes_after_a_cluster_restart(world, d
                 world.grpc_client(proxy) as engine,
             ):
                 client = Watching(engine, NEEDS_LEADER)
-                await world.until(lambda: client.answers)
+                await world.until(lambda: client.responses)
                 await members[0].stop()
                 await world.until(lambda: not proxy._services.upstreams.available())
                 missed = data.put(b"k")
@@ -200,8 +200,8 @@ def test_a_rejected_watch_has_the_reason_without_a_prefix_as_in_etcds_proxy(worl
                 world.grpc_client(proxy) as engine,
             ):
                 client = Watching(engine)
-                await world.until(lambda: client.answers)
-                (response,) = client.answers
+                await world.until(lambda: client.responses)
+                (response,) = client.responses
                 assert response.created and response.canceled
                 assert response.cancel_reason == "etcdserver: permission denied"
 
@@ -221,7 +221,7 @@ def test_clients_reconnect_if_their_token_did_not_survive_a_restart(world, data,
                 for key in (b"k", b"other"):
                     create = WatchCreateRequest(key=key)
                     clients[0].call.send(WatchRequest(create_request=create).encode())
-                await world.until(lambda: [len(one.answers) for one in clients] == [3, 1])
+                await world.until(lambda: [len(one.responses) for one in clients] == [3, 1])
                 await members[0].stop()
                 members[0].router = Router()
                 reject_watches(members[0], prefix + "etcdserver: invalid auth token")
@@ -229,7 +229,7 @@ def test_clients_reconnect_if_their_token_did_not_survive_a_restart(world, data,
                 await world.until(lambda: all(one.call.status is not None for one in clients))
                 for client in clients:
                     assert client.call.status == UNAVAILABLE
-                    assert not any(response.canceled for response in client.answers)
+                    assert not any(response.canceled for response in client.responses)
                 assert not proxy._services._watches._streams
 
     world.run(main())

@@ -18,21 +18,21 @@ from petcd.transport.http2.call import Call
 from petcd.transport.http2.client_call import ClientCall
 
 
-class Asking:
+class UnaryForwarder:
     """A unary call with failover, which starts on construction.
 
-    `answered` receives the response and the member's URL, and must complete the client's call.
-    `last` is a member to try only if no other member responds. `given_up` is called if there is no
-    response, in which case a member may still have processed the request. If `given_up` returns
-    True, it is responsible for ending the client's call.
+    `on_response` receives the response and the member's URL, and must complete the client's call.
+    `last` is a member to try only if no other member responds. `on_no_response` is called if there
+    is no response, in which case a member may still have processed the request. If `on_no_response`
+    returns True, it is responsible for ending the client's call.
     """
 
     __slots__ = (
-        "_answered",
         "_call",
         "_forwarding",
-        "_given_up",
         "_is_over",
+        "_on_no_response",
+        "_on_response",
         "_path",
         "_request",
         "_route",
@@ -46,16 +46,16 @@ class Asking:
         call: Call,
         path: bytes,
         request: bytes,
-        answered: Callable[[bytes, str], None],
+        on_response: Callable[[bytes, str], None],
         last: str = "",
-        given_up: Callable[[], bool] | None = None,
+        on_no_response: Callable[[], bool] | None = None,
     ) -> None:
         self._forwarding = forwarding
         self._call = call
         self._path = path
         self._request = request
-        self._answered = answered
-        self._given_up = given_up
+        self._on_response = on_response
+        self._on_no_response = on_no_response
         self._route = Route(forwarding.upstreams, forwarding.connections, call.peer, last=last)
         self._upstream: ClientCall | None = None
         self._is_over = False
@@ -63,7 +63,7 @@ class Asking:
         self._next()
 
     def _next(self) -> None:
-        self._route.next(self._put, self._none_left)
+        self._route.next(self._put, self._no_member_left)
 
     def _put(self, connection: Connection) -> None:
         if self._is_over:
@@ -87,19 +87,19 @@ class Asking:
             return
         self._is_over = True
         if upstream.status == 0 and upstream.messages:
-            self._answered(upstream.messages[0], self._route.url)
+            self._on_response(upstream.messages[0], self._route.url)
             return
-        if self._given_up is not None and self._given_up():
+        if self._on_no_response is not None and self._on_no_response():
             return
         self._call.trailers = plain_fields(upstream.trailers)
         code = upstream.status or INTERNAL
         details = upstream.details or "the member sent no response"
         self._call.fail(*client_status(code, details, self._call.deadline, self._forwarding.time()))
 
-    def _none_left(self, reason: str) -> None:
+    def _no_member_left(self, reason: str) -> None:
         if not self._is_over:
             self._is_over = True
-            if self._given_up is not None and self._given_up():
+            if self._on_no_response is not None and self._on_no_response():
                 return
             self._call.fail(UNAVAILABLE, f"httpproxy: {reason}")
 
@@ -107,5 +107,5 @@ class Asking:
         was_over, self._is_over = self._is_over, True
         if self._upstream is not None:
             self._upstream.cancel()
-        if not was_over and self._given_up is not None:
-            self._given_up()
+        if not was_over and self._on_no_response is not None:
+            self._on_no_response()

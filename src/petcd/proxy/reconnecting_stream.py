@@ -48,7 +48,7 @@ class StreamOwner(Protocol):
         """The stream has ended and will be reopened."""
         ...
 
-    def unserved(self, reason: str) -> None:
+    def unavailable(self, reason: str) -> None:
         """Every member was tried without success; the stream keeps retrying.
 
         `reason` is `NO_LEADER` if any member reported that, and otherwise the last error.
@@ -60,7 +60,7 @@ class StreamOwner(Protocol):
         ...
 
 
-class LastingStream:
+class ReconnectingStream:
     """A stream that connects on construction, which requires a running event loop.
 
     `preferred` is the URL of the member to try first.
@@ -118,7 +118,7 @@ class LastingStream:
             if self._has_served:
                 wait_s = WAIT_S_MIN
             else:
-                self._owner.unserved(NO_LEADER if is_leaderless else self._reason)
+                self._owner.unavailable(NO_LEADER if is_leaderless else self._reason)
             await asyncio.sleep(wait_s)
             wait_s = min(2 * wait_s, WAIT_S_MAX)
 
