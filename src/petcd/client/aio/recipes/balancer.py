@@ -11,7 +11,7 @@ from __future__ import annotations
 from _thread import allocate_lock
 from collections import Counter
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from math import inf
 from types import TracebackType
 from typing import Any, Literal, Self
@@ -127,6 +127,9 @@ class Balancer:
         if self._policy != "weighted":
             return 1.0
         weight = service.metadata.get("weight", 1)
+        if isinstance(weight, str):  # some clients can only store strings as metadata
+            with suppress(ValueError):
+                weight = float(weight)
         is_usable = isinstance(weight, int | float) and 0 < weight < inf
         return float(weight) if is_usable else 0.0
 
