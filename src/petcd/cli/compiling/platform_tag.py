@@ -1,11 +1,13 @@
-"""On which systems compiled modules work: the last part of a wheel's name.
+"""Computes a compiled wheel's platform tag from the libraries in the wheel.
 
-    manylinux_2_17_x86_64    Linux with this glibc or a newer one
-    linux_x86_64             this machine, and nobody knows which others
-    macosx_11_0_arm64        what this Python was built for
+    manylinux_2_17_x86_64    Linux with glibc 2.17 or newer
+    linux_x86_64             this machine; no promise about any other
+    macosx_11_0_arm64        macOS 11 or newer on this architecture
 
-Libraries hold the names of the libraries and versions that they need as plain text, so that reading
-the text is enough. Found in too many places a name makes a tag stricter, never wrong.
+On Linux, a library stores the names of the libraries and symbol versions that it needs as plain
+text, so searching its bytes is enough. A false match makes the tag stricter, never wrong. On macOS,
+the architecture comes from the Mach-O headers. Python's own platform name does not tell: a
+universal2 Python builds for a single architecture when ARCHFLAGS says so.
 
 Source: the manylinux standard (PEP 600).
 """
@@ -17,30 +19,49 @@ from pathlib import Path
 GLIBC_VERSION = re.compile(rb"GLIBC_2\.(\d+)")
 LIBRARY = re.compile(rb"\0(lib[\w.+-]+\.so[\w.]*)(?=\0)")
 PARTS_OF_GLIBC = {b"libc.so.6", b"libm.so.6", b"libpthread.so.0", b"libdl.so.2", b"librt.so.1"}
-OLDEST = 17  # the oldest glibc 2 for which all processors have a tag
-PACKED_RELOCATIONS = b"GLIBC_ABI_DT_RELR"  # a demand without a number
+OLDEST = 17  # the oldest glibc 2.x that has a manylinux tag on every architecture
+PACKED_RELOCATIONS = b"GLIBC_ABI_DT_RELR"  # a glibc requirement that has no version number
 PACKED_RELOCATIONS_SINCE = 36
+# The first 8 bytes of a 64-bit Mach-O file for one architecture: the magic number and the CPU type.
+MACH_O_ARCHITECTURES = {
+    b"\xcf\xfa\xed\xfe\x07\x00\x00\x01": "x86_64",
+    b"\xcf\xfa\xed\xfe\x0c\x00\x00\x01": "arm64",
+}
+FIRST_MACOS_ON_ARM = (11, 0)
 
 
 def platform_tag(libraries: list[Path]) -> str:
-    """The widest tag that is true of all these libraries."""
+    """Returns the most widely installable tag that is valid for all `libraries`."""
     here = sysconfig.get_platform().replace("-", "_").replace(".", "_")
-    if not here.startswith("linux_"):
-        return here
     contents = [path.read_bytes() for path in libraries]
-    if any(foreign_libraries(content) for content in contents):
+    if here.startswith("macosx_"):
+        return macos_tag(sysconfig.get_platform(), contents)
+    if not here.startswith("linux_") or any(foreign_libraries(content) for content in contents):
         return here
     minor = max([OLDEST, *(needed_glibc(content) for content in contents)])
     return f"manylinux_2_{minor}_{here.removeprefix('linux_')}"
 
 
+def macos_tag(platform: str, libraries: list[bytes]) -> str:
+    """Returns the tag on macOS. `platform` is Python's own, such as `macosx-11.0-arm64`."""
+    _, release, architecture = platform.split("-")
+    found = {MACH_O_ARCHITECTURES.get(library[:8], "") for library in libraries} - {""}
+    if len(found) == 1:
+        [architecture] = found
+    major, minor = (int(part) for part in f"{release}.0".split(".")[:2])
+    if architecture == "arm64":
+        major, minor = max((major, minor), FIRST_MACOS_ON_ARM)
+    # From macOS 11 on, pip accepts only tags with the minor version 0.
+    return f"macosx_{major}_{minor if major < 11 else 0}_{architecture}"
+
+
 def foreign_libraries(library: bytes) -> set[bytes]:
-    """What it needs that is no part of glibc, such as another system's C library."""
+    """Returns the libraries that `library` needs and that are not part of glibc, such as musl."""
     return set(LIBRARY.findall(library)) - PARTS_OF_GLIBC
 
 
 def needed_glibc(library: bytes) -> int:
-    """The 36 of glibc 2.36; 0 when any will do."""
+    """Returns the minor glibc version that `library` needs (36 for 2.36), or 0 for any version."""
     versions = [int(minor) for minor in GLIBC_VERSION.findall(library)]
     if PACKED_RELOCATIONS in library:
         versions.append(PACKED_RELOCATIONS_SINCE)
