@@ -1,7 +1,7 @@
-"""Builds petcd; with PETCD_COMPILE=1 its hot modules are compiled, see petcd/cli/compiling.
+"""Builds petcd. With PETCD_COMPILE=1, also compiles its hot modules (see petcd/cli/compiling).
 
-The plain Python build is complete and is what everybody gets who asks for nothing. Compiling needs
-a C compiler and mypy, takes a minute or two and roughly halves what a request costs.
+The default pure-Python build has every feature. Compiling needs a C compiler and mypy, takes a
+minute or two, and roughly halves the CPU time per request.
 """
 
 import os

@@ -1,1 +1,2 @@
-"""Compiled petcd: `hot_modules` says what mypyc compiles, `extensions` and `build` do it."""
+"""Compiles petcd with mypyc. `hot_modules` lists the modules; `extensions` and `build` compile
+them."""

@@ -1,4 +1,4 @@
-"""Compiles the copy of petcd in the working directory in place; `build` runs this."""
+"""Compiles, in place, the copy of petcd in the working directory. `build` runs this module."""
 
 from setuptools import setup
 

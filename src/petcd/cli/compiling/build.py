@@ -1,10 +1,10 @@
-"""Compiles a copy of petcd in a folder of its own, with a bar that tells how far it is.
+"""Compiles a copy of petcd in a work directory, and shows a progress bar.
 
-    WORK/petcd/                the copy, where each extension stands beside its module
-    WORK/..__mypyc.*.so        the library that the extensions take their code from
-    WORK/build/  WORK/log      C files and objects; what the compilers say
+    WORK/petcd/                the copy, with each extension next to its module
+    WORK/..__mypyc.*.so        the shared library that holds the code of all extensions
+    WORK/build/  WORK/log      C files and object files; the compilers' output
 
-Nothing here is loaded by anybody before the caller moves it to where it belongs.
+Nothing imports from the work directory until the caller has moved it into place.
 """
 
 import os
@@ -19,21 +19,21 @@ from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 
-TOOLS = ("mypy~=2.5.0", "setuptools>=77")  # mypy as in pyproject.toml
+TOOLS = ("mypy~=2.5.0", "setuptools>=77")  # the same mypy version as in pyproject.toml
 POLL_S = 0.5
 BAR_CELLS = 30
-# Of the whole time. Translating comes first, and a small extension for each module last.
+# Shares of the total time. Translation to C comes first, and the per-module extensions come last.
 TRANSLATION_SHARE, UNITS_SHARE = 0.15, 0.75
-TRANSLATED = "running build_ext"  # setuptools says so when mypyc is done
-UNIT_LINE = re.compile(r"^compiled (\d+) of (\d+)$", re.MULTILINE)  # `extensions` writes it
+TRANSLATED = "running build_ext"  # setuptools prints this when mypyc has finished
+UNIT_LINE = re.compile(r"^compiled (\d+) of (\d+)$", re.MULTILINE)  # printed by `extensions`
 
 
 class CannotCompile(Exception):
-    """One line for the user that says why, and what to do."""
+    """Compiling failed. The message is one line that tells the user why, and what to do."""
 
 
 def check_compiler() -> None:
-    """Raises CannotCompile where there is no C compiler, or no header of Python for it."""
+    """Raises CannotCompile if the C compiler or Python's header files are missing."""
     names = [os.environ.get("CC", "").partition(" ")[0], "cc", "gcc", "clang"]
     if not any(name and shutil.which(name) for name in names):
         how = "xcode-select --install" if sys.platform == "darwin" else "apt-get install gcc"
@@ -47,9 +47,10 @@ def check_compiler() -> None:
 
 
 def compile_copy(source: Path, work: Path) -> None:
-    """Fills the folder `work` with a compiled copy of the package in `source`.
+    """Fills the directory `work` with a compiled copy of the package in `source`.
 
-    Raises CannotCompile; after that, or an interruption, no compiler runs any more."""
+    Raises CannotCompile. No compiler keeps running after an error or an interruption.
+    """
     shutil.copytree(source, work / "petcd", ignore=shutil.ignore_patterns("__pycache__"))
     (work / "build").mkdir()
     tools = work / "build" / "tools"
@@ -79,14 +80,14 @@ def compile_copy(source: Path, work: Path) -> None:
 
 
 def tools_installed() -> bool:
-    """Whether this Python has what compiles, as a checkout's has."""
+    """Returns whether setuptools and the required mypy version are installed, as in a checkout."""
     if find_spec("setuptools") is None or find_spec("mypyc") is None:
         return False
     return TOOLS[0].startswith(f"mypy~={version('mypy').rpartition('.')[0]}.")
 
 
 def pip_install(*arguments: str) -> None:
-    """`pip install`, which a Ctrl-C does not stop halfway. Raises CannotCompile."""
+    """Runs `pip install` in its own session, shielded from Ctrl-C. Raises CannotCompile."""
     command = [sys.executable, "-m", "pip", "install", "--no-input", "--disable-pip-version-check"]
     done = subprocess.run(
         [*command, "--quiet", *arguments],
@@ -102,7 +103,8 @@ def pip_install(*arguments: str) -> None:
 
 
 def watch(process: subprocess.Popen[bytes], log: Path) -> None:
-    """Draws the bar until the process ends; who is no terminal gets the last state only."""
+    """Draws the progress bar until `process` exits. Without a terminal, draws it only on success.
+    """
     start = time.monotonic()
     live = sys.stderr.isatty()
     while True:
@@ -119,7 +121,7 @@ def watch(process: subprocess.Popen[bytes], log: Path) -> None:
 
 
 def share_done(log: str) -> float:
-    """From 0 to 1, by what the log says."""
+    """Estimates the progress, from 0 to 1, from the build log."""
     if TRANSLATED not in log:
         return 0.0
     done, count = (UNIT_LINE.findall(log) or [(0, 1)])[-1]
@@ -127,7 +129,7 @@ def share_done(log: str) -> float:
 
 
 def draw(share: float, seconds: float, end: str) -> None:
-    """`compiling petcd  [########......]  31%  0:24`"""
+    """Draws a line such as `compiling petcd  [########......]  31%  0:24`."""
     what = "compiling petcd" if share else "translating to C"
     bar = ("#" * int(share * BAR_CELLS)).ljust(BAR_CELLS, ".")
     clock = f"{int(seconds) // 60}:{int(seconds) % 60:02}"
@@ -137,7 +139,7 @@ def draw(share: float, seconds: float, end: str) -> None:
 
 
 def complaint(log: str) -> str:
-    """The line of the log that tells most."""
+    """Returns an error message with the log's first error line, or else its first line."""
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     errors = [line for line in lines if re.search(r"\berror\b", line, re.IGNORECASE)]
     return f"cannot compile: {(errors or lines or ['no reason given'])[0]}"

@@ -1,12 +1,12 @@
-"""The hot modules as C extensions: mypyc translates them, and all cores compile the C.
+"""Builds the hot modules as C extensions: mypyc translates them, and all cores compile the C code.
 
-    petcd/**/*.py  -- mypyc -->  a C file for each module  -->  units of some neighbours each
-    units          -- cc    -->  one library; a small extension for each module takes it from there
+    petcd/**/*.py  -- mypyc -->  one C file per module  -->  translation units of several files
+    units          -- cc    -->  one shared library, and a small extension per module that loads it
 
-One unit for everything lets a compiler inline more, but keeps one core busy for minutes. A unit for
-each module reads the same half megabyte of declarations a hundred times.
+A single translation unit would allow more inlining, but keeps one core busy for minutes. One unit
+per module would parse the same half megabyte of declarations a hundred times.
 
-Runs in builds only, where setuptools and mypy are installed: setup.py calls it.
+This module runs only during builds, where setuptools and mypy are installed. setup.py calls it.
 """
 
 import os
@@ -23,25 +23,26 @@ from setuptools.errors import CompileError, ExecError
 
 from petcd.cli.compiling.hot_modules import HOTTEST, hot_paths
 
-# Errors are found by the lint. A build has not all packages there that petcd needs to run.
+# `./dev lint` finds type errors. A build environment lacks some of petcd's runtime dependencies.
 MYPY_FLAGS = ("--config-file=", "--ignore-missing-imports", "--follow-imports=silent")
-# Nobody else calls the library's functions by name, so they may call each other directly.
+# No other code looks up the library's functions by name, so they can call each other directly.
 DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
-UNIT_BYTES = 2_000_000  # some fifteen units: enough for the cores of most machines
-QUICK_UNIT = "quick_unit"  # compiled with few optimisations
+UNIT_BYTES = 2_000_000  # gives about fifteen units, enough for the cores of most machines
+QUICK_UNIT = "quick_unit"  # the prefix of units that are compiled with few optimizations
 
 
 def hot_extensions(package: str) -> list[Extension]:
-    """The library, then the small ones. `package` is the folder of petcd's sources.
+    """Returns the shared library, then the per-module extensions, for the sources in `package`.
 
-    Ends the process when mypy finds an error."""
+    Exits the process if mypy finds an error.
+    """
     library, *modules = mypycify(
         [*MYPY_FLAGS, *hot_paths(package)],
         opt_level="1",
         debug_level="0",
         multi_file=True,
     )
-    library.extra_compile_args.append("-w")  # mypyc asks for -Werror, and compilers learn to warn
+    library.extra_compile_args.append("-w")  # mypyc sets -Werror, and new compilers add warnings
     library.extra_compile_args.extend(DIRECT_CALLS)
     sources = [Path(source) for source in library.sources]
     hottest = [source for source in sources if is_hottest(source)]
@@ -51,14 +52,14 @@ def hot_extensions(package: str) -> list[Extension]:
 
 
 def is_hottest(source: Path) -> bool:
-    """Whether a C file is worth optimising: that of such a module, or of mypyc's own library."""
+    """Returns whether to optimize a C file: one of a HOTTEST module or of mypyc's runtime."""
     module = source.stem.removeprefix("__native_petcd___").replace("___", "/")
     room, _, name = module.rpartition("/")
     return name in HOTTEST.get(room, ()) or not source.name.startswith("__native_")
 
 
 def joined(sources: list[Path], name: str) -> list[str]:
-    """Writes units that include neighbouring sources, and returns their paths, largest first."""
+    """Writes units that `#include` adjacent sources, and returns their paths, largest first."""
     units: list[list[Path]] = [[]]
     for source in sorted(sources):
         if size_of([*units[-1], source]) > UNIT_BYTES and units[-1]:
@@ -73,15 +74,15 @@ def joined(sources: list[Path], name: str) -> list[str]:
 
 
 def size_of(sources: list[Path]) -> int:
-    """Bytes of these files, which is what compiling them costs."""
+    """Returns the total size of `sources` in bytes, as an estimate of their compile time."""
     return sum(source.stat().st_size for source in sources)
 
 
 class CompileOnAllCores(build_ext):
-    """Compiles many sources at a time; setuptools does so for extensions, not for their sources."""
+    """Compiles source files in parallel. setuptools parallelizes only across extensions."""
 
     def build_extensions(self) -> None:
-        """Makes the objects, then has setuptools link them."""
+        """Compiles the object files, then lets setuptools link them."""
         self._compile_header()
         cores = os.cpu_count() or 1
         with ThreadPoolExecutor(cores) as pool:
@@ -103,8 +104,11 @@ class CompileOnAllCores(build_ext):
         super().build_extensions()
 
     def _compile_header(self) -> None:
-        """Saves two thirds of the time for a small extension, which is Python's header mostly. gcc
-        takes this one before it looks for the text; others, as that of macOS, never ask for it."""
+        """Precompiles Python.h, which saves two thirds of each small extension's compile time.
+
+        gcc prefers the precompiled header to the original. Other compilers, including the one on
+        macOS, ignore it.
+        """
         if sys.platform == "darwin":
             return
         folder = Path(self.build_temp, "headers")

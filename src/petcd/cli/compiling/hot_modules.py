@@ -1,12 +1,12 @@
-"""Which modules are compiled: those that work for every request.
+"""The modules that mypyc compiles: those that run for every request.
 
-Left out are modules with nothing hot in them, and those that compiled code may not subclass or
-patch:
+Excluded are modules without hot code, and modules whose classes cannot be compiled or must stay
+open to subclassing and patching:
 
-    raft/errors.py     exceptions derive from AssertionError, which native classes cannot
-    raft/logger.py     the shell's logger derives from it
+    raft/errors.py     its exceptions derive from AssertionError, which native classes cannot
+    raft/logger.py     the server's logger derives from its class
 
-A module with a class that derives from a compiled one has to be compiled, too.
+A module with a class that derives from a compiled class must be compiled too.
 """
 
 from importlib.util import find_spec
@@ -53,8 +53,8 @@ HOT: dict[str, tuple[str, ...]] = {
     "server": ("busy_polling", "change_listeners", "effects", "linear_reads", "runtime"),
 }  # fmt: skip
 
-# Of these, the ones on the way of every put and range. They are optimised; the others compile in
-# half the time without that, and run a twentieth slower.
+# The compiled modules that run for every put and range request. Only these are optimized. Without
+# optimization the others compile in half the time and run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
     "wire": ("varint", "hot", "hot_answers", "hot_puts", "hot_client"),
     "raft": ("sizes",),
@@ -69,11 +69,11 @@ HOTTEST: dict[str, tuple[str, ...]] = {
 
 
 def hot_paths(package: str) -> list[str]:
-    """The files of the hot modules, below the folder `package`."""
+    """Returns the paths of the hot modules under the directory `package`."""
     return [f"{package}/{room}/{name}.py" for room, names in HOT.items() for name in names]
 
 
 def are_compiled() -> bool:
-    """Whether this petcd has its hot modules compiled."""
+    """Returns whether the hot modules of this installation are compiled."""
     spec = find_spec("petcd.wire.varint")
     return spec is not None and not (spec.origin or "").endswith(".py")

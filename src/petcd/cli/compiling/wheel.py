@@ -1,7 +1,7 @@
-"""A wheel of the installed petcd with compiled modules, for pip to put in its place.
+"""Packs a compiled copy of petcd into a wheel, which pip installs over the pure-Python package.
 
-pip then knows every file: an upgrade or removal takes the compiled modules away with the rest, so
-that they never stand beside sources of another version.
+pip then tracks every file. An upgrade or uninstall removes the compiled modules too, so they never
+end up next to the sources of another version.
 """
 
 import base64
@@ -17,12 +17,12 @@ from pathlib import Path
 from petcd.cli.compiling.build import CannotCompile, pip_install
 from petcd.cli.compiling.platform_tag import platform_tag
 
-# What pip writes when it installs, or what a wheel with other files says differently.
+# Metadata files that pip writes during installation, or that differ in the compiled wheel.
 NOT_COPIED = {"RECORD", "INSTALLER", "REQUESTED", "WHEEL", "direct_url.json"}
 
 
 def installed() -> Distribution:
-    """The petcd that pip installed. Raises CannotCompile where pip cannot replace it."""
+    """Returns the installed petcd distribution. Raises CannotCompile if pip cannot replace it."""
     try:
         found = distribution("petcd")
     except PackageNotFoundError:
@@ -39,7 +39,7 @@ def installed() -> Distribution:
 
 
 def description(origin: Distribution) -> dict[str, bytes]:
-    """What the installed package says of itself, by the names that the files have in a wheel."""
+    """Returns the metadata files of an installed distribution, keyed by their paths in a wheel."""
     return {
         path.as_posix(): Path(str(origin.locate_file(path))).read_bytes()
         for path in origin.files or ()
@@ -48,7 +48,7 @@ def description(origin: Distribution) -> dict[str, bytes]:
 
 
 def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
-    """Writes a wheel of all modules in `tree` into `folder`."""
+    """Writes a wheel into `folder`, with the modules in `tree` and the metadata `described`."""
     info = next(iter(described)).partition("/")[0]
     tag = f"{python_tag()}-{platform_tag(list(tree.rglob('*.so')))}"
     kind = f"Wheel-Version: 1.0\nGenerator: petcd\nRoot-Is-Purelib: false\nTag: {tag}\n"
@@ -67,12 +67,12 @@ def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
 
 
 def kept(path: Path) -> bool:
-    """Bytecode is made anew where the wheel is installed."""
+    """Returns whether `path` belongs in the wheel. pip regenerates bytecode on installation."""
     return path.is_file() and path.suffix != ".pyc"
 
 
 def record(files: dict[str, bytes], own_name: str) -> str:
-    """The list of all files with their hashes, which stands in the wheel under `own_name`."""
+    """Returns the wheel's RECORD, which lists every file with its hash. `own_name` is its path."""
     lines = []
     for name, data in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")
@@ -81,18 +81,18 @@ def record(files: dict[str, bytes], own_name: str) -> str:
 
 
 def python_tag() -> str:
-    """The Python that a compiled wheel is for: `cp311-cp311`."""
+    """Returns the Python and ABI tags of this interpreter, such as `cp311-cp311`."""
     python = f"cp{sys.version_info.major}{sys.version_info.minor}"
     return f"{python}-{python}{sys.abiflags}"
 
 
 def install(wheel: Path) -> None:
-    """Has pip put the wheel in place of the installed petcd."""
+    """Replaces the installed petcd with `wheel`. Raises CannotCompile."""
     pip_install("--no-deps", "--force-reinstall", str(wheel))
 
 
 def main(plain: str, tree: str) -> None:
-    """Makes a compiled wheel beside the plain one, of the compiled copy in `tree`."""
+    """Writes a wheel of the compiled copy in `tree` next to the pure-Python wheel `plain`."""
     with zipfile.ZipFile(plain) as archive:
         names = [Path(name) for name in archive.namelist() if ".dist-info/" in name]
         described = {
