@@ -23,6 +23,7 @@ PACKAGES = {
     "etcdctl": "go.etcd.io/etcd/etcdctl/v3",
     "etcdutl": "go.etcd.io/etcd/etcdutl/v3",
 }
+_failures: dict[str, str] = {}  # by series, so that each test does not repeat a failed build
 
 
 class Unavailable(Exception):
@@ -52,6 +53,8 @@ def build(series: str) -> Path:
     directory = cache_directory(series)
     if directory.exists():
         return directory
+    if series in _failures:
+        raise Unavailable(_failures[series])
     if shutil.which("go") is None:
         raise Unavailable(f"Go is not installed, and etcd {series} is built from source")
     directory.parent.mkdir(parents=True, exist_ok=True)
@@ -72,7 +75,8 @@ def go_build(series: str, package: str, binary: Path) -> None:
     )
     if done.returncode:
         reason = done.stderr.strip().rpartition("\n")[2][:300]
-        raise Unavailable(f"Go cannot build etcd {pinned_version(series)}: {reason}")
+        _failures[series] = f"Go cannot build etcd {pinned_version(series)}: {reason}"
+        raise Unavailable(_failures[series])
 
 
 def main(arguments: list[str]) -> int:

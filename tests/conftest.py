@@ -1,71 +1,141 @@
-"""The order of the files, and the end of tests that do not end."""
+"""Options and hooks for all tests: phases, the etcd to compare with, file order, and hard timeouts.
 
+The rules are in `support/tiers.py` and `support/etcd_versions.py`.
+"""
+
+import contextlib
 import faulthandler
+import functools
 import gc
 import os
 import signal
-from pathlib import PurePath
+import sys
+from importlib.util import find_spec
+from pathlib import Path
 
+import etcd_versions
 import pytest
+import tiers
+from external_tools import etcd_release, missing_tool
+from file_times import FileTimes
 
-# Long ones begin, so that none of them is left to the end: first those that only compute, which
-# take the processor time that all others leave over.
-LONG_FIRST = (
-    "simulation/test_campaign.py",
-    "simulation/test_museum.py",
-    "conformance/test_article.py",
-    "robustness/test_cluster.py",
-    "unit/test_imports.py",  # two short ones: the workers that wait for the simulations get them
-    "unit/test_house_style.py",
-    "conformance/test_etcdctl_v3.py",
-    "conformance/test_v2_etcdctl.py",
-    "conformance/test_etcdctl_auth.py",
-    "conformance/test_mixed_cluster.py",
-    "conformance/test_python_clients.py",
-    "conformance/test_snapshots.py",
-    "conformance/test_proxy.py",
-    "conformance/test_etcdctl_cluster.py",
-    "robustness/test_proxy.py",
-    "robustness/test_kill.py",
-)
+from bench import etcd_releases
+
+TESTS = Path(__file__).resolve().parent
 STDERR = pytest.StashKey[int]()
 
 
-def pytest_collection_modifyitems(items):
-    items.sort(key=lambda item: place(item.path))
-
-
-def place(path: PurePath) -> int:
-    """Where a file stands in the list; behind it all others, as they come."""
-    name = "/".join(path.parts[-2:])
-    return LONG_FIRST.index(name) if name in LONG_FIRST else len(LONG_FIRST)
-
-
-def pytest_collection_finish():
-    """Thousands of tests stay to the end: nobody looks through them for garbage."""
-    gc.collect()
-    gc.freeze()
-    gc.enable()
+def pytest_addoption(parser):
+    group = parser.getgroup("petcd tests")
+    group.addoption("--phase", choices=tiers.PHASES, help="run only this phase of ./dev test")
+    group.addoption(
+        "--etcd", choices=etcd_versions.CHOICES, help="the etcd that conformance tests compare with"
+    )
+    group.addoption(
+        "--installed-wheel",
+        action="store_true",
+        help="fail unless petcd is a compiled wheel that is installed outside the checkout",
+    )
 
 
 def pytest_configure(config):
     gc.disable()  # until all tests are collected
-    config.stash[STDERR] = os.dup(2)  # before it is captured
+    config.stash[STDERR] = os.dup(2)  # before pytest captures it
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
-        # So it is behind a shell's `&`, and programs that we start would not hear Ctrl-C either.
+        # A shell's `&` ignores SIGINT, and the processes that tests start would inherit that.
         signal.signal(signal.SIGINT, signal.default_int_handler)
+    config.pluginmanager.register(FileTimes())
+    if config.option.installed_wheel:
+        check_installed_wheel()
 
 
 def pytest_unconfigure(config):
     os.close(config.stash[STDERR])
 
 
+def check_installed_wheel() -> None:
+    module = Path(find_spec("petcd.wire.varint").origin)
+    if module.suffix == ".py" or not module.is_relative_to(sys.prefix):
+        raise pytest.UsageError(f"expected the installed compiled wheel, but found {module}")
+
+
+@functools.cache
+def relative(path: Path) -> str:
+    return os.path.relpath(path, TESTS)
+
+
+def pytest_ignore_collect(collection_path, config):
+    """Skips the files of other phases without importing them."""
+    phase = config.option.phase
+    is_test_file = collection_path.match("test_*.py")
+    if phase and is_test_file and not tiers.may_run(relative(collection_path), phase):
+        return True
+    return None
+
+
+def chosen_etcd(config) -> str | None:
+    return "3.7" if config.option.phase == tiers.ETCD_3_7 else config.option.etcd
+
+
+def name_in_tables(item) -> str:
+    return f"{item.path.name}::{item.name}"
+
+
+def etcd_of(item) -> str:
+    """Returns the version or series of the etcd that the test `item` gets as kind `etcd`."""
+    is_conformance = relative(item.path).startswith("conformance/")
+    if not is_conformance or not item.get_closest_marker("real_etcd"):
+        return etcd_versions.OLD
+    needs_old = etcd_versions.reason_in(etcd_versions.NEEDS_OLD, name_in_tables(item))
+    return chosen_etcd(item.config) or (etcd_versions.OLD if needs_old else etcd_versions.CURRENT)
+
+
+def is_in_phase(item, phase: str) -> bool:
+    if phase == tiers.ETCD_3_7:
+        return etcd_of(item) == "3.7"
+    uses_hypothesis = getattr(item.obj, "is_hypothesis_test", False)
+    is_long = uses_hypothesis or item.get_closest_marker("slow") is not None
+    return phase in tiers.phases_of(relative(item.path), is_long=is_long)
+
+
+def pytest_collection_modifyitems(config, items):
+    if phase := config.option.phase:
+        config.hook.pytest_deselected(items=[i for i in items if not is_in_phase(i, phase)])
+        items[:] = [item for item in items if is_in_phase(item, phase)]
+    for item in items:
+        if etcd_of(item) in etcd_versions.NEWER:
+            table = etcd_versions.NEEDS_OLD | etcd_versions.NEWER_ETCD_DIFFERS
+            if reason := etcd_versions.reason_in(table, name_in_tables(item)):
+                item.add_marker(pytest.mark.skip(reason=f"not with etcd {etcd_of(item)}: {reason}"))
+    items.sort(key=lambda item: tiers.start_order(relative(item.path)))
+
+
+def pytest_collection_finish(session):
+    """Builds etcd before any test's timeout runs, and hides the collected tests from the GC."""
+    if not session.config.option.collectonly:
+        for series in {etcd_of(item) for item in session.items} - {etcd_versions.OLD}:
+            with contextlib.suppress(etcd_releases.Unavailable):  # each test reports it
+                etcd_releases.build(series)
+    gc.collect()
+    gc.freeze()
+    gc.enable()
+
+
+def pytest_runtest_setup(item):
+    """Selects the etcd of this test. Runs after the skip markers and before the fixtures."""
+    series = etcd_of(item)
+    directory = etcd_versions.OLD_DIRECTORY if series == etcd_versions.OLD else etcd_release(series)
+    os.environ.update({"PETCD_REAL_ETCD": str(directory), etcd_versions.VARIABLE: series})
+    if item.get_closest_marker("real_etcd") and not (directory / "etcd").exists():
+        missing_tool(f"etcd {series} is not installed; ./dev test installs it")
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item):
-    """Ends the process, with a traceback, when a test outlives twice its limit.
+    """Exits the process with a traceback when a test runs for twice its timeout.
 
-    The limit itself raises an exception in the main thread, which an event loop may swallow and a
-    call into C may never see. Of the workers only this one ends, and the test counts as failed.
+    The timeout itself raises an exception in the main thread, which an event loop may swallow and a
+    call into C may never see. With pytest-xdist only this worker exits, and the test fails.
     """
     marker = item.get_closest_marker("timeout")
     limit_s = float(marker.args[0] if marker else item.config.getini("timeout"))

@@ -1,4 +1,4 @@
-"""Servers to compare with: the real etcd where it is installed, petcd from this checkout."""
+"""A fixture that starts petcd and etcd servers. `tests/conftest.py` selects the etcd version."""
 
 import asyncio
 import contextlib
@@ -7,20 +7,18 @@ from collections.abc import Iterator
 import pytest
 from etcdctl_runs import StartServer
 
-from bench.servers import Server, ServerFailed, real_etcd
+from bench.servers import Server
 
 
 @pytest.fixture(scope="module")
 def start_server() -> Iterator[StartServer]:
-    """`start_server(kind, *flags)`: a fresh server of kind `petcd` or `etcd` that serves; all end
-    with the module. Skips where the real etcd is not there."""
+    """`start_server(kind, *flags)`: starts a server of kind `petcd` or `etcd` with no data.
+
+    All servers stop after the last test of the module.
+    """
     with contextlib.ExitStack() as stack:
 
         def start(kind: str, *flags: str) -> Server:
-            try:
-                real_etcd()
-            except ServerFailed as error:
-                pytest.skip(f"no real etcd to compare with: {error}")
             server = Server(kind, *flags)
             stack.callback(server.close)
             asyncio.run(server.start())

@@ -3,14 +3,12 @@
 from collections.abc import Iterator
 from pathlib import Path
 
-import browser as web
 import pytest
 from browser import Browser
 
 import petcd
 from petcd.cli.keys import lines
 
-pytestmark = pytest.mark.skipif(bool(web.MISSING), reason=web.MISSING)
 VALUE, PASSWORD = "textarea.value", "input[type=password]"
 # Markup, quotes, a value that turns text around, bytes that are no text, and a long name.
 HOSTILE = (

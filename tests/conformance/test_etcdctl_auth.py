@@ -5,7 +5,7 @@ from collections.abc import Sequence
 
 import pytest
 from etcdctl_auth_script import AUTH_SCRIPT
-from etcdctl_runs import Run, Seen, StartServer, assert_same
+from etcdctl_runs import Run, Seen, StartServer, assert_same, etcdctl_of_server
 
 from petcd.cli.ctl.console import Console
 from petcd.cli.etcdctl import run as run_etcdctl
@@ -49,4 +49,7 @@ def test_each_etcdctl_manages_users_and_roles_alike_at_each_server(
     wanted = played(Run, "etcd", "etcd")
     assert_same(wanted, played(RunHere, "petcd", "etcd"))
     assert_same(wanted, played(RunHere, "petcd", "petcd"))
-    assert_same(wanted, played(Run, "etcd", "petcd"))
+    ctl = etcdctl_of_server()
+    if ctl != "etcd":
+        wanted = played(Run, ctl, "etcd")
+    assert_same(wanted, played(Run, ctl, "petcd"))

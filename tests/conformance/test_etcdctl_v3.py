@@ -4,7 +4,7 @@ Everything is compared with the real program at the real server: stdout, stderr 
 """
 
 import pytest
-from etcdctl_runs import Run, Seen, StartServer, assert_same
+from etcdctl_runs import Run, Seen, StartServer, assert_same, etcdctl_of_server
 from etcdctl_script import SCRIPT
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
@@ -21,19 +21,25 @@ def reference(start_server: StartServer) -> list[Seen]:
     return played(start_server, "etcd", "etcd")
 
 
-@pytest.mark.parametrize(
-    ("ctl", "server"),
-    [("petcd", "etcd"), ("etcd", "petcd"), ("petcd", "petcd")],
-    ids=["our-etcdctl-at-etcd", "etcdctl-at-petcd", "our-etcdctl-at-petcd"],
-)
-def test_a_script_of_all_commands_gives_the_same(
-    start_server: StartServer, reference: list[Seen], ctl: str, server: str
+def test_our_etcdctl_at_etcd_gives_the_same(
+    start_server: StartServer, reference: list[Seen]
 ) -> None:
-    seen = played(start_server, ctl, server)
-    assert_same(reference, seen)
+    assert_same(reference, played(start_server, "petcd", "etcd"))
 
 
-def test_a_script_of_all_commands_gives_the_same_through_a_proxy(
+def test_etcdctl_at_petcd_gives_the_same(start_server: StartServer, reference: list[Seen]) -> None:
+    ctl = etcdctl_of_server()
+    wanted = reference if ctl == "etcd" else played(start_server, ctl, "etcd")
+    assert_same(wanted, played(start_server, ctl, "petcd"))
+
+
+def test_our_etcdctl_at_petcd_gives_the_same(
+    start_server: StartServer, reference: list[Seen]
+) -> None:
+    assert_same(reference, played(start_server, "petcd", "petcd"))
+
+
+def test_etcdctl_through_a_proxy_gives_the_same(
     start_server: StartServer, reference: list[Seen]
 ) -> None:
     member = start_server("petcd")

@@ -1,28 +1,25 @@
 """Programs in Go and in Python use the same locks, elections, barriers and services.
 
-The Go program is in `clients/go_recipes`. Where Go has never compiled what it is made of, that
-takes two minutes of processor time, which only PETCD_GO=1 spends; Go keeps it for later runs.
+The Go program is in `clients/go_recipes`. Its first build takes about a minute of CPU time. Go
+caches the result for later runs.
 """
 
 import contextlib
 import fcntl
-import os
-import shutil
 import subprocess
 import time
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from external_tools import missing_tool, require_tool
 from peers import start
 
 import petcd
 from bench.servers import ROOT
 
-pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600 if "PETCD_GO" in os.environ else 60)]
+pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(600)]
 SOURCE = Path(__file__).parent / "clients" / "go_recipes"
-STEPS_MAX = 5
-"""Packages that are compiled without asking: the program's own."""
 ROUNDS = 10
 WRITE_S = 0.005
 
@@ -33,9 +30,8 @@ def go(*arguments: str) -> subprocess.CompletedProcess[str]:
 
 @pytest.fixture(scope="module")
 def program() -> str:
-    """Skips where it cannot be built, or not soon."""
-    if not shutil.which("go"):
-        pytest.skip("Go is not installed")
+    """Builds the Go program and returns its path."""
+    require_tool("go")
     folder = ROOT / ".cache" / "clients"
     folder.mkdir(parents=True, exist_ok=True)
     path = str(folder / "go_recipes")
@@ -43,10 +39,7 @@ def program() -> str:
         fcntl.flock(lock, fcntl.LOCK_EX)
         fetched = go("mod", "download")
         if fetched.returncode:
-            pytest.skip(f"Go's modules cannot be fetched: {fetched.stderr.strip()[:300]}")
-        steps = go("build", "-n", "-o", path).stderr.count("/compile ")
-        if steps > STEPS_MAX and "PETCD_GO" not in os.environ:
-            pytest.skip(f"{steps} Go packages are not compiled yet: PETCD_GO=1 does it")
+            missing_tool(f"Go's modules cannot be fetched: {fetched.stderr.strip()[:300]}")
         built = go("build", "-o", path)
         assert built.returncode == 0, built.stderr
     return path

@@ -116,6 +116,7 @@ def test_observers_hear_the_same(pair: Pair) -> None:
         call(LeaseGrantRequest(ID=8, TTL=600))
         observer = peer.stream("/v3electionpb.Election/Observe", e.LeaderResponse)
         observer.send(e.LeaderRequest(name=b"o"))
+        observer.half_close()  # current grpc-go waits for the end of the single request
         time.sleep(SETTLED_S)
         heard = iter(observer)
         first = call(e.CampaignRequest(name=b"o", lease=8, value=b"1"))

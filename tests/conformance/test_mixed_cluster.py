@@ -149,7 +149,7 @@ def test_odd_names_of_users_and_roles_are_the_same_everywhere() -> None:
     async def add() -> None:
         async with running_cluster(["petcd", "etcd"], "--bcrypt-cost=4") as cluster:
             for name, at in zip(names, cycle(reversed(cluster.members)), strict=False):
-                assert not await ask(at, "UserAdd", AuthUserAddRequest(name=name, password=name))
+                assert not await ask(at, "UserAdd", AuthUserAddRequest(name=name, password="p"))
                 assert not await ask(at, "RoleAdd", AuthRoleAddRequest(name=name))
                 grant = AuthUserGrantRoleRequest(user=name, role=name)
                 assert not await ask(at, "UserGrantRole", grant)

@@ -1,12 +1,11 @@
 """Users in clusters of both kinds, with TLS between members. With an etcd that checks less when it
-applies writes (3.5.1 does), a member of petcd neither stays nor starts; with a later one, which
-PETCD_REAL_ETCD may name, all have the same data. Other ways into such a cluster are tried in
+applies writes (3.5.1 does), a member of petcd neither stays nor starts; with a current 3.5,
+all have the same data. Other ways into such a cluster are tried in
 `test_mixed_cluster` (turning users on) and `test_etcd_joins`."""
 
 import asyncio
 import io
 import json
-import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -14,10 +13,9 @@ import pytest
 from certificates import Authority
 
 from bench.clusters import Cluster
-from bench.servers import Server, ServerFailed, real_etcd
+from bench.servers import Server
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
-from petcd.server.old_members import checks_rights
 
 TOO_OLD = "with users and roles on (auth enable) all members must be"
 WAIT_S = 30
@@ -73,16 +71,7 @@ class World:
 
 
 @pytest.fixture
-def world(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[World]:
-    """With the real etcd that there is, if the test is for one that checks all rights, or not."""
-    try:
-        program = real_etcd() / "etcd"
-    except ServerFailed as error:
-        pytest.skip(f"no real etcd to join: {error}")
-    told = subprocess.run([program, "--version"], capture_output=True, text=True, check=True)
-    version = told.stdout.split()[2]
-    if checks_rights(version) != request.param:
-        pytest.skip(f"not for etcd {version}")
+def world(tmp_path: Path) -> Iterator[World]:
     world = World(tmp_path)
     try:
         world.start()
@@ -91,7 +80,6 @@ def world(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[World]:
         world.close()
 
 
-@pytest.mark.parametrize("world", [False], ids=["old"], indirect=True)
 def test_petcd_neither_stays_nor_starts_beside_an_old_etcd(world: World) -> None:
     for _ in range(2):
         log = world.late.folder / "log"
@@ -101,7 +89,6 @@ def test_petcd_neither_stays_nor_starts_beside_an_old_etcd(world: World) -> None
     assert ctl(world.members[0], "put a b") == "OK\n"
 
 
-@pytest.mark.parametrize("world", [True], ids=["new"], indirect=True)
 def test_members_that_check_all_rights_have_the_same_data(world: World) -> None:
     world.late.spawn()
     ctl(world.late, f"get a --command-timeout {WAIT_S}s")  # waits until it serves

@@ -9,11 +9,10 @@ import contextlib
 import fcntl
 import json
 import os
-import shutil
 import subprocess
 from pathlib import Path
 
-import pytest
+from external_tools import missing_tool, require_tool
 
 from bench.clusters import Cluster, fresh_members
 from bench.servers import ROOT
@@ -25,9 +24,9 @@ SCRIPT_TIMEOUT_S = 30
 
 
 def modules() -> Path:
-    """The folder that holds the client; made when it is not there. Skips where it cannot be."""
-    if not shutil.which("node") or not shutil.which("npm"):
-        pytest.skip("Node.js and npm are not installed")
+    """Installs the client if necessary, and returns its `node_modules` directory."""
+    require_tool("node")
+    require_tool("npm")
     folder = ROOT / ".cache" / "clients" / "node"
     folder.mkdir(parents=True, exist_ok=True)
     stamp = folder / "installed"
@@ -43,7 +42,7 @@ def modules() -> Path:
                 check=False,
             )
             if ended.returncode != 0:
-                pytest.skip(f"{PACKAGE} cannot be installed: {ended.stderr.strip()[:300]}")
+                missing_tool(f"{PACKAGE} cannot be installed: {ended.stderr.strip()[:300]}")
             stamp.write_text(PACKAGE)
     return folder / "node_modules"
 

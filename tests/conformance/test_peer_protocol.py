@@ -15,11 +15,10 @@ from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any
 
-import pytest
 from peer_endpoints import Endpoint
 
 from bench.ports import free_ports
-from bench.servers import Server, ServerFailed, real_etcd
+from bench.servers import Server
 from petcd.cluster import cluster_id, format_id, member_id
 from petcd.peer.remote_requests import ClusterMembers, get_cluster_from_remote_peers
 from petcd.peer.stream_kind import APPEND, MESSAGE, StreamKind
@@ -161,11 +160,6 @@ def _base64(text: str) -> str:
 
 
 def run(folder: Path, scenario: Callable[[MixedCluster], Awaitable[None]]) -> None:
-    try:
-        real_etcd()
-    except ServerFailed as error:
-        pytest.skip(f"no real etcd: {error}")
-
     async def main() -> None:
         cluster = MixedCluster(folder)
         try:

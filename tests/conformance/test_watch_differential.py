@@ -16,9 +16,10 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+import etcd_versions
 import pytest
 from peers import Peer, start
-from random_histories import KEYS, RANGE_ENDS, History, Step
+from random_histories import KEYS, RANGE_ENDS, History, Step, comparable
 
 from petcd.wire.kv import (
     CompactionRequest,
@@ -125,7 +126,8 @@ class Both:
     def write(self, step: Step) -> None:
         waits = [peer.begin(step.path, step.request, step.response) for peer in self.peers]
         answers = [wait() for wait in waits]
-        assert answers[0].code == answers[1].code, (str(step), answers)
+        petcd, etcd = (comparable(step, *answer)[0] for answer in answers)
+        assert petcd == etcd, (str(step), answers)
         self.history.learn(step, answers[1].message)
 
     def write_some(self, count: int) -> None:
@@ -208,7 +210,9 @@ def test_random_watches_over_a_random_history_see_the_same(both: Both) -> None:
         both.write_some(120)
         both.quiet()
         both.ask(cancel_request=WatchCancelRequest(watch_id=both.chance.randint(0, 12)))
-        both.ask(progress_request=WatchProgressRequest())
+        has_compacted_watch = any(each.compact_revision for each in both.watchings[1].responses)
+        if not (has_compacted_watch and etcd_versions.compacted_watch_blocks_progress()):
+            both.ask(progress_request=WatchProgressRequest())
         both.compact(both.history.revision - 40)
     both.write_some(50)
     both.quiet()

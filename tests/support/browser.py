@@ -14,8 +14,9 @@ import time
 from http.client import HTTPConnection
 from pathlib import Path
 
+from external_tools import missing_tool
+
 DRIVER, CHROMIUM = shutil.which("chromedriver"), shutil.which("chromium")
-MISSING = "" if DRIVER and CHROMIUM else "needs Debian's packages chromium and chromium-driver"
 QUIET = (
     *("--headless", "--disable-gpu", "--disable-quic", "--no-first-run"),
     *("--disable-background-networking", "--disable-component-update", "--disable-sync"),
@@ -37,7 +38,8 @@ class Browser:
     """One session in an empty profile."""
 
     def __init__(self, folder: Path) -> None:
-        assert DRIVER and CHROMIUM, MISSING
+        if not (DRIVER and CHROMIUM):
+            missing_tool("needs Debian's packages chromium and chromium-driver")
         with open(folder / "driver.log", "wb") as log:
             self._driver = subprocess.Popen(
                 [DRIVER, "--port=0"], stdout=subprocess.PIPE, stderr=log, text=True

@@ -18,6 +18,9 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import etcd_versions
+from external_tools import etcd_kind
+
 from bench.servers import Server, binaries_of
 from petcd.wire.varint import uvarint
 
@@ -71,12 +74,20 @@ class Seen:
         return f"$ etcdctl {self.line}\nexit {self.code}\n{self.out}--- stderr\n{self.err}"
 
 
+def is_same(wanted: Seen, seen: Seen) -> bool:
+    """Compares two results of one command line, except for the known differences of newer etcd."""
+    patterns = etcd_versions.NEWER_OUTPUT_DIFFERS if etcd_versions.is_newer() else ()
+    if any(re.match(pattern, wanted.line) for pattern in patterns):
+        return wanted.code == seen.code
+    return wanted == seen
+
+
 def assert_same(wanted: Sequence[Seen], seen: Sequence[Seen]) -> None:
     """Every step gave the same; else the first of those that differ are shown."""
     different = [
         f"expected:\n{one}\nseen:\n{other}\n"
         for one, other in zip(wanted, seen, strict=True)
-        if one != other
+        if not is_same(one, other)
     ]
     assert not different, f"{len(different)} of {len(seen)} differ\n" + "\n".join(
         different[:DIFFERENCES_SHOWN]
@@ -84,10 +95,20 @@ def assert_same(wanted: Sequence[Seen], seen: Sequence[Seen]) -> None:
 
 
 def program(kind: str) -> list[str]:
-    """Returns the command that starts the etcdctl of `petcd`, `etcd` or a series (`etcd-3.7`)."""
+    """Returns the command that starts the etcdctl of `petcd`, `etcd` or a series (`etcd-3.7`).
+
+    `etcd` means the etcdctl that petcd's etcdctl is compared with, whichever server the test runs.
+    """
     if kind == "petcd":
         return [sys.executable, "-m", "petcd.cli.etcdctl"]
-    return [str(_unwrapped(binaries_of(kind) / "etcdctl"))]
+    directory = etcd_versions.REFERENCE_ETCDCTL if kind == "etcd" else binaries_of(kind)
+    return [str(_unwrapped(directory / "etcdctl"))]
+
+
+def etcdctl_of_server() -> str:
+    """Returns the kind of the etcdctl that was released with the etcd server of this test."""
+    series = etcd_versions.selected()
+    return "etcd" if series == etcd_versions.OLD else etcd_kind(series)
 
 
 def _unwrapped(path: Path) -> Path:
@@ -269,7 +290,7 @@ def logs_reduced(text: str) -> str:
                 entry.pop(name, None)
             line = json.dumps(entry, sort_keys=True)
         # grpc-go's own log with --debug, and what hides a password where there is no terminal
-        if not line.startswith(("INFO: ", "WARNING: ", "stty: ")):
+        if not re.match(r"([\d/]{10} [\d:]{8} )?(INFO|WARNING): |stty: ", line):
             lines.append(line)
     return "\n".join(lines)
 

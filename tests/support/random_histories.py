@@ -17,6 +17,8 @@ import random
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
+import etcd_versions
+
 from petcd.wire.codec import Message
 from petcd.wire.kv import (
     CompactionRequest,
@@ -296,6 +298,9 @@ class History:
 def comparable(step: Step, code: int, text: str, message: Message | None) -> Any:
     """The answer without what may differ between two servers or two runs."""
     if message is None:
+        is_write = isinstance(step.request, PutRequest | TxnRequest)
+        if is_write and etcd_versions.is_newer() and text in etcd_versions.UNORDERED_ERRORS:
+            return -1, "one of UNORDERED_ERRORS"
         return code, text
     return code, text, _plain(message, step.request)
 
@@ -321,6 +326,8 @@ def _plain(message: Message, request: Message | None) -> Any:
     elif isinstance(message, LeaseLeasesResponse):
         fields["leases"] = sorted(lease["ID"] for lease in fields["leases"])
     elif isinstance(message, RangeResponse):
+        if getattr(request, "keys_only", False) and etcd_versions.keys_only_omits_leases():
+            fields["kvs"] = [kv | {"lease": 0} for kv in fields["kvs"]]
         fields["kvs"] = _unordered_ties(fields["kvs"], request)
     elif isinstance(message, TxnResponse) and isinstance(request, TxnRequest):
         branch = request.success if message.succeeded else request.failure

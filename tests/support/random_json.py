@@ -58,6 +58,8 @@ def random_request(random: Random) -> tuple[str, bytes]:
     value: Any = {} if kind is None else message(random, shape_of(kind), DEPTH)
     if path == "lease/grant":
         value = {"ID": random.choice((11, "12", 0.5)), "TTL": random.choice(("600", 700, "6e2"))}
+    if path == "auth/user/add":
+        value.pop("hashedPassword", None)  # petcd honors this field on purpose; etcd overwrites it
     text = json.dumps(value, ensure_ascii=random.random() < 0.5).encode("utf-8", "surrogatepass")
     if random.random() < 0.08 and path != "lease/grant":
         text = damaged(random, text)

@@ -1,5 +1,6 @@
 """What hangs can be ended: tests that swallow their limit, and programs that wait for Ctrl-C."""
 
+import shlex
 import shutil
 import signal
 import subprocess
@@ -7,6 +8,7 @@ import sys
 from pathlib import Path
 
 CONFTEST = Path(__file__).resolve().parents[1] / "conftest.py"
+IMPORT_PATHS = (CONFTEST.parents[1], CONFTEST.parent / "support")
 DEAF = """
 import time
 import pytest
@@ -38,6 +40,7 @@ def ended_with(test: str, folder: Path) -> subprocess.CompletedProcess[str]:
     shutil.copy(CONFTEST, folder)
     (folder / "test_it.py").write_text(test)
     command = [sys.executable, "-m", "pytest", "-o", "timeout=30", "--rootdir", ".", "test_it.py"]
+    command += ["-o", f"pythonpath={shlex.join(map(str, IMPORT_PATHS))}"]
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     try:
         process = subprocess.Popen(

@@ -1,0 +1,1 @@
+"""The implementation of `./dev`. Standard library only: this code runs before `.venv` exists."""

@@ -1,0 +1,127 @@
+"""Compiled copies of petcd and of the simulator, and wheels.
+
+A compiled copy is stored in `.cache` with a hash of its sources, and is used only while that hash
+matches. Compiling never changes the sources in the checkout.
+"""
+
+import hashlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+from devtools.environment import CACHE, PYTHON, ROOT, activated, ensure, pip
+from devtools.output import DevError, progress
+
+COMPILED = CACHE / "compiled"  # petcd with its hot modules compiled
+COMPILED_SIM = CACHE / "compiled-sim"  # the simulator and its own copy of petcd: sim/setup.py
+DIST = ROOT / "dist"
+
+
+def sources_stamp(*directories: str) -> str:
+    """Returns a hash of the files in `directories`, including data such as the console's pages."""
+    digest = hashlib.sha256(sys.version.encode())
+    paths = (path for name in directories for path in sorted((ROOT / name).rglob("*")))
+    for path in [ROOT / "setup.py", *paths]:
+        if path.is_file() and path.parent.name != "__pycache__":
+            digest.update(str(path.relative_to(ROOT)).encode() + b"\0" + path.read_bytes())
+    return digest.hexdigest()[:16]
+
+
+def is_current(copy: Path, *directories: str) -> bool:
+    """Returns whether the compiled `copy` was built from what `directories` contain now."""
+    try:
+        return (copy / "stamp").read_text() == sources_stamp(*directories)
+    except OSError:
+        return False
+
+
+def has_compiled_petcd() -> bool:
+    return is_current(COMPILED, "src/petcd")
+
+
+def has_compiled_sim() -> bool:
+    return is_current(COMPILED_SIM, "src/petcd", "sim")
+
+
+def has_c_compiler() -> bool:
+    compilers = [os.environ.get("CC", ""), "cc", "gcc", "clang"]
+    return any(name and shutil.which(name) for name in compilers)
+
+
+def ensure_build_tools() -> None:
+    if not has_c_compiler():
+        raise DevError("no C compiler found; on Debian or Ubuntu, run apt-get install gcc")
+    ensure("runtime", "dev")
+
+
+def compile_petcd() -> None:
+    """Builds the compiled copy of petcd, unless it is current."""
+    ensure_build_tools()
+    if has_compiled_petcd():
+        return
+    shutil.rmtree(COMPILED, ignore_errors=True)
+    stamp = sources_stamp("src/petcd")
+    command = [str(PYTHON), "-m", "petcd.cli.petcd", "compile", "--into", str(COMPILED)]
+    before = signal.signal(signal.SIGINT, lambda *_: None)  # on Ctrl-C, let the command clean up
+    done = subprocess.run(command, env=activated(), check=False)
+    signal.signal(signal.SIGINT, before)
+    if done.returncode:
+        raise SystemExit(done.returncode)  # the command has printed the reason
+    (COMPILED / "stamp").write_text(stamp)
+
+
+def compile_sim() -> None:
+    """Builds the compiled copy of the simulator, unless it is current."""
+    ensure_build_tools()
+    if has_compiled_sim():
+        return
+    shutil.rmtree(COMPILED_SIM, ignore_errors=True)
+    stamp = sources_stamp("src/petcd", "sim")
+    for source in (ROOT / "sim", ROOT / "src" / "petcd"):
+        shutil.copytree(source, COMPILED_SIM / source.name)
+    command = [str(PYTHON), "sim/setup.py", "build_ext", "--inplace"]
+    log_path = COMPILED_SIM / "log"
+    with progress("compiling the simulator (up to 15 minutes)"), open(log_path, "w") as log:
+        done = subprocess.run(
+            command, cwd=COMPILED_SIM, env=activated(), stdout=log, stderr=log, check=False
+        )
+        if done.returncode:
+            raise DevError(f"cannot compile the simulator; see {log_path}")
+    (COMPILED_SIM / "stamp").write_text(stamp)
+
+
+def build_wheels(directory: Path, *, only_plain: bool) -> Path:
+    """Replaces `directory` with one that holds the pure-Python wheel and the compiled wheel.
+
+    Returns the compiled wheel, or with `only_plain` the pure-Python wheel.
+    """
+    ensure("runtime", "dev")
+    shutil.rmtree(ROOT / "build", ignore_errors=True)  # may hold modules that have been deleted
+    shutil.rmtree(directory, ignore_errors=True)
+    pip("--no-deps", "--no-build-isolation", "--wheel-dir", str(directory), str(ROOT), verb="wheel")
+    [plain] = directory.glob("*.whl")
+    print(plain, flush=True)
+    if only_plain:
+        return plain
+    compile_petcd()
+    command = [str(PYTHON), "-m", "petcd.cli.compiling.wheel", str(plain), str(COMPILED)]
+    subprocess.run(command, env=activated(), check=True)
+    [compiled] = set(directory.glob("*.whl")) - {plain}
+    return compiled
+
+
+def install_wheel(wheel: Path, venv: Path) -> None:
+    """Creates the virtual environment `venv` and installs `wheel` into it.
+
+    petcd's dependencies and the test tools come from `.venv`, so no network is needed. Python does
+    not read the `.pth` files of a directory that is added this way, so the editable installation
+    of the checkout stays invisible.
+    """
+    subprocess.run([PYTHON, "-m", "venv", "--without-pip", venv], check=True)
+    pip("--no-deps", "--no-index", str(wheel), python=venv / "bin" / "python")
+    [shared] = PYTHON.parents[1].glob("lib/python*/site-packages")
+    [own] = venv.glob("lib/python*/site-packages")
+    (own / "dependencies.pth").write_text(f"{shared}\n")

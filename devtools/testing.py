@@ -1,0 +1,231 @@
+"""`./dev test` and `./dev lint`: runs the phases of a test tier and reports their durations.
+
+    fast tier    lint       ruff and mypy
+                 fast       unit tests and smoke tests, from the source
+    slow tier    build      the compiled wheel and the current etcd releases
+                 slow       long unit tests and fuzz tests, from the source
+                 wheel      process tests and public-API tests on the installed wheel, with etcd 3.5
+                 etcd-3.7   the tests that compare with etcd, on the installed wheel, with etcd 3.7
+
+Each pytest phase is one run of `pytest --phase=NAME`. tests/support/tiers.py selects its files.
+"""
+
+import contextlib
+import os
+import resource
+import signal
+import subprocess
+import tempfile
+import time
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from devtools import builds
+from devtools.environment import (
+    PYTHON,
+    ROOT,
+    VENV,
+    activated,
+    ensure,
+    ensure_real_etcd,
+    exec_command,
+    with_checkout_on_path,
+)
+from devtools.output import DevError, say
+
+TOOLING = ("dev", "devtools")  # mypy's other paths are listed in pyproject.toml
+LINTED = ("src", "bench", "sim", "faults", "examples", "package", "tools", "tests", *TOOLING)
+FAST_TIER = ("lint", "fast")
+SLOW_TIER = ("build", "slow", "wheel", "etcd-3.7")
+TIER_FLAGS = {
+    "--slow": SLOW_TIER,
+    "--all": FAST_TIER + SLOW_TIER,
+    "--compiled": ("build", "wheel"),
+}
+WHEEL_PHASES = ("wheel", "etcd-3.7")
+NO_TESTS_COLLECTED = 5  # pytest's exit code
+USAGE = """\
+usage: ./dev test [--slow | --all | --compiled] [PATH ...] [PYTEST OPTIONS]
+
+  (no flag)         the fast tier: lint, types, unit tests and smoke tests (5 minutes)
+  --slow            the slow tier: long unit tests, then the installed compiled wheel with
+                    etcd 3.5 and 3.7; needs a C compiler, and uses Go, Node.js and Chromium
+  --all             both tiers
+  --compiled        only the slow tier's tests of the installed compiled wheel with etcd 3.5
+  PATH ...          these tests from the source, whatever their tier; with --compiled, on the wheel
+  --etcd=SERIES     with PATH: compare with etcd 3.5.1, 3.5, 3.6 or 3.7
+
+Other options go to pytest, for example -k EXPRESSION, -x, or -n0 for a single process."""
+
+
+class Request(NamedTuple):
+    """A parsed `./dev test` command line. `phases` is empty if it names paths without a flag."""
+
+    phases: tuple[str, ...]
+    paths: list[str]
+    pytest_arguments: list[str]
+
+
+class Result(NamedTuple):
+    """The outcome of one phase. `cpu_s` includes all child processes that were waited for."""
+
+    phase: str
+    code: int
+    wall_s: float
+    cpu_s: float
+
+
+def parse(arguments: Sequence[str]) -> Request:
+    flags = [word for word in arguments if word in TIER_FLAGS]
+    rest = [word for word in arguments if word not in TIER_FLAGS]
+    paths = [word for before, word in zip(["", *rest], rest, strict=False) if is_path(before, word)]
+    if len(flags) > 1:
+        raise DevError(f"{flags[0]} and {flags[1]} cannot be combined; see ./dev test --help")
+    if paths and flags in (["--slow"], ["--all"]):
+        raise DevError(f"{flags[0]} takes no path; ./dev test {paths[0]} runs tests of any tier")
+    if flags:
+        return Request(TIER_FLAGS[flags[0]], paths, rest)
+    return Request(() if paths else FAST_TIER, paths, rest)
+
+
+def is_path(before: str, word: str) -> bool:
+    """Returns whether `word` names tests, and is not an option or the value of option `before`."""
+    if word.startswith("-") or before in ("-k", "-m", "--deselect", "--ignore", "--basetemp"):
+        return False
+    path = word.partition("::")[0]
+    return path.endswith(".py") or path.startswith("tests") or (ROOT / path).is_dir()
+
+
+def parallel_options(request: Request) -> list[str]:
+    """Returns pytest-xdist's options: at most one worker per file, and none for a single file.
+
+    There are more workers than cores because many tests mostly wait. The tests of a file stay on
+    one worker because they share servers.
+    """
+    workers = (os.cpu_count() or 1) + 2
+    files = {path.partition("::")[0] for path in request.paths}
+    if files and all(name.endswith(".py") for name in files):
+        workers = min(workers, len(files))
+    needs_terminal = {"-s", "--pdb", "--trace", "--capture=no"} & set(request.pytest_arguments)
+    count = 0 if workers == 1 or needs_terminal else workers
+    return ["-n", str(count), "--dist", "loadfile", "--no-loadscope-reorder"]
+
+
+def pytest_command(request: Request, venv: Path, *options: str) -> list[str]:
+    """Returns the command line. The user's arguments come last, so that their `-n` wins."""
+    pytest = [str(venv / "bin" / "python"), "-m", "pytest"]
+    return [*pytest, *parallel_options(request), *options, *request.pytest_arguments]
+
+
+def pytest_environment(venv: Path) -> dict[str, str]:
+    return {**with_checkout_on_path(venv), "PETCD_REAL_ETCD": str(ensure_real_etcd())}
+
+
+def lint() -> int:
+    """Runs ruff and mypy, and returns the highest exit code."""
+    ensure("runtime", "dev")
+    checks = [
+        ["ruff", "check", "--quiet", *(path for path in LINTED if (ROOT / path).exists())],
+        ["mypy"],
+        ["mypy", "--strict", *TOOLING],
+    ]
+    return max(run(check, activated()) for check in checks)
+
+
+def run(command: Sequence[str], env: dict[str, str]) -> int:
+    """Runs `command` in the checkout. On Ctrl-C, waits for its summary and then raises."""
+    interrupts: list[int] = []
+    before = signal.signal(signal.SIGINT, lambda number, _: interrupts.append(number))
+    try:
+        code = subprocess.run(command, cwd=ROOT, env=env, check=False).returncode
+    finally:
+        signal.signal(signal.SIGINT, before)
+    if interrupts:
+        raise KeyboardInterrupt
+    return code if code >= 0 else 128 - code
+
+
+def build(request: Request, wheel_venv: Path) -> int:
+    """Installs the compiled wheel into `wheel_venv`, and meanwhile builds the etcd releases.
+
+    A failed etcd build does not fail this phase. The tests that need etcd report it.
+    """
+    with contextlib.ExitStack() as stack:
+        if not request.paths:
+            command = [str(PYTHON), "-m", "bench.etcd_releases"]
+            stack.enter_context(subprocess.Popen(command, cwd=ROOT, env=activated()))
+        wheel = builds.build_wheels(wheel_venv.with_name("wheels"), only_plain=False)
+        builds.install_wheel(wheel, wheel_venv)
+    return 0
+
+
+def run_phase(phase: str, request: Request, wheel_venv: Path) -> int:
+    if phase == "lint":
+        return lint()
+    if phase == "build":
+        return build(request, wheel_venv)
+    venv = wheel_venv if phase in WHEEL_PHASES else VENV
+    options = ["--installed-wheel"] if phase in WHEEL_PHASES else []
+    if not request.paths:
+        options.append(f"--phase={phase}")
+    return run(pytest_command(request, venv, *options), pytest_environment(venv))
+
+
+def children_cpu_s() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def run_phases(request: Request, wheel_venv: Path) -> Iterator[Result]:
+    """Runs the phases in order. A failure does not stop later phases, unless `-x` was given."""
+    for phase in request.phases:
+        say(f"phase {phase}")
+        start_s, cpu_before_s = time.monotonic(), children_cpu_s()
+        code = run_phase(phase, request, wheel_venv)
+        yield Result(phase, code, time.monotonic() - start_s, children_cpu_s() - cpu_before_s)
+        if code not in (0, NO_TESTS_COLLECTED) and "-x" in request.pytest_arguments:
+            return
+
+
+def exit_code(results: Sequence[Result]) -> int:
+    """Returns the first failure. `-k` may leave a phase without tests, but not every phase."""
+    failures = [each.code for each in results if each.code not in (0, NO_TESTS_COLLECTED)]
+    if failures:
+        return failures[0]
+    ran_tests = any(each.code == 0 and each.phase not in ("lint", "build") for each in results)
+    return 0 if ran_tests else NO_TESTS_COLLECTED
+
+
+def summary(results: Sequence[Result]) -> str:
+    """Returns a table with the duration and the outcome of each phase, and their total."""
+    wall_s, cpu_s = sum(each.wall_s for each in results), sum(each.cpu_s for each in results)
+    lines = [f"{'phase':<10} {'time':>7} {'CPU':>7}"]
+    for each in [*results, Result("total", exit_code(results), wall_s, cpu_s)]:
+        outcome = {0: "passed", NO_TESTS_COLLECTED: "no tests"}.get(each.code, "FAILED")
+        lines.append(f"{each.phase:<10} {each.wall_s:5.0f} s {each.cpu_s:5.0f} s  {outcome}")
+    return "\n".join(lines)
+
+
+def test(arguments: list[str]) -> int:
+    """Runs `./dev test` and returns its exit code."""
+    if {"-h", "--help"} & set(arguments):
+        print(USAGE)
+        return 0
+    request = parse(arguments)
+    ensure("runtime", "dev")
+    ensure_real_etcd()
+    if not request.phases:
+        os.chdir(ROOT)
+        exec_command(pytest_command(request, VENV), pytest_environment(VENV))
+    results: list[Result] = []
+    with tempfile.TemporaryDirectory(prefix="petcd-wheel-") as outside_checkout:
+        try:
+            for result in run_phases(request, Path(outside_checkout, "venv")):
+                results.append(result)
+        except BaseException:
+            if results:
+                say(f"phases that finished before the run stopped:\n{summary(results)}")
+            raise
+    print(summary(results), flush=True)
+    return exit_code(results)

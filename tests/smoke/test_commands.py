@@ -1,0 +1,193 @@
+"""The installed commands as processes, against a petcd member.
+
+Commands that need a cluster or run for long have their own tests. Here they only have to load.
+"""
+
+import asyncio
+import contextlib
+import os
+import re
+import shlex
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import dns.resolver
+import pytest
+from commands import run as run_in_process
+from http_calls import HttpCalls
+
+import petcd
+from bench.ports import free_ports
+from bench.servers import Server
+from petcd.cli import etcdctl, etcdutl
+from petcd.cli.commands import Group
+from petcd.cli.ctl.table import ROOT as ETCDCTL
+from petcd.cli.utl.table import ROOT as ETCDUTL
+
+BIN = Path(sys.executable).parent
+# Each script is a list of command lines, each with a pattern that its output must contain.
+SCRIPTS = {
+    "keys": [
+        ("etcdctl put /app/color red", "OK"),
+        ("etcdctl get /app/color", "red"),
+        ("etcdctl watch /app/color --rev 1 -- sh -c 'echo seen; kill $PPID'", "seen"),
+        ("etcdctl lock mutex echo held", "held"),
+        ("etcdctl lease grant 60", "granted with TTL"),
+        ("etcdctl del /app/color", "1"),
+        ("etcdctl compaction 2", "compacted revision 2"),
+    ],
+    "administration": [
+        ("etcdctl member list", "started"),
+        ("etcdctl endpoint health", "is healthy"),
+        ("etcdctl defrag", "Finished defragmenting"),
+        ("etcdctl user add ann:secret", "User ann created"),
+        ("etcdctl role add reader", "Role reader created"),
+        ("etcdctl auth status", "false"),
+        ("etcdctl snapshot save backup.db", "Snapshot saved"),
+        ("etcdutl snapshot status backup.db -w json", '"revision"'),
+        ("etcdutl snapshot restore backup.db --data-dir restored", "restored snapshot"),
+    ],
+    "v2": [("etcdctl set /old 1", "1"), ("etcdctl ls /", "/old")],
+    "dumps": [
+        ("petcd ctl put /saved/a 1", "OK"),
+        ("petcd tree /saved", "a"),
+        ("petcd dump --prefix /saved keys.jsonl", ""),
+        ("petcd ctl del /saved/a", "1"),
+        ("petcd load keys.jsonl", ""),
+        ("petcd ctl get /saved/a", "/saved/a\n1"),
+        ("petcd diff keys.jsonl keys.jsonl", ""),
+    ],
+    "messages": [
+        ("petcd queue push mails hello", ""),
+        ("petcd queue pull mails", "hello"),
+        ("petcd topic publish prices 42", ""),
+        ("petcd topic subscribe prices --after 0 --count 1", "42"),
+    ],
+    "local": [
+        ("etcd --version", r"etcd Version: 3\.5"),
+        ("petcd server --version", r"etcd Version: 3\.5"),
+        ("petcd utl version", r"3\.5"),
+        ("petcd init tls && ls tls", "ca"),
+        ("petcd render units && ls units", r"etcd\.service"),
+        ("petcd completion bash", "complete"),
+        ("petcd compile --help", "--into"),
+    ],
+}
+
+
+@pytest.fixture(scope="module")
+def endpoint() -> Iterator[str]:
+    with contextlib.closing(Server("petcd", "--enable-v2", "--bcrypt-cost=4")) as member:
+        asyncio.run(member.start())
+        yield f"127.0.0.1:{member.port}"
+
+
+def environment(endpoint: str) -> dict[str, str]:
+    env = {name: value for name, value in os.environ.items() if not name.startswith("ETCD")}
+    return {**env, "PATH": f"{BIN}:{env['PATH']}", "ETCDCTL_ENDPOINTS": f"http://{endpoint}"}
+
+
+def output_of(line: str, endpoint: str, directory: Path) -> str:
+    """Runs a shell line, which must succeed or be ended by SIGTERM. Returns stdout and stderr."""
+    done = subprocess.run(
+        ["sh", "-c", line],
+        cwd=directory,
+        env=environment(endpoint),
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
+    assert done.returncode in (0, -signal.SIGTERM, 128 + signal.SIGTERM), (line, done.stdout)
+    assert "Traceback" not in done.stdout, (line, done.stdout)
+    return done.stdout
+
+
+@contextlib.contextmanager
+def running(line: str, endpoint: str) -> Iterator[subprocess.Popen[str]]:
+    """Starts a command that serves until it is killed."""
+    words, env = shlex.split(line), environment(endpoint)
+    with subprocess.Popen(words, env=env, stdout=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.kill()
+
+
+def first_match(process: subprocess.Popen[str], pattern: str) -> str:
+    """Reads the output of `process` until `pattern` matches, and returns its first group."""
+    match = next(filter(None, (re.search(pattern, line) for line in process.stdout)), None)
+    assert match, f"{process.args} exited with code {process.wait()}"
+    return match[1]
+
+
+def command_paths(group: Group) -> Iterator[list[str]]:
+    for entry in group.entries:
+        children = command_paths(entry) if isinstance(entry, Group) else [[]]
+        yield from ([entry.name, *child] for child in children)
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_command_lines_print_their_results(script: str, endpoint: str, tmp_path: Path) -> None:
+    for line, pattern in SCRIPTS[script]:
+        assert re.search(pattern, output_of(line, endpoint, tmp_path)), line
+
+
+def test_every_subcommand_of_etcdctl_and_etcdutl_loads() -> None:
+    for program, table in ((etcdctl, ETCDCTL), (etcdutl, ETCDUTL)):
+        for path in command_paths(table):
+            ran = run_in_process(program, *path, "--help")
+            assert ran.code == 0 and path[-1] in ran.out, path
+
+
+def test_config_render_writes_a_file(endpoint: str, tmp_path: Path) -> None:
+    for name, text in {
+        "conf.d/app.toml": f'[template]\nsrc = "app"\ndest = "{tmp_path}/out"\nkeys = ["/conf"]\n',
+        "templates/app": 'port={{getv "/conf/port"}}',
+    }.items():
+        (tmp_path / name).parent.mkdir()
+        (tmp_path / name).write_text(text)
+    line = "etcdctl put /conf/port 80 && petcd config render --onetime --confdir ."
+    output_of(line, endpoint, tmp_path)
+    assert (tmp_path / "out").read_text() == "port=80"
+
+
+def test_dns_resolves_a_registered_service(endpoint: str) -> None:
+    with (
+        petcd.Client(endpoint, timeout=20) as client,
+        client.watch(prefix="services/") as events,
+        running("petcd register web 10.0.0.7:80", endpoint),
+    ):
+        next(events)
+        with running("petcd dns --listen-addr 127.0.0.1:0", endpoint) as server:
+            resolver = dns.resolver.Resolver(configure=False)
+            resolver.port = int(first_match(server, r"127\.0\.0\.1:(\d+)"))
+            resolver.nameservers = ["127.0.0.1"]
+            [record] = resolver.resolve("web.services.petcd.local", "A", lifetime=20)
+    assert record.to_text() == "10.0.0.7"
+
+
+def test_the_console_forwards_requests_to_the_member(endpoint: str) -> None:
+    with running("petcd console --listen-addr 127.0.0.1:0", endpoint) as console:
+        address = urlsplit(first_match(console, r"(http://\S+#key=\S+)"))
+        key = address.fragment.removeprefix("key=")
+        with contextlib.closing(HttpCalls("127.0.0.1", address.port, X_Console_Key=key)) as http:
+            assert b"<html" in http("GET", address.path).body
+            assert b'"members"' in http("POST", "/v3/cluster/member/list", b"{}").body
+
+
+@pytest.mark.parametrize("proxy", ["gateway", "grpc-proxy"])
+def test_a_proxy_forwards_requests_to_the_member(proxy: str, endpoint: str) -> None:
+    listen = f"127.0.0.1:{free_ports(1)[0]}"
+    with (
+        running(f"etcd {proxy} start --endpoints {endpoint} --listen-addr {listen}", endpoint),
+        petcd.Client(endpoint, timeout=20) as direct,
+        petcd.Client(listen, timeout=60) as proxied,
+    ):
+        direct.put(proxy, "1")
+        assert proxied.get(proxy).value == "1"

@@ -1,0 +1,47 @@
+"""A pytest plugin that lists the slowest test files at the end of a run, or all with `-v`.
+
+CPU time includes the child processes that have exited. Unlike elapsed time, it barely depends on
+what else the machine is doing.
+"""
+
+import os
+from collections import Counter
+
+import pytest
+
+FILES_SHOWN = 20
+
+
+def cpu_s() -> float:
+    return sum(os.times()[:4])
+
+
+class FileTimes:
+    def __init__(self) -> None:
+        self.elapsed_s: Counter[str] = Counter()
+        self.cpu_s: Counter[str] = Counter()
+        self.cpu_before_s = cpu_s()
+
+    def pytest_collection_finish(self) -> None:
+        self.cpu_before_s = cpu_s()
+
+    @pytest.hookimpl(wrapper=True)
+    def pytest_runtest_makereport(self):
+        """Runs in the worker. pytest-xdist sends the extra attribute along with the report."""
+        report = yield
+        now_s = cpu_s()
+        report.cpu_s, self.cpu_before_s = now_s - self.cpu_before_s, now_s
+        return report
+
+    def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
+        path = report.nodeid.partition("::")[0]
+        self.elapsed_s[path] += report.duration
+        self.cpu_s[path] += getattr(report, "cpu_s", 0.0)  # absent if the worker crashed
+
+    def pytest_terminal_summary(self, terminalreporter, config: pytest.Config) -> None:
+        if len(self.elapsed_s) < 2:
+            return
+        terminalreporter.section("slowest files (elapsed, CPU)")
+        count = None if config.option.verbose >= 0 else FILES_SHOWN  # the default is -q
+        for path, elapsed_s in self.elapsed_s.most_common(count):
+            terminalreporter.line(f"{elapsed_s:7.1f} s {self.cpu_s[path]:7.1f} s  {path}")
