@@ -1,17 +1,19 @@
-# Wheels for a release: compiled ones for each system and Python, and a plain one for all others.
-# Packages for Linux of the compiled ones.
-# `./dev wheel` installs and tries every wheel that it makes.
+# Builds a release: a compiled wheel for each platform and Python version, a pure-Python wheel for
+# all others, and Linux packages. `./dev wheel` installs and tests each wheel that it builds.
 name: release
 
 on:
   push:
     tags: ["v*"]
-  workflow_dispatch: # makes the files and keeps them with the run; publishes nothing
+  workflow_dispatch: # builds the files and attaches them to the run, but never publishes
 
 permissions:
   contents: read
 
 jobs:
+  test:
+    uses: ./.github/workflows/test.yml
+
   plain:
     runs-on: ubuntu-24.04
     steps:
@@ -39,7 +41,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - run: /opt/python/${{ matrix.python }}/bin/python ./dev wheel
-      - run: ls dist/*-manylinux_*.whl # any other tag would tell nobody where it works
+      - run: ls dist/*-manylinux_*.whl # fails if the wheel got a non-portable platform tag
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.machine.image }}-${{ matrix.python }}
@@ -50,9 +52,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        runner: [macos-15, macos-15-intel]
+        machine:
+          - { runner: macos-15, arch: arm64 }
+          - { runner: macos-15-intel, arch: x86_64 }
         python: ["3.11", "3.12", "3.13", "3.14"]
-    runs-on: ${{ matrix.runner }}
+    runs-on: ${{ matrix.machine.runner }}
+    env:
+      # These Pythons are universal2 builds, so both runners would otherwise build the same wheel.
+      ARCHFLAGS: -arch ${{ matrix.machine.arch }}
     steps:
       - uses: actions/checkout@v4
       - uses: actions/setup-python@v5
@@ -61,8 +68,8 @@ jobs:
       - run: python ./dev wheel
       - uses: actions/upload-artifact@v4
         with:
-          name: ${{ matrix.runner }}-${{ matrix.python }}
-          path: dist/*-macosx_*.whl
+          name: ${{ matrix.machine.runner }}-${{ matrix.python }}
+          path: dist/*-macosx_*_${{ matrix.machine.arch }}.whl
           if-no-files-found: error
 
   packages:
@@ -71,7 +78,8 @@ jobs:
       fail-fast: false
       matrix:
         machine:
-          # The oldest: packages need the glibc that pip chooses other wheels for, or a newer one.
+          # The oldest runners: pip picks dependency wheels for the runner's glibc, and the
+          # packages then require at least that version.
           - { runner: ubuntu-22.04, image: manylinux_2_28_x86_64 }
           - { runner: ubuntu-22.04-arm, image: manylinux_2_28_aarch64 }
         python: ["3.11", "3.12", "3.13"]
@@ -87,7 +95,7 @@ jobs:
           pattern: ${{ matrix.machine.image }}-*
           merge-multiple: true
       - run: sudo apt-get update && sudo apt-get install -y --no-install-recommends rpm
-      - run: ./dev package wheels/*-cp$(echo ${{ matrix.python }} | tr -d .)-*.whl
+      - run: ./dev package wheels/*-cp"$(echo ${{ matrix.python }} | tr -d .)"-*.whl
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ matrix.machine.image }}-${{ matrix.python }}
@@ -97,8 +105,8 @@ jobs:
           if-no-files-found: error
 
   publish:
-    if: github.ref_type == 'tag'
-    needs: [plain, linux, macos, packages]
+    if: github.event_name == 'push' && github.ref_type == 'tag'
+    needs: [test, plain, linux, macos, packages]
     runs-on: ubuntu-24.04
     permissions:
       contents: write
