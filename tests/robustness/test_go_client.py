@@ -12,7 +12,8 @@ from faults.kinds import BY_NAME
 
 pytestmark = pytest.mark.timeout(600)  # The first build of the Go client takes minutes.
 TIMEOUTS_MIN = 50
-"""A server that ends calls early duplicates about one in ten of the writes that time out."""
+"""Only writes that time out can be duplicated. A server that ends calls early duplicates a few
+percent of them, and fewer on an overloaded machine, where the early status arrives late."""
 
 
 @pytest.fixture(scope="module")
