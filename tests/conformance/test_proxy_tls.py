@@ -102,7 +102,7 @@ def test_a_proxy_says_whom_it_does_not_trust(place: Place) -> None:
     with place.proxy("petcd", "strange", *strange, *place.files("", server, place.clients.ca)):
         log = (place.folder / "strange.log").read_text()
         assert "failed to get cluster from remote peers" in log
-        assert "no trusted authority signed it" in log
+        assert "not signed by a trusted CA" in log
 
 
 def test_a_proxy_makes_its_own_certificate(place: Place) -> None:

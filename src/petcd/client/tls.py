@@ -14,11 +14,11 @@ import select
 import socket
 import ssl
 from collections.abc import Callable
-from typing import Any
 
 from petcd.client.endpoint import Endpoint, split_host_port
 from petcd.transport.tls import contexts as tls_contexts
 from petcd.transport.tls.contexts import TlsError, TlsSettings
+from petcd.transport.tls.handshake_errors import text_of
 
 __all__ = ["ClientTls", "TlsError", "text_of"]
 
@@ -31,6 +31,8 @@ _PLAIN_PEER = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "
 
 class _Contexts(tls_contexts.ClientTls):
     def _make_context(self) -> ssl.SSLContext:
+        from petcd.client.tls_stream import TlsStream  # imports `cryptography`, which is slow
+
         context = super()._make_context()
         context.sslsocket_class = TlsStream
         return context
@@ -107,32 +109,3 @@ class ClientTls:
         if error.verify_code in _OTHER_NAME:
             return f"certificate is not valid for {self.name_of(endpoint)}"
         return error.verify_message
-
-
-class TlsStream(ssl.SSLSocket):
-    """See the module."""
-
-    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
-        try:
-            return super().recv(buflen, flags)
-        except ssl.SSLError as error:
-            raise _plain(error) from None
-
-    def send(self, data: Any, flags: int = 0) -> int:
-        try:
-            return super().send(data, flags)
-        except ssl.SSLError as error:
-            raise _plain(error) from None
-
-
-def _plain(error: ssl.SSLError) -> OSError:
-    return BlockingIOError() if ClientTls.awaited(error) else ConnectionError(text_of(error))
-
-
-def text_of(error: BaseException) -> str:
-    """What a broken connection said; an alert of the peer as Go names it."""
-    reason = str(getattr(error, "reason", None) or error)
-    _, alert, meaning = reason.partition("_ALERT_")
-    if alert:
-        return f"remote error: tls: {meaning.lower().replace('_', ' ')}"
-    return reason.lower().replace("_", " ") if isinstance(error, ssl.SSLError) else reason

@@ -26,7 +26,6 @@ from petcd.transport.http2.frame_format import INADEQUATE_SECURITY, PREFACE, Htt
 from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.router import Router
 from petcd.transport.tcp_listening import address_text
-from petcd.transport.tls.contexts import common_name
 
 if TYPE_CHECKING:
     from petcd.transport.listener import Listener
@@ -194,7 +193,7 @@ class ServerConnection(asyncio.Protocol):
         """Of the client's verified certificate."""
         assert self.transport is not None
         tls = self.transport.get_extra_info("ssl_object")
-        return "" if tls is None else common_name(tls.getpeercert())
+        return "" if tls is None else str(tls.common_name())
 
     def _output(self) -> None:
         self.listener.schedule(self)

@@ -3,7 +3,6 @@
 import datetime
 import os
 import shutil
-import ssl
 import subprocess
 import sys
 from pathlib import Path
@@ -18,7 +17,8 @@ from petcd.cli.etcd import banner
 from petcd.cluster_files import folder as folder_module
 from petcd.cluster_files.members import members_from
 from petcd.server.config.settings import load_config
-from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
+from petcd.transport.tls.contexts import TlsSettings
+from petcd.transport.tls.self_check import handshake_failure
 
 SERVER, CLIENT = ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH
 THREE = ["--member=m1=10.0.0.1,node1.example", "--member=m2=10.0.0.2", "--member=m3=fd00::3"]
@@ -57,22 +57,7 @@ def settings(identity: Path, trusted: Path) -> TlsSettings:
 
 def handshake(server: TlsSettings, client: TlsSettings) -> str:
     """What goes wrong when one connects to the other; nothing if both accept."""
-    to_client, to_server = ssl.MemoryBIO(), ssl.MemoryBIO()
-    ours = ServerTls(server, pytest.fail).context()
-    theirs = ClientTls(client, pytest.fail).context()
-    sides = [
-        theirs.wrap_bio(to_client, to_server, server_hostname="127.0.0.1"),
-        ours.wrap_bio(to_server, to_client, server_side=True),
-    ]
-    for _ in range(4):
-        for side in sides:
-            try:
-                side.do_handshake()
-            except ssl.SSLWantReadError:
-                continue
-            except ssl.SSLError as error:
-                return str(error)
-    return ""
+    return handshake_failure(server, client, "127.0.0.1") or ""
 
 
 def everyone_connects(folder: Path, client: TlsSettings | None = None) -> bool:

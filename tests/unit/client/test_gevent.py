@@ -5,8 +5,10 @@ import sys
 from importlib.util import find_spec
 
 import pytest
+from certificates import Authority
 
 from petcd.client import methods
+from petcd.transport.tls.contexts import ServerTls, TlsSettings
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 PROGRAM = """
@@ -55,3 +57,35 @@ def test_greenlets_wait_side_by_side(serve) -> None:
     server = serve().unary(b"/t.T/Meet", meet).stream(methods.LEASE_KEEP_ALIVE, renew).start()
     port = str(server.address[1])
     subprocess.run([sys.executable, "-c", PROGRAM, port], check=True, timeout=30)
+
+
+TLS_PROGRAM = """
+from gevent import monkey
+monkey.patch_all()
+import sys, time
+from petcd.client.blocking.channel import Channel
+from petcd.client.blocking.io import Io
+from petcd.client.dialing import DialError, connect_any
+from petcd.client.endpoint import parse_endpoint
+from petcd.client.tls import ClientTls
+
+endpoints = [parse_endpoint("https://localhost:" + sys.argv[1])]
+channel = Channel(endpoints=endpoints, io=Io(tls=ClientTls("h2", ca_file=sys.argv[2])))
+print(channel.unary(b"/t.T/Echo", b"served", 20.0))
+channel.close()
+try:
+    connect_any(endpoints, None, time.monotonic, ClientTls("h2", ca_file=sys.argv[3]))
+except DialError as error:
+    print(error)
+"""
+
+
+@pytest.mark.skipif(find_spec("gevent") is None, reason="gevent is not installed")
+def test_servers_are_verified_with_the_ssl_module_of_gevent(serve, tmp_path) -> None:
+    authority, other = Authority(tmp_path), Authority(tmp_path, "other")
+    pair = authority.sign("server")
+    tls = ServerTls(TlsSettings(cert_file=pair.cert, key_file=pair.key), print)
+    server = serve().unary(b"/t.T/Echo", lambda call, body: call.reply(body)).start(tls)
+    command = [sys.executable, "-c", TLS_PROGRAM, str(server.address[1]), authority.ca, other.ca]
+    trusted, untrusted = subprocess.check_output(command, text=True, timeout=60).splitlines()
+    assert trusted == "b'served'" and "certificate signed by unknown authority" in untrusted

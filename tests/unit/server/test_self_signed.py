@@ -62,7 +62,7 @@ def test_each_role_makes_its_own_and_only_when_a_url_asks_for_it(tmp_path: Path)
     )
     tls_for(secure, Lines())
     dialling = peer_tls_for(secure, Lines()).dialling
-    assert dialling.context().verify_mode is ssl.CERT_NONE
+    assert dialling.context().verifier is None
     made = [path.relative_to(tmp_path / "b") for path in (tmp_path / "b").rglob("*.pem")]
     assert sorted(map(str, made)) == [
         *("fixtures/client/cert.pem", "fixtures/client/key.pem"),

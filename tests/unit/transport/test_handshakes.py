@@ -40,16 +40,16 @@ class Client:
         self.ended = ""
         world.handshakes.begin(self)
 
-    def go_on(self) -> None:
+    def step(self) -> None:
         self.steps += 1
         self.world.now += STEP_S
 
-    def give_up(self, why: str) -> None:
+    def time_out(self, why: str) -> None:
         self.ended = why
         self.world.handshakes.end(self)
 
     def abort(self) -> None:
-        self.give_up("aborted")
+        self.time_out("aborted")
 
 
 def test_a_crowd_takes_a_little_of_each_turn_and_nobody_waits_for_ever() -> None:

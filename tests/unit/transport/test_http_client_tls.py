@@ -67,7 +67,7 @@ def test_a_server_that_is_not_to_be_trusted_gets_no_request(peers: Peers, tmp_pa
     pair = peers.authority.sign("client")
     revoked = peers.authority.revoke(peers.authority.sign("unused"))
     for more, text in (
-        ({"trusted_ca_file": stranger}, "(no trusted authority signed it)"),
+        ({"trusted_ca_file": stranger}, "(not signed by a trusted CA)"),
         ({"allowed_cns": ("a",)}, 'the server\'s certificate has the CN "server", which is not'),
         ({"allowed_hostnames": ("a",)}, "the server's certificate is for none of the allowed"),
         ({"crl_file": revoked}, "served"),
@@ -79,7 +79,7 @@ def test_a_server_that_is_not_to_be_trusted_gets_no_request(peers: Peers, tmp_pa
 def test_a_certificate_for_another_address_is_refused(peers: Peers) -> None:
     elsewhere = peers.authority.sign("elsewhere", host="db.example", address="127.0.0.9")
     (heard,) = ask(peers.settings(elsewhere), peers.client)
-    assert heard.startswith("the server's certificate: IP address mismatch")
+    assert heard == "the server's certificate: certificate is not valid for '127.0.0.1'"
 
 
 def test_a_server_without_tls_is_named_as_such(peers: Peers) -> None:

@@ -99,8 +99,8 @@ class Socket:
     def selected_alpn_protocol(self) -> str | None:
         return self.alpn
 
-    def getpeercert(self) -> None:
-        return None
+    def common_name(self) -> str:
+        return ""
 
     def write(self, data: bytes) -> None:
         assert not self.closed

@@ -3,6 +3,7 @@
 import asyncio
 import socket
 from contextlib import closing
+from ipaddress import ip_address
 from pathlib import Path
 
 import pytest
@@ -14,7 +15,8 @@ from petcd.transport.listener import Listener
 from petcd.transport.router import Router
 from petcd.transport.tls import source_addresses
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsSettings
-from petcd.transport.tls.source_addresses import SourceAddresses, hosts_in_doubt, is_one_of
+from petcd.transport.tls.identity import Identity
+from petcd.transport.tls.source_addresses import SourceAddresses, hosts_to_resolve, is_one_of
 
 LOCAL = "127.0.0.1"
 
@@ -25,7 +27,7 @@ LOCAL = "127.0.0.1"
         ([], LOCAL, None),
         ([("IP Address", LOCAL)], LOCAL, None),
         ([("IP Address", LOCAL)], f"::ffff:{LOCAL}", None),
-        ([("IP Address", "0:0:0:0:0:0:0:1\n")], "::1", None),
+        ([("IP Address", "0:0:0:0:0:0:0:1")], "::1", None),
         ([("IP Address", "FE80:0:0:0:0:0:0:7")], "fe80::7%eth0", None),
         ([("IP Address", "127.0.0.9")], LOCAL, ()),
         ([("DNS", "m1"), ("IP Address", "127.0.0.9")], LOCAL, ("m1",)),
@@ -34,7 +36,9 @@ LOCAL = "127.0.0.1"
     ],
 )
 def test_only_hosts_leave_a_doubt(names, address, hosts) -> None:
-    assert hosts_in_doubt({"subjectAltName": tuple(names)}, address) == hosts
+    dns_names = tuple(value for kind, value in names if kind == "DNS")
+    addresses = tuple(ip_address(value) for kind, value in names if kind != "DNS")
+    assert hosts_to_resolve(Identity("", dns_names, addresses), address) == hosts
 
 
 def test_hosts_are_found_by_their_address_and_addresses_by_their_name(monkeypatch) -> None:

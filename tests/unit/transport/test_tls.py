@@ -9,17 +9,22 @@ import os
 import socket
 import ssl
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import pytest
+from certificate_chains import LEAF, chain
 from certificates import Authority, Pair
+from cryptography.hazmat.primitives import serialization
 
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.listener import Listener
 from petcd.transport.router import UNARY, Method, Router
-from petcd.transport.tls import contexts as tls_contexts
+from petcd.transport.tls import pem_files
+from petcd.transport.tls.cipher_suites import OPENSSL_NAMES, TLS13_SUITES, UNAVAILABLE
 from petcd.transport.tls.contexts import ServerTls, TlsError, TlsSettings, client_context
+from petcd.transport.tls.self_check import handshake_failure
 
 GET = b"GET / HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n"
 
@@ -191,8 +196,71 @@ def test_a_revocation_list_demands_no_certificates(place: Place) -> None:
     assert ask(settings, client_context(place.client_settings())).answer.endswith("served")
 
 
-def test_only_names_of_hosts_count_as_allowed_ones() -> None:
-    assert not tls_contexts._is_for({"subjectAltName": (("URI", "db"),)}, ("db",))
+@pytest.mark.parametrize(
+    ("allowed", "is_served"),
+    [
+        *(("m1.etcd", True), ("M1.etcd.", True), ("fd00::1", True), ("[fd00:0::1]", True)),
+        *(("a.m1.etcd", False), ("etcd", False), ("fd00::2", False), ("client", False)),
+    ],
+)
+def test_allowed_host_names_match_as_in_go(place: Place, allowed: str, is_served: bool) -> None:
+    pair = place.authority.sign("client", host="*.etcd", address="fd00::1")
+    client = client_context(place.client_settings(pair))
+    heard = ask(place.mutual(allowed_hostnames=(allowed,)), client)
+    assert heard.answer.endswith("served") == is_served
+
+
+def test_a_chain_that_fails_only_after_the_handshake_reaches_no_handler(place: Place) -> None:
+    """The issuer's name is trusted, so the handshake completes; the signature is not the CA's."""
+    (place.authority.folder / "twin").mkdir()
+    pair = Authority(place.authority.folder / "twin", place.authority.name).sign("root")
+    heard = ask(place.mutual(), client_context(place.client_settings(pair)))
+    assert heard.answer.startswith("HTTP/1.1 403") and "served" not in heard.answer
+    assert "not signed by a trusted CA" in heard.lines[0]
+
+
+def test_a_client_that_skips_the_handshake_call_sends_nothing_to_an_untrusted_server(
+    place: Place,
+) -> None:
+    trust = TlsSettings(trusted_ca_file=Authority(place.authority.folder, "other").ca)
+    session = ServerTls(place.settings(), print).new_session()
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = client_context(trust).wrap_bio(incoming, outgoing, server_hostname="localhost")
+    with pytest.raises(ssl.SSLWantReadError):
+        client.write(b"password")
+    session.receive(outgoing.read())
+    session.handshake()
+    incoming.write(session.take_output())
+    for _ in range(2):
+        with pytest.raises(ssl.SSLCertVerificationError):
+            client.write(b"password")
+    session.receive(outgoing.read())
+    assert session.handshake() and session.read() == b""
+
+
+def test_records_may_arrive_in_any_chunks(place: Place) -> None:
+    session = ServerTls(place.settings(), print).new_session()
+    incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+    context = client_context(place.client_settings())
+    client = context.wrap_bio(incoming, outgoing, server_hostname="localhost")
+    for _ in range(2):
+        with contextlib.suppress(ssl.SSLWantReadError):
+            client.do_handshake()
+        session.receive(outgoing.read())
+        session.handshake()
+        incoming.write(session.take_output())
+    for chunk_bytes in (1, 3, 5, 6, 1000, 16_406, 1 << 20):
+        messages = [os.urandom(size) for size in (1, 16_384, 20_000, 7)]
+        for message in messages:
+            client.write(message)
+        records, received = outgoing.read(), []
+        for start in range(0, len(records), chunk_bytes):
+            session.receive(records[start : start + chunk_bytes])
+            received.append(session.read())
+        assert b"".join(received) == b"".join(messages) and not session.is_closed
+    session.receive(b"\x17\x03\x03\x00\x20" + bytes(32))
+    assert session.read() == b"" and session.is_closed
+    session.encrypt(b"a late response raises nothing")
 
 
 def test_a_server_is_not_known_by_the_cn_of_its_certificate(place: Place) -> None:
@@ -255,7 +323,8 @@ def test_a_half_renewed_pair_is_reported_and_the_last_one_goes_on(place: Place) 
         place.settings(), client, before=lambda: os.replace(place.client.key, place.server.key)
     )
     assert heard.answer.endswith("served")
-    assert heard.lines == [f"the key {place.server.key} is not that of {place.server.cert}"]
+    key, cert = place.server.key, place.server.cert
+    assert heard.lines == [f"the private key {key} does not match the certificate {cert}"]
 
 
 def whole(pair: Pair) -> bytes:
@@ -265,48 +334,84 @@ def whole(pair: Pair) -> bytes:
 def test_a_pair_that_is_replaced_while_it_is_read_is_read_again(
     place: Place, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    both, old = tmp_path / "both.pem", tmp_path / "old.pem"
-    old.write_bytes(whole(place.client))
-    both.write_bytes(old.read_bytes())
-    read = tls_contexts._load_pair
+    both, new = tmp_path / "both.pem", tmp_path / "new.pem"
+    both.write_bytes(whole(place.client))
+    new.write_bytes(whole(place.server))
+    read = pem_files._read
 
-    def replaced_in_between(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
-        if old.exists():
-            new = tmp_path / "new.pem"
-            new.write_bytes(whole(place.server))
+    def replace_after_the_first_read(path: str) -> bytes:
+        data = read(path)
+        if new.exists():
             os.replace(new, both)
-            read(context, str(old.rename(tmp_path / "gone.pem")), key_file)
-        else:
-            read(context, cert_file, key_file)
+        return data
 
-    monkeypatch.setattr(tls_contexts, "_load_pair", replaced_in_between)
+    monkeypatch.setattr(pem_files, "_read", replace_after_the_first_read)
     settings = TlsSettings(cert_file=str(both), key_file=str(both))
     assert ask(settings, client_context(place.client_settings())).answer.endswith("served")
 
 
-def test_settings_that_cannot_be_used_name_the_file_or_the_word(place: Place) -> None:
-    missing = str(place.authority.folder / "missing")
+@pytest.mark.parametrize("load", [lambda settings: ServerTls(settings, print), client_context])
+def test_an_unusable_file_or_setting_is_reported_with_its_cause(place: Place, load: Any) -> None:
+    def file(name: str, content: bytes) -> str:
+        (place.authority.folder / name).write_bytes(content)
+        return str(place.authority.folder / name)
+
+    pem, der = serialization.Encoding.PEM, serialization.Encoding.DER
+    pkcs8 = serialization.PrivateFormat.PKCS8
+    passphrase = serialization.BestAvailableEncryption(b"x")
+    missing, private = str(place.authority.folder / "missing"), place.server.private
+    cert, key = Path(place.server.cert).read_bytes(), Path(place.server.key).read_bytes()
+    ca_first = Path(place.authority.ca).read_bytes() + cert
+    der_key = private.private_bytes(der, pkcs8, serialization.NoEncryption())
     for more, text in (
-        ({"key_file": place.client.key}, "is not that of"),
+        ({"key_file": place.client.key}, "does not match the certificate"),
         ({"key_file": missing}, f"cannot read {missing}: no such file"),
-        ({"cert_file": place.server.key}, f"no certificate and key in {place.server.key}"),
-        ({"trusted_ca_file": place.server.key}, "no certificate authority in"),
-        ({"crl_file": place.server.key}, "no revocation list in"),
+        ({"key_file": str(place.authority.folder)}, "is a directory"),
+        ({"key_file": place.server.cert}, "no private key in .* contains only CERTIFICATE"),
+        ({"key_file": file("a", private.private_bytes(pem, pkcs8, passphrase))}, "is encrypted"),
+        ({"key_file": file("b", der_key)}, "openssl pkey -inform DER"),
+        ({"key_file": file("c", key[:40] + key[48:])}, "the private key .* is corrupt"),
+        ({"cert_file": place.server.key}, "no certificate in .* contains only PRIVATE KEY"),
+        ({"cert_file": file("d", b"")}, "the file is empty"),
+        ({"cert_file": file("e", cert[:200])}, "the PEM block is incomplete"),
+        ({"cert_file": file("f", cert[:40] + cert[48:])}, "certificate 1 in .* is corrupt"),
+        ({"cert_file": file("g", place.server.x509.public_bytes(der))}, "x509 -inform DER"),
+        ({"cert_file": file("h", ca_first)}, "put it before the CA certificates"),
+        ({"trusted_ca_file": place.server.key}, f"no certificate in {place.server.key}"),
         ({"min_version": "TLS9"}, 'unexpected TLS version "TLS9"'),
         ({"cipher_suites": ("NULL",)}, 'unexpected TLS cipher suite "NULL"'),
+        ({"cipher_suites": UNAVAILABLE}, "no usable cipher suite"),
+        ({"cipher_suites": TLS13_SUITES, "max_version": "TLS1.2"}, "no usable cipher suite"),
     ):
         with pytest.raises(TlsError, match=text):
-            ServerTls(place.settings(**more), print)
+            load(place.settings(**more))
 
 
-def test_versions_and_suites_are_those_that_are_asked_for(place: Place) -> None:
-    suite = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256"
-    context = ServerTls(
-        place.settings(max_version="TLS1.2", cipher_suites=(suite,)), print
-    ).context()
-    names = [each["name"] for each in context.get_ciphers() if each["protocol"] == "TLSv1.2"]
-    assert names == ["ECDHE-ECDSA-CHACHA20-POLY1305"]
-    assert context.maximum_version is ssl.TLSVersion.TLSv1_2
+def test_a_file_that_is_no_revocation_list_is_reported(place: Place) -> None:
+    with pytest.raises(TlsError, match="no revocation list in"):
+        ServerTls(place.settings(crl_file=place.server.key), print)
+
+
+@pytest.mark.parametrize("suite", OPENSSL_NAMES)
+def test_each_cipher_suite_is_negotiated_and_no_other(tmp_path: Path, suite: str) -> None:
+    kind = "ECDSA" if "ECDSA" in suite else "RSA"
+    files = chain(LEAF.but(key="p256" if kind == "ECDSA" else "rsa2048")).write(tmp_path)
+    server = replace(files, trusted_ca_file="", cipher_suites=(suite, *UNAVAILABLE, *TLS13_SUITES))
+    other = f"TLS_ECDHE_{kind}_WITH_AES_" + ("128_CBC_SHA" if "GCM" in suite else "128_GCM_SHA256")
+    client = TlsSettings(max_version="TLS1.2", cipher_suites=(suite,))
+    assert handshake_failure(server, client) is None
+    assert handshake_failure(server, replace(client, cipher_suites=(other,))) == "no shared cipher"
+
+
+def test_only_the_configured_versions_are_negotiated(place: Place) -> None:
+    old, new = TlsSettings(max_version="TLS1.2"), TlsSettings(min_version="TLS1.3")
+    for more, accepted, rejected in (
+        ({"max_version": "TLS1.2"}, old, new),
+        ({"min_version": "TLS1.3"}, new, old),
+        ({"cipher_suites": TLS13_SUITES}, new, old),
+    ):
+        assert handshake_failure(place.settings(**more), accepted) is None
+        assert handshake_failure(place.settings(**more), rejected) == "unsupported protocol"
 
 
 def test_large_messages_pass_both_ways(place: Place) -> None:

@@ -26,7 +26,8 @@ from petcd.transport.http import Header
 from petcd.transport.http1.connection import Connection, ConnectionLost, ResponseSink, TlsFailed
 from petcd.transport.http1.response import ExchangeFailed, MalformedAnswer, ResponseHead
 from petcd.transport.tcp_keepalive import keep_alive
-from petcd.transport.tls.contexts import ClientTls, TlsError, reason_of
+from petcd.transport.tls.contexts import ClientTls, TlsError
+from petcd.transport.tls.handshake_errors import reason_of
 
 IDLE_MAX_S = 4.5
 """A kept connection is not used again after this."""
@@ -248,10 +249,10 @@ class HttpClient:
         except TlsError as error:
             raise TlsFailed(f"{shown}: {error}") from None
         if secure and isinstance(self._tls, ClientTls):
-            refusal = self._tls.refusal(transport.get_extra_info("ssl_object"))
-            if refusal is not None:
+            rejection = self._tls.rejection(transport.get_extra_info("ssl_object"))
+            if rejection is not None:
                 transport.abort()
-                raise TlsFailed(f"{shown}: {refusal}")
+                raise TlsFailed(f"{shown}: {rejection}")
         transport.set_write_buffer_limits(high=SOCKET_BUFFER_BYTES)
         self._addresses[connection] = address
         return connection

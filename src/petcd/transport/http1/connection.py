@@ -21,7 +21,7 @@ from petcd.transport.http1.response import (
     ResponseHead,
     ResponseReader,
 )
-from petcd.transport.tls.contexts import reason_of
+from petcd.transport.tls.handshake_errors import reason_of
 
 
 class ConnectionLost(ExchangeFailed):

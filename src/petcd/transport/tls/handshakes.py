@@ -26,10 +26,10 @@ _TOO_SLOW = "the TLS handshake took too long"
 class Handshaking(Protocol):
     """One connection."""
 
-    def go_on(self) -> None:
+    def step(self) -> None:
         """Take the next step with what has come."""
 
-    def give_up(self, why: str) -> None:
+    def time_out(self, why: str) -> None:
         """End it, and report why."""
 
     def abort(self) -> None:
@@ -56,7 +56,7 @@ class Handshakes:
         """A client is to show that it speaks TLS. Of too many the one that has taken longest goes,
         for an honest one takes milliseconds."""
         if len(self._begun) >= HANDSHAKES_MAX:
-            next(iter(self._begun)).give_up(_TOO_SLOW)
+            next(iter(self._begun)).time_out(_TOO_SLOW)
         self._begun[connection] = self._loop.time()
 
     def queue(self, connection: Handshaking) -> None:
@@ -72,7 +72,7 @@ class Handshakes:
     def end_slow(self, now: float) -> None:
         """Drop those that began too long before this time of the loop."""
         for connection in [one for one, at in self._begun.items() if now - at > TIMEOUT_S]:
-            connection.give_up(_TOO_SLOW)
+            connection.time_out(_TOO_SLOW)
 
     def cut(self) -> None:
         """Drop all."""
@@ -92,7 +92,7 @@ class Handshakes:
         while self._waiting:
             connection = next(iter(self._waiting))
             del self._waiting[connection]
-            connection.go_on()
+            connection.step()
             if self._clock() >= until:
                 break
         self._schedule()

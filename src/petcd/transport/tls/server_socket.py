@@ -1,60 +1,69 @@
-"""TLS of one accepted socket: a protocol towards the socket, a transport towards what serves it.
+"""TLS on one accepted socket: a protocol for the socket, a transport for the `ServerConnection`.
 
 ```
-  socket -> data_received -> incoming -> read -> ServerConnection.data_received   (once a turn)
-  ServerConnection.write -> records -> outgoing -> socket.write                   (once a turn)
+  socket -> data_received -> decrypt -> ServerConnection.data_received   (once per socket read)
+  ServerConnection.write -> encrypt -> socket.write                      (once per flush)
 ```
 
-The event loop's own TLS is left alone, for three reasons: a batch of answers stays one write, a
-client that speaks no TLS is told so, and a handshake that fails has a reason for the log.
-
-It chooses no certificates and no rules (`tls_contexts`).
+The event loop's own TLS is not used, so that a batch of responses stays one write, a plaintext
+client gets an explanation, a failed handshake has a reason for the log, and certificates can be
+verified by Go's rules. `contexts` decides which certificates are accepted.
 """
 
 from __future__ import annotations
 
 import asyncio
-import ssl
 from typing import TYPE_CHECKING, Any, cast
 
 from petcd.transport.tcp_listening import address_text
-from petcd.transport.tls.contexts import reason_of
-from petcd.transport.tls.source_addresses import hosts_in_doubt
+from petcd.transport.tls.handshake_errors import HandshakeFailed
+from petcd.transport.tls.source_addresses import hosts_to_resolve
 
 if TYPE_CHECKING:
     from petcd.transport.listener import Listener
     from petcd.transport.server_connection import ServerConnection
     from petcd.transport.tls.contexts import ServerTls
+    from petcd.transport.tls.server_session import ServerSession
 
-_RECORD_BYTES = 16 << 10
-"""A read returns one record at most."""
 _HANDSHAKE = 0x16
-"""First byte of a client that speaks TLS."""
-_WAITING_BYTES_MAX = 128 << 10
-"""Sent before the handshake has its turn; after more nothing is read until then. A client's part
-has some KiB."""
-_PLAIN = b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
-"""What Go's net/http answers."""
+"""The first byte that a TLS client sends."""
+_QUEUED_BYTES_MAX = 128 << 10
+"""Reading pauses when this much input waits for the next handshake step. A client's part of a
+handshake is a few KiB."""
+_PLAINTEXT_RESPONSE = (
+    b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+)
+"""The response of Go's net/http."""
 
 
 class TlsSocket(asyncio.Protocol):
-    """`above` sees a connection once the handshake is over; until then `listener` counts it."""
+    """Runs the handshake, then connects `above`. Until then `listener.handshakes` tracks it."""
 
-    def __init__(self, listener: Listener, tls: ServerTls, above: ServerConnection) -> None:
+    def __init__(
+        self,
+        listener: Listener,
+        tls: ServerTls,
+        above: ServerConnection,
+        *,
+        allow_plaintext: bool = False,
+    ) -> None:
+        """With `allow_plaintext`, a client that does not start with TLS is served without TLS."""
         self._listener = listener
         self._tls = tls
         self._above = above
-        self._incoming = ssl.MemoryBIO()
-        self._outgoing = ssl.MemoryBIO()
-        self._object: ssl.SSLObject | None = None
+        self._allow_plaintext = allow_plaintext
+        self._queued = b""
+        """Input that waits for the next handshake step."""
+        self._session: ServerSession | None = None
         self._socket: asyncio.Transport | None = None
         self._peer = self._host = ""
         self._ready = False
+        self._rejected = False
         self._closing = False
         self._ended = False
-        """Whether the client has closed its side during the handshake."""
+        """Whether the client closed its side during the handshake."""
 
-    # -- the socket's side -----------------------------------------------------------------------
+    # -- callbacks of the socket -----------------------------------------------------------------
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._socket = cast(asyncio.Transport, transport)
@@ -69,43 +78,25 @@ class TlsSocket(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._ready:
-            self._incoming.write(data)
-            self._pass_on()
+            assert self._session is not None
+            self._session.receive(data)
+            self._deliver(self._session)
         elif not self._closing:
-            self._greeted(data)
+            self._queue_handshake_data(data)
 
-    def _pass_on(self) -> None:
-        """What has come, to what is above, and its answers back."""
-        assert self._object is not None
-        pieces, ended = self._read(self._object)
-        if pieces:
-            self._above.data_received(pieces[0] if len(pieces) == 1 else b"".join(pieces))
-        if self._outgoing.pending:
-            self._send()
-        if ended and not self._closing:
+    def _deliver(self, session: ServerSession) -> None:
+        """Pass the decrypted input to the connection above."""
+        data = session.read()
+        if data and not self._rejected:
+            self._above.data_received(data)
+        if session.is_closed and not self._closing:
             self.close()
-
-    def _read(self, tls: ssl.SSLObject) -> tuple[list[bytes], bool]:
-        """What the records that are there hold, and whether the client has ended the session."""
-        pieces: list[bytes] = []
-        incoming = self._incoming
-        try:
-            while incoming.pending or tls.pending():
-                piece = tls.read(_RECORD_BYTES)
-                if not piece:
-                    return pieces, True
-                pieces.append(piece)
-        except ssl.SSLWantReadError:
-            pass
-        except ssl.SSLError:  # the end of the session, or of all sense
-            return pieces, True
-        return pieces, False
 
     def eof_received(self) -> bool:
         if self._ready:
             self._above.eof_received()
-        elif self._incoming.pending and not self._closing:
-            self._ended = True  # its last words, perhaps why it goes, are still to be read
+        elif self._queued and not self._closing:
+            self._ended = True  # the queued input may hold an alert that says why the client left
             return True
         return False
 
@@ -118,8 +109,8 @@ class TlsSocket(asyncio.Protocol):
             self._above.resume_writing()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        has_spoken = self._object is not None or self._incoming.pending
-        if has_spoken and not self._ready and not self._closing:
+        has_sent_data = self._session is not None or self._queued
+        if has_sent_data and not self._ready and not self._closing:
             self._listener.rejected(self._peer, "the client left during the TLS handshake")
         self._closing = True
         self._listener.handshakes.end(self)
@@ -130,157 +121,158 @@ class TlsSocket(asyncio.Protocol):
 
     # -- the handshake ---------------------------------------------------------------------------
 
-    def _greeted(self, data: bytes) -> None:
-        """The client has sent some of its part."""
+    def _queue_handshake_data(self, data: bytes) -> None:
         assert self._socket is not None
-        is_first = self._object is None and not self._incoming.pending
-        if is_first and data[0] != _HANDSHAKE:
-            self._socket.write(_PLAIN)
-            self._turn_away("the client does not speak TLS, this port does (https://)")
+        if self._session is None and not self._queued and data[0] != _HANDSHAKE:
+            self._handle_plaintext(data)
             return
-        self._incoming.write(data)
-        if self._incoming.pending > _WAITING_BYTES_MAX:
+        self._queued += data
+        if len(self._queued) > _QUEUED_BYTES_MAX:
             self._socket.pause_reading()
         self._listener.handshakes.queue(self)
 
-    def go_on(self) -> None:
-        """The next step of the handshake, in its turn."""
+    def _handle_plaintext(self, data: bytes) -> None:
+        """The first bytes are not TLS: give the socket to the connection above, or reject it."""
+        assert self._socket is not None
+        if not self._allow_plaintext:
+            self._socket.write(_PLAINTEXT_RESPONSE)
+            self._fail("the client does not speak TLS, this port does (https://)")
+            return
+        self._listener.handshakes.end(self)
+        self._socket.set_protocol(self._above)
+        self._above.connection_made(self._socket)
+        if not self._socket.is_closing():
+            self._above.data_received(data)
+
+    def step(self) -> None:
+        """Advance the handshake with the queued input. `Handshakes` schedules this call."""
         assert self._socket is not None
         if self._closing:
             return
-        if self._incoming.pending > _WAITING_BYTES_MAX:
+        data, self._queued = self._queued, b""
+        if len(data) > _QUEUED_BYTES_MAX:
             self._socket.resume_reading()
-        if self._shake_hands():
-            self._pass_on()
+        session = self._session = self._session or self._tls.new_session()
+        session.receive(data)
+        if self._advance_handshake(session):
+            self._deliver(session)
             if self._ended:
                 self._above.eof_received()
         if self._ended:
             self._socket.close()
 
-    def _shake_hands(self) -> bool:
-        """Whether the connection is ready for requests."""
-        if self._object is None:
-            self._object = self._tls.context().wrap_bio(self._incoming, self._outgoing, True)
+    def _advance_handshake(self, session: ServerSession) -> bool:
+        """Return whether the connection is now ready for requests."""
         try:
-            self._object.do_handshake()
-        except ssl.SSLWantReadError:
-            self._send()
+            is_complete = session.handshake()
+        except HandshakeFailed as error:
+            self._send(session.take_output())  # the alert
+            self._fail(str(error))
             return False
-        except ssl.SSLError as error:
-            self._send()  # the alert
-            self._turn_away(reason_of(error, "the client"))
+        self._send(session.take_output())
+        if not is_complete:
             return False
-        self._send()
-        refusal = self._tls.refusal(self._object)
-        if refusal is None and self._tls.settings.check_source and self._is_in_doubt(self._object):
+        rejection = self._tls.rejection(session)
+        if rejection is None and self._tls.settings.check_source and self._start_lookup(session):
             return False
-        return self._open(refusal)
+        return self._open(rejection)
 
-    def _is_in_doubt(self, tls: ssl.SSLObject) -> bool:
-        """Whether it must be looked up if the certificate is for the address that the client is at;
-        the connection waits for it."""
-        certificate = tls.getpeercert()
-        if not certificate or not self._host:
+    def _start_lookup(self, session: ServerSession) -> bool:
+        """Start a DNS lookup if only DNS can show that the certificate matches the source address.
+
+        Returns whether the connection now waits for that lookup.
+        """
+        if not session.chain or not self._host:  # no certificate is required, or a Unix socket
             return False
-        hosts = hosts_in_doubt(certificate, self._host)
+        hosts = hosts_to_resolve(session.chain[0].identity, self._host)
         if hosts is None:
             return False
         assert self._socket is not None
         self._socket.pause_reading()
-        answer = self._listener.sources.is_one_of(self._host, hosts)
-        answer.add_done_callback(self._told_source)
+        lookup = self._listener.sources.is_one_of(self._host, hosts)
+        lookup.add_done_callback(self._finish_lookup)
         return True
 
-    def _told_source(self, answer: asyncio.Future[bool]) -> None:
+    def _finish_lookup(self, lookup: asyncio.Future[bool]) -> None:
         if self._closing or self._ended:
             return
-        assert self._socket is not None
+        assert self._socket is not None and self._session is not None
         self._socket.resume_reading()
-        is_right = not answer.cancelled() and answer.result()
-        refusal = f"the client's certificate is not for {self._host}, where it connects from"
-        if self._open(None if is_right else refusal):
-            self._pass_on()
+        matches = not lookup.cancelled() and lookup.result()
+        rejection = f"the client's certificate is not for {self._host}, where it connects from"
+        if self._open(None if matches else rejection):
+            self._deliver(self._session)
 
-    def _open(self, refusal: str | None) -> bool:
-        """The connection is one for requests, or for a refusal; False when it has closed."""
+    def _open(self, rejection: str | None) -> bool:
+        """Connect `above`, to serve requests or to send the rejection. False if it has closed."""
         self._ready = True
+        self._rejected = rejection is not None
         self._listener.handshakes.end(self)
         self._above.connection_made(cast(asyncio.BaseTransport, self))
-        if refusal is not None:
-            self._listener.rejected(self._peer, refusal)
-            self._above.refuse(refusal)
+        if rejection is not None:
+            self._listener.rejected(self._peer, rejection)
+            self._above.refuse(rejection)
         return not self._closing
 
-    def _turn_away(self, why: str) -> None:
-        """It is told why; the socket closes when the client does, or its answer might be lost."""
+    def _fail(self, why: str) -> None:
+        """Log the failure and half-close. A full close could discard the alert in transit."""
         self._closing = True
         self._listener.rejected(self._peer, why)
         assert self._socket is not None
         self._socket.write_eof()
 
-    def give_up(self, why: str) -> None:
-        """The handshake, or the client's own end of one that failed, takes too long."""
+    def time_out(self, why: str) -> None:
+        """Drop a client that is too slow to finish its handshake, or to close after a failure."""
         if not self._closing:
             self._listener.rejected(self._peer, why)
         self._listener.handshakes.end(self)
         self.abort()
 
-    def _send(self) -> None:
-        if self._outgoing.pending and self._socket is not None:
-            self._socket.write(self._outgoing.read())
+    def _send(self, output: bytes) -> None:
+        if output and self._socket is not None:
+            self._socket.write(output)
 
-    # -- the transport of what is above ----------------------------------------------------------
+    # -- the transport for the connection above --------------------------------------------------
 
     def write(self, data: bytes) -> None:
-        """See `asyncio.WriteTransport`."""
-        tls = self._object
-        if self._closing or tls is None:
-            return
-        size = tls.write(data)
-        if size < len(data):
-            rest = memoryview(data)
-            while size < len(data):
-                size += tls.write(rest[size:])
-        self._send()
+        """Encrypt the data and write it to the socket in one call."""
+        if data and not self._closing and self._session is not None:
+            self._send(self._session.encrypt(data))
 
     def close(self) -> None:
-        """Say goodbye, write what is left, close."""
-        self._say_goodbye()
+        """Send close_notify, flush the socket's buffer, and close."""
+        self._send_close_notify()
         assert self._socket is not None
         self._socket.close()
 
     def can_write_eof(self) -> bool:
-        """See `asyncio.WriteTransport`."""
+        """Always true: `write_eof` half-closes the underlying socket."""
         return True
 
     def write_eof(self) -> None:
-        """Nothing more will be written; the client is still heard."""
-        self._say_goodbye()
+        """Send close_notify and half-close. Input from the client is still read."""
+        self._send_close_notify()
         assert self._socket is not None
         self._socket.write_eof()
 
-    def _say_goodbye(self) -> None:
-        if self._closing or self._object is None:
+    def _send_close_notify(self) -> None:
+        if self._closing or self._session is None:
             return
         self._closing = True
-        try:
-            self._object.unwrap()
-        except ssl.SSLError:  # the client's own goodbye is not waited for
-            pass
-        self._send()
+        self._send(self._session.shut_down())
 
     def abort(self) -> None:
-        """See `asyncio.WriteTransport`."""
+        """Close immediately and discard unsent data."""
         self._closing = True
         if self._socket is not None:
             self._socket.abort()
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """The socket's; `ssl_object` is ours."""
+        """The socket's information, and the `ServerSession` under the name `ssl_object`."""
         if name == "ssl_object":
-            return self._object
+            return self._session
         return default if self._socket is None else self._socket.get_extra_info(name, default)
 
     def __getattr__(self, name: str) -> Any:
-        """Pausing, resuming and the sizes of buffers are the socket's."""
+        """Delegate flow control and buffer sizes to the socket."""
         return getattr(self._socket, name)

@@ -17,12 +17,12 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import socket
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import Any
 
 from petcd.transport.name_lookups import ask_in_thread
+from petcd.transport.tls.identity import Identity
 
 KEPT_S = 60.0
 NO_KEPT_S = 1.0
@@ -34,15 +34,10 @@ Question = tuple[str, Hosts]
 """An address, and the hosts one of which it is to be."""
 
 
-def hosts_in_doubt(certificate: dict[str, Any], address: str) -> Hosts | None:
-    """None when a certificate (as `ssl` describes it) is for this address; else the hosts of which
-    one may have it."""
-    names: Sequence[tuple[str, str]] = certificate.get("subjectAltName", ())
-    addresses = [value for kind, value in names if kind == "IP Address"]
-    hosts = tuple(value for kind, value in names if kind == "DNS")
-    if not addresses and not hosts:
-        return None
-    return None if _plain(address) in map(_plain, addresses) else hosts
+def hosts_to_resolve(identity: Identity, address: str) -> Hosts | None:
+    """The host names of which one must resolve to the address, or None if no lookup is needed."""
+    has_names = identity.ip_addresses or identity.dns_names
+    return identity.dns_names if has_names and not identity.is_valid_for(address) else None
 
 
 def is_one_of(address: str, hosts: Hosts) -> bool:

@@ -157,7 +157,7 @@ def test_over_https_the_authorities_of_the_system_are_trusted(tmp_path, monkeypa
             await registry.close()
             await listener.close()
 
-    with pytest.raises(Unanswered, match="no trusted authority signed it"):
+    with pytest.raises(Unanswered, match="not signed by a trusted CA"):
         asyncio.run(main())
     monkeypatch.setenv("SSL_CERT_FILE", authority.ca)
     assert asyncio.run(main()) == "3"

@@ -1,0 +1,31 @@
+"""A TLS socket that reports errors like a plain non-blocking socket."""
+
+from __future__ import annotations
+
+import ssl
+from typing import Any
+
+from petcd.transport.tls.client_context import VerifiedSocket
+from petcd.transport.tls.handshake_errors import text_of
+
+
+class TlsStream(VerifiedSocket):
+    """Raises BlockingIOError when it would block, and ConnectionError for a TLS failure."""
+
+    def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
+        try:
+            return super().recv(buflen, flags)
+        except ssl.SSLError as error:
+            raise _socket_error(error) from None
+
+    def send(self, data: Any, flags: int = 0) -> int:
+        try:
+            return super().send(data, flags)
+        except ssl.SSLError as error:
+            raise _socket_error(error) from None
+
+
+def _socket_error(error: ssl.SSLError) -> OSError:
+    if isinstance(error, ssl.SSLWantReadError | ssl.SSLWantWriteError):
+        return BlockingIOError()
+    return ConnectionError(text_of(error))

@@ -1,0 +1,163 @@
+"""The client side of TLS: an `ssl.SSLContext` that verifies servers by Go's rules.
+
+Python's `ssl` has no verification hook, so OpenSSL's chain check is turned off, and `Verifier` runs
+as the last step of `do_handshake`. OpenSSL still checks that the server holds the private key of
+the certificate. The context works wherever an `ssl.SSLContext` does, including asyncio and uvloop.
+
+Invariant: no application data is read or written before the server is verified. OpenSSL would
+complete a handshake implicitly on the first read or write, so those methods verify first.
+"""
+
+from __future__ import annotations
+
+import socket
+import ssl
+from typing import Any
+
+from petcd.transport.tls.certificate import Certificate
+from petcd.transport.tls.cipher_suites import negotiation
+from petcd.transport.tls.go_rules import Usage
+from petcd.transport.tls.pem_files import read_key_pair, read_trusted
+from petcd.transport.tls.settings import PROTOCOLS, TlsError, TlsSettings
+from petcd.transport.tls.verification import Verifier, parse_chain
+
+
+class VerifiedObject(ssl.SSLObject):
+    """A connection on memory buffers, as event loops use it."""
+
+    host = ""
+    is_verified = False
+
+    def do_handshake(self) -> None:
+        super().do_handshake()
+        _verify(self)
+
+    def read(self, len: int = 1024, buffer: Any = None) -> bytes:
+        if not self.is_verified:
+            self.do_handshake()
+        return super().read(len, buffer)
+
+    def write(self, data: Any) -> int:
+        if not self.is_verified:
+            self.do_handshake()
+        return super().write(data)
+
+
+class VerifiedSocket(ssl.SSLSocket):
+    """A connection on a socket. `ssl` implements all other I/O methods with these three."""
+
+    host = ""
+    is_verified = False
+
+    def do_handshake(self, block: bool = False) -> None:
+        super().do_handshake()
+        _verify(self)
+
+    def read(self, len: int = 1024, buffer: Any = None) -> bytes:
+        if not self.is_verified:
+            self.do_handshake()
+        return super().read(len, buffer)
+
+    def write(self, data: Any) -> int:
+        if not self.is_verified:
+            self.do_handshake()
+        return super().write(data)
+
+    def send(self, data: Any, flags: int = 0) -> int:
+        if not self.is_verified:
+            self.do_handshake()
+        return super().send(data, flags)
+
+
+class ClientContext(ssl.SSLContext):
+    """Create one with `new_client_context`. Every connection needs a `server_hostname`."""
+
+    sslobject_class = VerifiedObject
+    sslsocket_class = VerifiedSocket
+    verifier: Verifier | None
+    """None if every server is trusted."""
+
+    def wrap_bio(  # type: ignore[override]
+        self,
+        incoming: ssl.MemoryBIO,
+        outgoing: ssl.MemoryBIO,
+        server_side: bool = False,
+        server_hostname: str | None = None,
+    ) -> ssl.SSLObject:
+        """As in `ssl`, without session resumption."""
+        assert not server_side
+        wrapped = super().wrap_bio(incoming, outgoing, server_hostname=_sni(server_hostname))
+        assert isinstance(wrapped, VerifiedObject)
+        wrapped.host = server_hostname or ""
+        return wrapped
+
+    def wrap_socket(  # type: ignore[override]
+        self,
+        sock: socket.socket,
+        *,
+        do_handshake_on_connect: bool = True,
+        server_hostname: str | None = None,
+    ) -> ssl.SSLSocket:
+        """As in `ssl`, for a connected socket and without session resumption."""
+        wrapped = super().wrap_socket(
+            sock, do_handshake_on_connect=False, server_hostname=_sni(server_hostname)
+        )
+        assert isinstance(wrapped, VerifiedSocket)
+        wrapped.host = server_hostname or ""
+        if do_handshake_on_connect:
+            try:
+                wrapped.do_handshake()
+            except BaseException:
+                wrapped.close()
+                raise
+        return wrapped
+
+
+def new_client_context(settings: TlsSettings, *, verify: bool) -> ClientContext:
+    """Load the files of the settings into a new context. Raises TlsError."""
+    lowest, highest, ciphers = negotiation(settings)
+    context = ClientContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verifier = (
+        Verifier(read_trusted(settings.trusted_ca_file), Usage.SERVER) if verify else None
+    )
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
+    context.set_alpn_protocols(PROTOCOLS)
+    context.options |= ssl.OP_NO_RENEGOTIATION  # the verified certificate cannot be replaced
+    context.minimum_version = ssl.TLSVersion(lowest)
+    context.maximum_version = ssl.TLSVersion(highest)
+    context.set_ciphers(ciphers)
+    if settings.cert_file:
+        _load_key_pair(context, settings.cert_file, settings.key_file)
+    return context
+
+
+def presented_chain(connection: Any) -> list[Certificate]:
+    """The certificates that the server presented, leaf first. Raises CertificateRejected."""
+    # The method is public from Python 3.13 on.
+    chain = connection._sslobj.get_unverified_chain() or ()
+    return parse_chain([ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain])
+
+
+def _verify(connection: VerifiedObject | VerifiedSocket) -> None:
+    context = connection.context
+    assert isinstance(context, ClientContext)
+    if context.verifier is not None:
+        host = connection.host
+        ascii_host = host if host.isascii() else host.encode("idna").decode()
+        context.verifier.verify(presented_chain(connection), ascii_host)
+    connection.is_verified = True
+
+
+def _sni(host: str | None) -> str | None:
+    """Go's servers reject a server name with a trailing dot (RFC 6066, section 3)."""
+    return (host or "").rstrip(".") or None
+
+
+def _load_key_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> None:
+    try:
+        context.load_cert_chain(cert_file, key_file, password=lambda: b"")  # never prompt
+    except OSError as error:
+        read_key_pair(cert_file, key_file)  # names the cause; OpenSSL only says "PEM lib"
+        reason = (getattr(error, "reason", None) or str(error)).lower().replace("_", " ")
+        raise TlsError(f"cannot use the certificate {cert_file}: {reason}") from None

@@ -1,0 +1,44 @@
+"""Describes failed handshakes for logs. `other` is "the client" or "the server"."""
+
+from __future__ import annotations
+
+import ssl
+
+_NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
+"""OpenSSL's reasons when the first bytes are not a TLS record."""
+_UNTRUSTED = (18, 19, 20)
+"""OpenSSL's X509_V_ERR codes: self-signed leaf, self-signed CA, unknown issuer."""
+
+
+class HandshakeFailed(Exception):
+    """A server's handshake with a client failed. The message says why."""
+
+
+def reason_of(error: ssl.SSLError, other: str) -> str:
+    """Describe an error of Python's `ssl`."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return describe_rejection(error, other)
+    return describe((error.reason or str(error)).lower().replace("_", " "), other)
+
+
+def describe_rejection(error: ssl.SSLCertVerificationError, other: str) -> str:
+    """Describe why the other side's certificate is not trusted."""
+    text = f"{other}'s certificate: {error.verify_message.rstrip('.')}"
+    return f"{text} (not signed by a trusted CA)" if error.verify_code in _UNTRUSTED else text
+
+
+def describe(reason: str, other: str) -> str:
+    """Describe one of OpenSSL's reason strings."""
+    if reason in _NOT_TLS:
+        return f"{other} does not speak TLS"
+    _, is_alert, alert = reason.partition("alert ")
+    return f"{other} ended the handshake: {alert}" if is_alert else reason
+
+
+def text_of(error: BaseException) -> str:
+    """Describe a client's connection error. An alert from the server gets Go's wording."""
+    reason = str(getattr(error, "reason", None) or error)
+    _, alert, meaning = reason.partition("_ALERT_")
+    if alert:
+        return f"remote error: tls: {meaning.lower().replace('_', ' ')}"
+    return reason.lower().replace("_", " ") if isinstance(error, ssl.SSLError) else reason

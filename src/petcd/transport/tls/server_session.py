@@ -1,0 +1,254 @@
+"""The server side of TLS on memory buffers, without I/O.
+
+It uses pyOpenSSL because Python's `ssl` cannot request a client certificate without applying
+OpenSSL's rules to it. Here OpenSSL only checks that the client holds the certificate's private key,
+and `Verifier` decides whether to trust the certificate when the handshake completes.
+
+Invariants:
+
+* A session yields no application data unless the client's chain has been verified, or the
+  settings require no client certificate.
+* Sessions are never resumed, so every connection presents its whole chain. Go's clients and
+  petcd's do not resume sessions anyway.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from OpenSSL import SSL, crypto
+
+from petcd.transport.tls import verification
+from petcd.transport.tls.certificate import Certificate
+from petcd.transport.tls.cipher_suites import negotiation
+from petcd.transport.tls.go_rules import Usage
+from petcd.transport.tls.handshake_errors import HandshakeFailed, describe, describe_rejection
+from petcd.transport.tls.pem_files import read_key_pair, read_trusted
+from petcd.transport.tls.settings import PROTOCOLS, TlsError, TlsSettings
+from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
+
+_HEADER_BYTES = 5
+"""A record's type, version and 16-bit length."""
+_RECORD_BYTES = 16 << 10
+"""The most application data in one record."""
+_OUTPUT_BYTES = 16 << 10
+"""Enough for a usual handshake, or for the headers and MACs of several MiB of records."""
+_CHAIN_DEPTH_MAX = 10
+"""Bounds the signatures that OpenSSL checks in a chain that is not trusted yet."""
+
+
+class ServerContext:
+    """The loaded certificate, key and trusted CAs of a listener."""
+
+    def __init__(self, settings: TlsSettings) -> None:
+        """Raises TlsError."""
+        lowest, highest, ciphers = negotiation(settings)
+        self.openssl = context = SSL.Context(SSL.TLS_SERVER_METHOD)
+        context.set_min_proto_version(lowest)
+        context.set_max_proto_version(highest)
+        context.set_cipher_list(ciphers.encode())
+        context.set_options(
+            SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION | SSL.OP_CIPHER_SERVER_PREFERENCE
+        )
+        # In TLS 1.3, OP_NO_TICKET turns tickets into references to the cache, which is off.
+        context.set_options(SSL.OP_NO_TICKET)
+        context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
+        context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # saves 34 KiB for each idle connection
+        _use_key_pair(context, settings.cert_file, settings.key_file)
+        self.verifier: Verifier | None = None
+        """None if clients need no certificate."""
+        if settings.requires_client_certificate():
+            self.verifier = Verifier(read_trusted(settings.trusted_ca_file), Usage.CLIENT)
+        try:
+            context.set_alpn_select_callback(_select_protocol)
+            if self.verifier is not None:
+                context.set_verify(SSL.VERIFY_PEER | SSL.VERIFY_FAIL_IF_NO_PEER_CERT, _screen)
+                context.set_verify_depth(_CHAIN_DEPTH_MAX)
+        except MemoryError:
+            raise TlsError(
+                "cannot serve TLS: pyOpenSSL's callbacks need memory that is writable and "
+                "executable; turn off systemd's MemoryDenyWriteExecute, or allow SELinux's execmem"
+            ) from None
+
+
+class ServerSession:
+    """One client's TLS connection. The caller moves bytes between this object and the socket."""
+
+    def __init__(self, context: ServerContext) -> None:
+        self._verifier = context.verifier
+        self._tls = SSL.Connection(context.openssl)
+        self._tls.set_accept_state()
+        self._tls.set_app_data(_Screening(context.verifier))
+        self._partial_record = b""
+        self._unread_records = 0
+        """An upper bound. Counting records saves a failing read, which costs more than a read."""
+        self._is_trusted = False
+        self.chain: Sequence[Certificate] = ()
+        """The client's verified certificate, followed by the other certificates that it sent."""
+        self.rejection: str | None = None
+        """Why the client's certificate is not trusted, although the handshake completed."""
+        self.is_closed = False
+        """Whether the client has ended the session or sent an invalid record."""
+
+    def receive(self, data: bytes) -> None:
+        """Take bytes from the socket."""
+        if self._partial_record:
+            data = self._partial_record + data
+        size, end = len(data), 0
+        while end + _HEADER_BYTES <= size:
+            following = end + _HEADER_BYTES + (data[end + 3] << 8 | data[end + 4])
+            if following > size:
+                break
+            end = following
+            self._unread_records += 1
+        self._partial_record = data[end:]
+        if end:
+            self._tls.bio_write(data[:end])
+
+    def handshake(self) -> bool:
+        """Advance the handshake and return whether it is complete; then check `rejection`.
+
+        Raises HandshakeFailed. In every case, send `take_output()` to the client afterwards.
+        """
+        try:
+            self._tls.do_handshake()
+        except SSL.WantReadError:
+            return False
+        except SSL.Error as error:
+            rejected = self._tls.get_app_data().rejected
+            if rejected is not None:
+                raise HandshakeFailed(describe_rejection(rejected, "the client")) from None
+            raise HandshakeFailed(describe(_reason(error), "the client")) from None
+        try:
+            if self._verifier is not None:
+                chain = self._presented_chain()
+                self._verifier.verify(chain)
+                self.chain = chain
+            self._is_trusted = True
+        except CertificateRejected as error:
+            self.rejection = describe_rejection(error, "the client")
+        return True
+
+    def _presented_chain(self) -> list[Certificate]:
+        leaf = self._tls.get_peer_certificate()
+        presented = [] if leaf is None else [leaf, *(self._tls.get_peer_cert_chain() or ())]
+        return parse_chain([_der(each) for each in presented])
+
+    def read(self) -> bytes:
+        """Decrypt all complete records. May set `is_closed`."""
+        records, self._unread_records = self._unread_records, 0
+        chunks = []
+        try:
+            for _ in range(records):
+                chunks.append(self._tls.recv(_RECORD_BYTES))
+        except SSL.WantReadError:
+            pass
+        except SSL.Error:
+            self.is_closed = True
+        return b"".join(chunks) if self._is_trusted else b""
+
+    def encrypt(self, data: bytes) -> bytes:
+        """Return the records that carry `data`, preceded by any other pending output."""
+        tls = self._tls
+        try:
+            written = tls.send(data)
+            while written < len(data):
+                written += tls.send(memoryview(data)[written:])
+        except SSL.Error:  # an invalid record has ended the session
+            self.is_closed = True
+        return self.take_output(len(data) + _OUTPUT_BYTES)
+
+    def take_output(self, chunk_bytes: int = _OUTPUT_BYTES) -> bytes:
+        """Return all pending output. A `chunk_bytes` above its size saves a copy."""
+        chunks = []
+        try:
+            while True:
+                chunks.append(self._tls.bio_read(chunk_bytes))
+                if len(chunks[-1]) < chunk_bytes:
+                    break
+        except SSL.WantReadError:
+            pass
+        return b"".join(chunks)
+
+    def shut_down(self) -> bytes:
+        """Return the close_notify alert. The client's own alert is not awaited."""
+        try:
+            self._tls.shutdown()
+        except SSL.Error:
+            pass
+        return self.take_output()
+
+    def selected_alpn_protocol(self) -> str | None:
+        """The protocol that the handshake agreed on, if any."""
+        return self._tls.get_alpn_proto_negotiated().decode() or None
+
+    def common_name(self) -> str:
+        """The CN of the client's verified certificate, or empty."""
+        return self.chain[0].identity.common_name if self.chain else ""
+
+
+class _Screening:
+    """Ends a handshake early if the client's leaf certificate is clearly unacceptable.
+
+    Only a failure inside the handshake gives the client a TLS alert. The rest of the chain is not
+    available yet at that point, so passing this screening establishes no trust.
+    """
+
+    def __init__(self, verifier: Verifier | None) -> None:
+        self._verifier = verifier
+        self.rejected: CertificateRejected | None = None
+
+    def may_continue(self, leaf: crypto.X509, code: int) -> bool:
+        """`code` is what OpenSSL, which has been given no trusted CAs, objects to in the leaf."""
+        if code == verification.EXPIRED:
+            self.rejected = CertificateRejected(code, "certificate has expired")
+        elif code == verification.NOT_YET_VALID:
+            self.rejected = CertificateRejected(code, "certificate is not yet valid")
+        elif code in (verification.UNKNOWN_ISSUER, verification.SELF_SIGNED):
+            try:
+                self._require_known_issuer(parse_chain([_der(leaf)])[0], code)
+            except CertificateRejected as error:
+                self.rejected = error
+        return self.rejected is None
+
+    def _require_known_issuer(self, leaf: Certificate, code: int) -> None:
+        assert self._verifier is not None
+        if self._verifier.possible_roots([leaf]) or self._verifier.trusts_directly(leaf):
+            return
+        if code == verification.UNKNOWN_ISSUER:
+            raise CertificateRejected(code, "unable to get local issuer certificate")
+        if leaf.is_signed_by(leaf):  # otherwise an intermediate may have the leaf's subject
+            raise CertificateRejected(code, "self-signed certificate")
+
+
+def _screen(tls: SSL.Connection, certificate: crypto.X509, code: int, depth: int, ok: int) -> bool:
+    """OpenSSL's verify callback."""
+    screening: _Screening = tls.get_app_data()
+    return bool(ok) or depth > 0 or screening.may_continue(certificate, code)
+
+
+def _select_protocol(_: SSL.Connection, offered: list[bytes]) -> bytes:
+    for protocol in map(str.encode, PROTOCOLS):
+        if protocol in offered:
+            return protocol
+    return SSL.NO_OVERLAPPING_PROTOCOLS  # type: ignore[return-value]
+
+
+def _use_key_pair(context: SSL.Context, cert_file: str, key_file: str) -> None:
+    key = read_key_pair(cert_file, key_file).key
+    try:
+        context.use_certificate_chain_file(cert_file)
+        context.use_privatekey(key)
+        context.check_privatekey()  # the certificate may have been replaced meanwhile
+    except (SSL.Error, crypto.Error) as error:
+        raise TlsError(f"cannot use the certificate {cert_file}: {_reason(error)}") from None
+
+
+def _der(certificate: crypto.X509) -> bytes:
+    return crypto.dump_certificate(crypto.FILETYPE_ASN1, certificate)
+
+
+def _reason(error: Exception) -> str:
+    """The reason of the first entry in OpenSSL's error queue."""
+    queue = error.args[0] if error.args else None
+    return str(queue[0][2]) if isinstance(queue, list) and queue else "unexpected end of data"

@@ -1,0 +1,51 @@
+"""The TLS settings of one role. Names and meanings follow etcd's flags."""
+
+from __future__ import annotations
+
+import ssl
+from dataclasses import dataclass
+
+VERSIONS = {"TLS1.2": ssl.TLSVersion.TLSv1_2, "TLS1.3": ssl.TLSVersion.TLSv1_3}
+PROTOCOLS = ["h2", "http/1.1"]
+"""ALPN protocols, in order of preference."""
+
+
+class TlsError(Exception):
+    """A TLS file or setting is unusable. The message is one line and names the file or value."""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TlsSettings:
+    """Settings for the client port, the peer port or a client. An empty value means "not set"."""
+
+    cert_file: str = ""
+    key_file: str = ""
+    trusted_ca_file: str = ""
+    client_cert_auth: bool = False
+    crl_file: str = ""
+    min_version: str = "TLS1.2"
+    max_version: str = ""
+    cipher_suites: tuple[str, ...] = ()
+    allowed_cns: tuple[str, ...] = ()
+    allowed_hostnames: tuple[str, ...] = ()
+    check_source: bool = False
+    """Whether a client's certificate must be valid for the client's source address."""
+
+    def files(self) -> list[str]:
+        """The paths of all configured files."""
+        named = (self.cert_file, self.key_file, self.trusted_ca_file, self.crl_file)
+        return [path for path in named if path]
+
+    def requires_client_certificate(self) -> bool:
+        """As in etcd, a trusted CA file alone makes a server require client certificates."""
+        return self.client_cert_auth or bool(self.trusted_ca_file)
+
+    def versions(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:
+        """The lowest and the highest TLS version. Raises TlsError for an unknown name."""
+        return _version(self.min_version or "TLS1.2"), _version(self.max_version or "TLS1.3")
+
+
+def _version(name: str) -> ssl.TLSVersion:
+    if name not in VERSIONS:
+        raise TlsError(f'unexpected TLS version "{name}": must be one of {", ".join(VERSIONS)}')
+    return VERSIONS[name]
