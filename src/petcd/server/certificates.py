@@ -22,6 +22,7 @@ from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import LogLines
 from petcd.server.self_signed import self_signed
+from petcd.server.start.take_over import needs_take_over
 from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsError, TlsSettings
 
 
@@ -94,6 +95,34 @@ def peer_tls_for(config: ServerConfig, log: LogLines) -> PeerTls:
         urls += config.initial_advertise_peer_urls
         own = _own(config, config.peer_tls, "fixtures/peer", urls)
         return PeerTls(ServerTls(own, report), ClientTls(own, report, verify=False))
+
+
+def check_own_certificates(config: ServerConfig, log: LogLines) -> None:
+    """Log a warning for each certificate that peers or clients will not be able to use.
+
+    Raises ConfigError instead if `--take-over` is about to convert the data of an etcd member whose
+    certificates petcd does not support: the converted member could not rejoin its cluster.
+    """
+    client_urls = config.listen_client_urls + config.listen_client_http_urls
+    checks_client = config.client_tls.cert_file and any(map(is_secure, client_urls))
+    checks_peer = config.peer_tls.cert_file and any(map(is_secure, config.listen_peer_urls))
+    if not (checks_client or checks_peer):
+        return
+    from petcd.transport.tls import self_check  # slow to import
+
+    with _as_config_errors():
+        problems = self_check.check_client_port(config.client_tls) if checks_client else []
+        if checks_peer:
+            problems += self_check.check_peers(config.peer_tls, config.peer_client_tls)
+    for problem in dict.fromkeys(problems):
+        if problem.is_unsupported and config.take_over and needs_take_over(config.data_dir):
+            raise ConfigError(f"cannot take over, nothing was changed: {problem}")
+        log.warn(
+            "TLS connections will fail with this certificate",
+            file=problem.file,
+            error=problem.cause,
+            advice=problem.fix,
+        )
 
 
 def _own(

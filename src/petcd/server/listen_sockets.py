@@ -12,14 +12,24 @@ import os
 import socket
 import stat
 from collections.abc import Iterable
+from typing import NamedTuple
 from urllib.parse import urlsplit
 
 from petcd.server.config.flag_texts import ConfigError
+from petcd.server.config.flag_values import is_secure
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import bind_tcp
 
 # A caller whose machine went away without a word is found out by the system; etcd's period.
 KEEPALIVE_S = 30
+
+
+class ClientPort(NamedTuple):
+    """A bound socket, and whether it serves TLS, plaintext or both."""
+
+    socket: socket.socket
+    has_tls: bool
+    has_plaintext: bool
 
 
 class Sockets:
@@ -34,6 +44,21 @@ class Sockets:
         """A socket for each URL. Raises ConfigError when that is not possible."""
         listed = list(urls)
         return [self._bind(url, _is_beside_other_family(url, listed)) for url in listed]
+
+    def bind_client_ports(self, urls: Iterable[str]) -> list[ClientPort]:
+        """Like `bind`, but URLs with the same address share one socket, as in etcd."""
+        groups: dict[object, list[str]] = {}
+        for number, url in enumerate(urls):
+            parts = urlsplit(url)
+            is_file = parts.scheme in ("unix", "unixs")
+            address = parts.netloc + parts.path if is_file else (parts.hostname, parts.port)
+            # Port 0 means a different free port each time.
+            groups.setdefault(address if is_file or parts.port else number, []).append(url)
+        sockets = self.bind(group[0] for group in groups.values())
+        return [
+            ClientPort(bound, any(map(is_secure, group)), not all(map(is_secure, group)))
+            for bound, group in zip(sockets, groups.values(), strict=True)
+        ]
 
     def _bind(self, url: str, own_family: bool) -> socket.socket:
         parts = urlsplit(url)
@@ -65,8 +90,8 @@ def address_of(bound: socket.socket) -> tuple[str, int]:
 def _is_beside_other_family(url: str, listed: Iterable[str]) -> bool:
     """Whether one URL of the list is for IPv4 and another for IPv6 at the same port."""
     parts = urlsplit(url)
-    others = [other for other in map(urlsplit, listed) if other.scheme != "unix"]
-    return parts.scheme != "unix" and any(
+    others = [other for other in map(urlsplit, listed) if not other.scheme.startswith("unix")]
+    return not parts.scheme.startswith("unix") and any(
         other.port == parts.port and (":" in str(other.hostname)) != (":" in str(parts.hostname))
         for other in others
     )

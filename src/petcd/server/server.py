@@ -49,7 +49,7 @@ from petcd.server.audit.calls import audited
 from petcd.server.audit.http_requests import AuditedHandler
 from petcd.server.audit.log import AuditFile
 from petcd.server.busy_polling import BusyPolling, has_spare_cpu
-from petcd.server.certificates import peer_tls_for, tls_for
+from petcd.server.certificates import check_own_certificates, peer_tls_for, tls_for
 from petcd.server.compaction_check import CompactionCheck
 from petcd.server.config.flag_values import is_secure
 from petcd.server.config.settings import ServerConfig
@@ -58,7 +58,7 @@ from petcd.server.corruption_check import CorruptionCheck
 from petcd.server.engine import GRPC_OVERHEAD_BYTES, Engine
 from petcd.server.guest_notice import GuestNotice
 from petcd.server.host_process import HostProcess, OwnProcess
-from petcd.server.listen_sockets import Sockets, address_of
+from petcd.server.listen_sockets import ClientPort, Sockets, address_of
 from petcd.server.log import Logger, rejections
 from petcd.server.login.logins import signed_tokens
 from petcd.server.loop_and_clocks import EndingLoop, Environment
@@ -125,11 +125,12 @@ class Server:
         config, log = self.config, self._log
         process = self._process
         self._connections_max = min(TransportLimits().max_connections, process.connections_max())
-        sockets = self._sockets.bind(config.listen_client_urls)
+        sockets = self._sockets.bind_client_ports(config.listen_client_urls)
         peer_sockets = self._sockets.bind(config.listen_peer_urls)
-        http_sockets = self._sockets.bind(config.listen_client_http_urls)
+        http_sockets = self._sockets.bind_client_ports(config.listen_client_http_urls)
         metrics_sockets = self._sockets.bind(config.listen_metrics_urls)
         self._tls, self._peer_tls = tls_for(config, log), peer_tls_for(config, log)
+        check_own_certificates(config, log)
         tokens = signed_tokens(config.auth, lambda: process.wall_ns() / 1e9)
         self._audit = self._open_audit_log()
         self._tracing = None if config.tracing is None else start_tracing(config.tracing, log)
@@ -262,7 +263,7 @@ class Server:
             self.removed.set_result(None)
 
     async def _listen(
-        self, sockets: list[socket.socket], http_sockets: list[socket.socket], engine: Engine
+        self, sockets: list[ClientPort], http_sockets: list[ClientPort], engine: Engine
     ) -> None:
         config, runtime = self.config, engine.runtime
         router = Router()
@@ -308,12 +309,12 @@ class Server:
         self._listener.on_rejected = rejections(self._log)
         self._connect(self._listener, engine)
         grpc_only = Offer(router, None) if http_sockets else None
-        for bound, url in zip(sockets, config.listen_client_urls, strict=True):
-            await self._listener.start_on(bound, self._tls if is_secure(url) else None, grpc_only)
-            self.client_addresses.append(address_of(bound))
         http_only = Offer(Router(), self._endpoints.handle)
-        for bound, url in zip(http_sockets, config.listen_client_http_urls, strict=True):
-            await self._listener.start_on(bound, self._tls if is_secure(url) else None, http_only)
+        for ports, offer in ((sockets, grpc_only), (http_sockets, http_only)):
+            for bound, has_tls, has_plaintext in ports:
+                tls = self._tls if has_tls else None
+                await self._listener.start_on(bound, tls, offer, allow_plaintext=has_plaintext)
+        self.client_addresses += [address_of(port.socket) for port in sockets]
 
     def _lookups(self, engine: Engine) -> Router:
         """The console's own methods, which gRPC clients do not see."""

@@ -114,7 +114,12 @@ class Listener:
         return name[0], name[1]
 
     async def start_on(
-        self, bound: socket.socket, tls: ServerTls | None = None, offer: Offer | None = None
+        self,
+        bound: socket.socket,
+        tls: ServerTls | None = None,
+        offer: Offer | None = None,
+        *,
+        allow_plaintext: bool = False,
     ) -> None:
         """Listen on a socket that is bound already, for a part of what is served if there is an
         `offer`. Raises OSError."""
@@ -126,7 +131,8 @@ class Listener:
             raise OSError(f"listen tcp {where}: {(error.strerror or '').lower()}") from None
         is_file = bound.family == socket.AF_UNIX
         create = self.loop.create_unix_server if is_file else self.loop.create_server
-        server = await create(self._factory(tls, offer), sock=bound, backlog=_BACKLOG)
+        factory = self._factory(tls, offer, allow_plaintext)
+        server = await create(factory, sock=bound, backlog=_BACKLOG)
         self._started(server)
 
     def _started(self, server: asyncio.Server) -> None:
@@ -139,10 +145,12 @@ class Listener:
         return ServerConnection(self)
 
     def _factory(
-        self, tls: ServerTls | None, offer: Offer | None = None
+        self, tls: ServerTls | None, offer: Offer | None = None, allow_plaintext: bool = False
     ) -> Callable[[], asyncio.Protocol]:
         if tls is not None:
-            return lambda: TlsSocket(self, tls, ServerConnection(self, offer))
+            return lambda: TlsSocket(
+                self, tls, ServerConnection(self, offer), allow_plaintext=allow_plaintext
+            )
         return self.protocol_factory if offer is None else lambda: ServerConnection(self, offer)
 
     async def stop(self, grace_s: float, reason: str = "the server is stopping") -> None:

@@ -1,9 +1,10 @@
-"""`etcdutl take-over`: what `etcd --take-over` does, with no member started, or only told."""
+"""`etcdutl take-over`: converts an etcd data directory without starting a member."""
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
+from dataclasses import replace
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
@@ -19,9 +20,25 @@ from petcd.server.start.take_over import (
     take_over,
 )
 from petcd.storage.errors import StorageError
+from petcd.transport.tls.cipher_suites import warnings_about
+from petcd.transport.tls.settings import TlsError, TlsSettings
 
-# Rows between two lines of progress: some seconds.
+# Rows between two progress lines; converting this many takes a few seconds.
 PROGRESS_ROWS = 250_000
+TLS_FLAGS = {
+    "cert-file": "client port certificate",
+    "key-file": "client port private key",
+    "trusted-ca-file": "trusted CAs for clients",
+    "peer-cert-file": "peer port certificate",
+    "peer-key-file": "peer port private key",
+    "peer-client-cert-file": "certificate for connections to peers",
+    "peer-client-key-file": "private key for connections to peers",
+    "peer-trusted-ca-file": "trusted CAs for peers",
+    "cipher-suites": "cipher suites (comma-separated)",
+    "tls-min-version": "lowest TLS version",
+    "tls-max-version": "highest TLS version",
+}
+"""The member's flags that decide whether its certificates work with petcd."""
 
 
 def run(session: Session) -> None:
@@ -31,32 +48,75 @@ def run(session: Session) -> None:
     try:
         if not needs_take_over(data_dir):
             raise CommandError(ERROR, f"{data_dir} has no data of an etcd server")
+        tls_lines = _check_tls(session)
         if session.flags.boolean("dry-run"):
-            _tell(session, plan(data_dir, wal_dir), data_dir)
+            _print_plan(session, plan(data_dir, wal_dir), data_dir, tls_lines)
             session.console.line("nothing was changed")
             return
-        _tell(session, take_over(data_dir, wal_dir, _progress(session)), data_dir)
-    except (DataUnusable, StorageError) as error:
+        _print_plan(session, take_over(data_dir, wal_dir, _progress(session)), data_dir, tls_lines)
+    except (DataUnusable, StorageError, TlsError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
         raise CommandError(ERROR, text) from None
 
 
+def _check_tls(session: Session) -> list[str]:
+    """Check the member's certificates, and return the lines to print.
+
+    Raises CommandError if petcd does not support them, and TlsError if a file is unusable.
+    """
+    client, peer = _tls_settings(session, ""), _tls_settings(session, "peer-")
+    if not (client.cert_file or peer.cert_file):
+        return ["not checked: pass the member's --cert-file, --peer-cert-file and related flags"]
+    from petcd.transport.tls import self_check  # slow to import
+
+    problems = self_check.check_client_port(client) if client.cert_file else []
+    if peer.cert_file:
+        own = _tls_settings(session, "peer-client-")
+        dialing = replace(peer, cert_file=own.cert_file, key_file=own.key_file)
+        problems += self_check.check_peers(peer, dialing if own.cert_file else peer)
+    if unsupported := [str(each) for each in dict.fromkeys(problems) if each.is_unsupported]:
+        lines = ["cannot take over, nothing was changed:", *unsupported]
+        raise CommandError(ERROR, "\n".join(lines))
+    warnings = [*map(str, dict.fromkeys(problems)), *warnings_about(client.cipher_suites)]
+    return warnings or ["the certificates work with petcd"]
+
+
+def _tls_settings(session: Session, prefix: str) -> TlsSettings:
+    """The settings from the flags with this prefix, or else from the member's ETCD_* variables."""
+
+    def value(name: str) -> str:
+        variable = "ETCD_" + name.upper().replace("-", "_")
+        return session.flags.string(name) or os.environ.get(variable, "")
+
+    cert_file, key_file = value(f"{prefix}cert-file"), value(f"{prefix}key-file")
+    if cert_file and not key_file:
+        raise CommandError(BAD_ARGUMENTS, f"--{prefix}cert-file requires --{prefix}key-file")
+    return TlsSettings(
+        cert_file=cert_file,
+        key_file=key_file,
+        trusted_ca_file=value("peer-trusted-ca-file" if prefix else "trusted-ca-file"),
+        min_version=value("tls-min-version"),
+        max_version=value("tls-max-version"),
+        cipher_suites=tuple(filter(None, value("cipher-suites").split(","))),
+    )
+
+
 def _progress(session: Session) -> Callable[[int], None]:
-    """A line for every so many rows."""
-    told = 0
+    """A callback that prints a line every `PROGRESS_ROWS` rows."""
+    reported = 0
 
     def progress(rows: int) -> None:
-        nonlocal told
-        if rows - told >= PROGRESS_ROWS:
-            told = rows
+        nonlocal reported
+        if rows - reported >= PROGRESS_ROWS:
+            reported = rows
             session.console.error_line(f"converted {rows:,} rows")
 
     return progress
 
 
-def _tell(session: Session, done: Plan, data_dir: str) -> None:
+def _print_plan(session: Session, done: Plan, data_dir: str, tls_lines: list[str]) -> None:
     about = describe_plan(done, data_dir)
     member, kept = os.path.join(data_dir, "member"), about["kept"]
     names = ", ".join(about["members"])
@@ -65,14 +125,15 @@ def _tell(session: Session, done: Plan, data_dir: str) -> None:
         ("version", f"{about['cluster_version']} (of the cluster)"),
         (
             "converted",
-            f"keys, leases and members up to entry {about['database_index']}; the log goes on "
-            f"to {about['last_index']}, and the first start applies that",
+            f"keys, leases and members up to entry {about['database_index']}; the first start "
+            f"replays the WAL up to entry {about['last_index']}",
         ),
         ("disk", f"{format_size(done.bytes_needed)} more, {format_size(done.bytes_free)} free"),
-        ("kept", f"{kept}: what etcd left, untouched"),
-        ("way back", f"before petcd has run: put {member} away and give {kept} its name"),
-        ("", f"later: `etcdutl snapshot save FILE --data-dir {data_dir}`, which etcd restores;"),
-        ("", "one of several members: `member remove`, `member add`, etcd on an empty directory"),
+        *(("tls", line) for line in tls_lines),
+        ("kept", f"{kept}: etcd's original data, unchanged"),
+        ("rollback", f"before petcd has run: move {member} away, then rename {kept} to {member}"),
+        ("", f"later: `etcdutl snapshot save FILE --data-dir {data_dir}`, then restore with etcd;"),
+        ("", "in a cluster: `member remove`, `member add`, then start etcd on an empty directory"),
     ):
         session.console.line(f"{name:<11}{text}")
 
@@ -81,14 +142,19 @@ TAKE_OVER = Command(
     "take-over <data-dir>",
     run,
     """
-Makes a data directory of etcd 3.4 or 3.5 one of petcd, with the same ids, revisions and hashes.
-The next `etcd --data-dir <data-dir>` goes on with it.  What etcd left stays beside it.""",
+Converts the data directory of a stopped etcd member to petcd's format. IDs, revisions and hashes
+stay the same, and etcd's original data is kept in member.etcd. Afterwards, start the member with
+`etcd --data-dir <data-dir>`.
+
+Pass the member's TLS flags, or set its ETCD_* variables, to check first that petcd supports its
+certificates.""",
     (
-        ("% take-over --dry-run /var/lib/etcd", "what would be done, and how to go back"),
-        ("% take-over /var/lib/etcd", "when etcd has stopped"),
+        ("% take-over --dry-run /var/lib/etcd", "show the plan and how to roll back"),
+        ("% take-over /var/lib/etcd", "convert, after etcd has stopped"),
     ),
     (
-        Flag("dry-run", BOOL, False, "change nothing, only tell"),
-        Flag("wal-dir", STRING, "", "the log, when that is elsewhere"),
+        Flag("dry-run", BOOL, False, "print the plan and change nothing"),
+        Flag("wal-dir", STRING, "", "WAL directory, if it is outside the data directory"),
+        *(Flag(name, STRING, "", f"check the member's {what}") for name, what in TLS_FLAGS.items()),
     ),
 )

@@ -3,6 +3,7 @@ before them."""
 
 from petcd.server.config.flag_texts import ConfigError, Settings
 from petcd.server.config.flag_values import is_secure
+from petcd.transport.tls.cipher_suites import warnings_about
 
 YEARS_MAX = 1000
 """Certificates cannot name years after 9999."""
@@ -24,7 +25,7 @@ def makes_certificates(settings: Settings, role: str) -> bool:
 def notes_on_tls(settings: Settings) -> list[str]:
     """Notes on ports that stay open to everybody although there are certificates, and on flags
     that count for nothing beside others."""
-    notes = []
+    notes = warnings_about(settings.value("cipher-suites"))
     for role, listen in (("", "listen-client-urls"), ("peer-", "listen-peer-urls")):
         flags = (f"{role}cert-file", f"{role}client-cert-auth", f"{role}auto-tls")
         given = [name for name in flags if settings.value(name)]

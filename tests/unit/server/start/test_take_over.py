@@ -89,7 +89,7 @@ def test_a_dry_run_tells_and_changes_nothing(etcds: tuple[Path, dict[str, Any]])
     before = digests(directory)
     code, out, errors = etcdutl("take-over", "--dry-run", directory)
     assert code == 0, errors
-    for text in (told["member"], told["cluster"], "3.5.0", "way back", "nothing was changed"):
+    for text in (told["member"], told["cluster"], "3.5.0", "rollback", "nothing was changed"):
         assert text in out
     assert digests(directory) == before
     assert etcdutl("take-over", directory)[0] == 0
