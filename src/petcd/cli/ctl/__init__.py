@@ -1,13 +1,13 @@
-"""etcdctl's commands for API 3.
+"""etcdctl's commands for the v3 API.
 
 ```
-v3            the table of commands and the global flags
-session       one invocation: flags, streams, the client, the printer
-environment   ETCDCTL_* variables
-get put delete txn watch lease compaction member endpoint alarm defrag check version
-printers      what every output format must know; simple, fields, JSON, protobuf, table
+table         the command table and the global flags
+session       the state of one invocation: flags, streams, channel and printer
+environment   reads the ETCDCTL_* variables
+printers      the interface of an output format; each print_* module implements one format
+get, put, ... one command or command group per module
 ```
 
-Each command's module declares a `Command` and is loaded only when it is called.  A further command
-is a module here and an `Entry` in `v3`.
+Each command module declares a `Command` and is imported only when that command runs. To add a
+command, add a module here and an `Entry` in `table`.
 """

@@ -11,7 +11,7 @@ from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmResponse
 
 
 def alarm_list(session: Session, channel: Channel | None = None) -> AlarmResponse:
-    """All alarms.  Raises ClientError."""
+    """Return all active alarms. Raises ClientError."""
     request = AlarmRequest(action=AlarmAction.GET)
     return session.call(methods.ALARM, request, AlarmResponse, repeatable=True, channel=channel)
 

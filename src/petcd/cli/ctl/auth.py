@@ -1,4 +1,4 @@
-"""`etcdctl auth` enable, disable, status."""
+"""`etcdctl auth enable`, `disable` and `status`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from petcd.wire.auth import (
 )
 
 ROOT = "root"
-"""Name of the user and of the role that may do everything."""
+"""The name of the user, and of the role, that has all permissions."""
 
 
 def _refuse_arguments(session: Session, name: str) -> None:
@@ -47,7 +47,7 @@ def _enable(session: Session) -> None:
 
 
 def _grant_root(session: Session) -> None:
-    """Make the role root and give it to the user root, who has to be there."""
+    """Create the root role and grant it to the root user, who must already exist."""
     session.call(methods.ROLE_ADD, AuthRoleAddRequest(name=ROOT), AuthRoleAddResponse)
     grant = AuthUserGrantRoleRequest(user=ROOT, role=ROOT)
     session.call(methods.USER_GRANT_ROLE, grant, AuthUserGrantRoleResponse)

@@ -1,4 +1,4 @@
-"""`etcdctl check` perf and datascale."""
+"""`etcdctl check perf` and `check datascale`: load tests for throughput and memory use."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from petcd.wire.maintenance import DefragmentRequest
 PERF_S = 60
 PERF_KEY_BYTES, PERF_VALUE_BYTES = 256, 1024
 PERF_LOADS = {"s": (150, 50), "m": (1000, 200), "l": (8000, 500), "xl": (15000, 1000)}
-"""Model -> (writes a second, clients)."""
+"""Maps each workload size to (writes per second, number of clients)."""
 RATE_SHARE_MIN = 0.9
 SLOWEST_S_MAX = 0.5
 STDDEV_S_MAX = 0.1
@@ -42,7 +42,7 @@ SCALE_LOADS = {
     "l": (1_000_000, 500),
     "xl": (3_000_000, 1000),
 }
-"""Model -> (pairs, clients)."""
+"""Maps each workload size to (number of keys, number of clients)."""
 
 _MODELS = {
     "s": "s",
@@ -69,21 +69,21 @@ def _flags(prefix: str) -> tuple[Flag, ...]:
 
 
 class Check:
-    """What both checks do before and after their load."""
+    """The steps that both checks share: preparation, load generation and cleanup."""
 
     def __init__(self, session: Session) -> None:
         self.session = session
         self.prefix = os.fsencode(session.flags.string("prefix"))
 
     def model(self) -> str:
-        """The chosen load.  Raises CommandError."""
+        """Return the workload size that `--load` selects. Raises CommandError if it is unknown."""
         name = self.session.flags.string("load")
         if name not in _MODELS:
             raise CommandError(BAD_FEATURE, f"unknown load option {name}")
         return _MODELS[name]
 
     def refuse_existing_keys(self, advice: str) -> None:
-        """Raises CommandError when there are keys under the prefix."""
+        """Raise CommandError if keys exist under the prefix, because cleanup would delete them."""
         request = RangeRequest(key=self.prefix, range_end=prefix_end(self.prefix), limit=1)
         body = self.session.channel.unary(methods.RANGE, request.encode(), repeatable=True)
         if decode(RangeResponse, body).kvs:
@@ -94,7 +94,7 @@ class Check:
             )
 
     def drive(self, load: Load, key_bytes: int, value_bytes: int, in_seconds: bool) -> Outcome:
-        """Write random keys, with a progress line of seconds or of writes."""
+        """Write random keys. The progress line counts seconds if `in_seconds`, else writes."""
         session = self.session
         progress = Progress(
             console=session.console,
@@ -128,14 +128,14 @@ class Check:
         return outcome
 
     def clean_up(self) -> int:
-        """Delete what was written; the revision after it.  Raises ClientError."""
+        """Delete the written keys and return the resulting revision. Raises ClientError."""
         request = DeleteRangeRequest(key=self.prefix, range_end=prefix_end(self.prefix))
         body = self.session.channel.unary(methods.DELETE_RANGE, request.encode(), CLEANUP_S)
         header = decode(DeleteRangeResponse, body).header
         return header.revision if header is not None else 0
 
     def compact(self, revision: int) -> None:
-        """Compact when `--auto-compact` says so."""
+        """Compact the history up to `revision` if `--auto-compact` is set."""
         if not self.session.flags.boolean("auto-compact"):
             return
         console = self.session.console
@@ -146,7 +146,7 @@ class Check:
         console.line(f"Compacted with revision {revision}")
 
     def defragment(self) -> None:
-        """Defragment each endpoint when `--auto-defrag` says so."""
+        """Defragment each endpoint if `--auto-defrag` is set."""
         if not self.session.flags.boolean("auto-defrag"):
             return
         for endpoint in self.session.endpoint_texts:
@@ -157,7 +157,7 @@ class Check:
             self.session.console.line(f"Defragmented {quote(endpoint)}")
 
     def show_errors(self, outcome: Outcome) -> bool:
-        """Print what failed; whether anything did."""
+        """Print the request errors, and return True if there were any."""
         if outcome.errors:
             self.session.console.line("FAIL: too many errors")
         for text, count in outcome.errors.items():
@@ -166,7 +166,7 @@ class Check:
 
 
 class RandomPut:
-    """Makes encoded puts of random keys under a prefix, all of one size."""
+    """Generates encoded put requests of equal size, with random keys under a prefix."""
 
     def __init__(self, prefix: bytes, key_bytes: int, value_bytes: int) -> None:
         marker = b"\xff" * RANDOM_BYTES
@@ -210,7 +210,7 @@ def run_perf(session: Session) -> None:
 
 
 def verdict(outcome: Outcome, rate: int) -> tuple[list[str], bool]:
-    """The lines that judge throughput, slowest write and deviation; whether all are good."""
+    """Return the result lines for throughput and latency, and whether all checks passed."""
     shown = int(outcome.rate) + 1
     judged = (
         (

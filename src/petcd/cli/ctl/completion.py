@@ -1,4 +1,4 @@
-"""`etcdctl completion`, and the same of etcdutl."""
+"""`etcdctl completion`. `etcdutl completion` shares this implementation."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from petcd.cli.ctl.session import Session
 
 
 def show(session: Session, root: Group) -> None:
-    """Print the script for the shell that is the argument."""
+    """Print the completion script of `root` for the shell named by the argument."""
     from petcd.cli.completion import SHELLS
 
     if len(session.args) != 1 or session.args[0] not in SHELLS:

@@ -1,7 +1,7 @@
-"""Where a command reads and writes: byte streams, since keys and values are bytes.
+"""The standard streams of a command. They are binary because keys and values are bytes.
 
-What goes to stdout is buffered, and flushed before anything goes to stderr, so that both appear in
-the order in which they were written.
+Output to stdout is buffered. The buffer is flushed before a line is written to stderr, so that
+lines appear in the order in which they were written.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Console:
-    """The three standard streams."""
+    """Wraps stdin, stdout and stderr."""
 
     __slots__ = ("_err", "_out", "stdin")
 
@@ -24,31 +24,31 @@ class Console:
         self._err = err
 
     def write(self, data: bytes) -> None:
-        """Raw bytes to stdout."""
+        """Write raw bytes to stdout."""
         self._out.write(data)
 
     def line(self, *parts: str | bytes | int) -> None:
-        """A line to stdout, its parts with a blank between them."""
+        """Write a line to stdout, with the parts separated by spaces."""
         self._out.write(b" ".join([encoded(part) for part in parts]) + b"\n")
 
     def error_line(self, text: str) -> None:
-        """A line to stderr."""
+        """Flush stdout, then write a line to stderr."""
         self._out.flush()
         self._err.write(encoded(text) + b"\n")
         self._err.flush()
 
     def write_error(self, data: bytes) -> None:
-        """Raw bytes to stderr."""
+        """Write raw bytes to stderr."""
         self._err.write(data)
         self._err.flush()
 
     def flush(self) -> None:
-        """Let stdout be seen."""
+        """Flush stdout."""
         self._out.flush()
 
 
 def encoded(part: str | bytes | int) -> bytes:
-    """Text as bytes; bytes that came from outside as they came."""
+    """Encode `part` as UTF-8. Surrogate-escaped input is restored to its original bytes."""
     if isinstance(part, bytes):
         return part
     text = str(part)

@@ -19,7 +19,7 @@ FLAGS = (
 
 def run(session: Session) -> None:
     if session.flags.string("data-dir"):
-        from petcd.cli.utl.defrag import run as run_offline  # needs LMDB
+        from petcd.cli.utl.defrag import run as run_offline  # imports LMDB
 
         run_offline(session)
         return

@@ -19,7 +19,7 @@ FLAGS = (
 
 
 def delete_request(flags: FlagSet, args: list[str]) -> DeleteRangeRequest:
-    """The request of a `del` command line.  Raises CommandError."""
+    """Build the request for a `del` command line. Raises CommandError."""
     if not 1 <= len(args) <= 2:
         raise CommandError(
             BAD_ARGUMENTS,

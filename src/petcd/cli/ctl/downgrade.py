@@ -1,5 +1,7 @@
-"""`etcdctl downgrade` validate, enable, cancel: the way of a cluster of etcd 3.6 or later to 3.5,
-whose data petcd takes."""
+"""`etcdctl downgrade validate`, `enable` and `cancel`.
+
+These commands downgrade a cluster of etcd 3.6 or later toward 3.5, whose data petcd can convert.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`etcdctl endpoint` health, status, hashkv."""
+"""`etcdctl endpoint health`, `status` and `hashkv`."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from petcd.wire.maintenance import (
 
 
 def endpoints_of(session: Session) -> list[str]:
-    """The given endpoints, or with `--cluster` those that all members publish."""
+    """Return the given endpoints, or with `--cluster` the client URLs of all members."""
     if not session.flags.boolean("cluster"):
         return session.endpoint_texts
     try:
@@ -53,7 +53,7 @@ def run_health(session: Session) -> None:
 
 
 def probe_all(session: Session, endpoints: list[str]) -> list[Health]:
-    """All endpoints at the same time, in the order in which they answered."""
+    """Probe all endpoints concurrently, and return the results in order of completion."""
     from concurrent.futures import ThreadPoolExecutor, as_completed
 
     with ThreadPoolExecutor(len(endpoints)) as pool:
@@ -62,7 +62,7 @@ def probe_all(session: Session, endpoints: list[str]) -> list[Health]:
 
 
 def probe(session: Session, endpoint: str) -> Health:
-    """Read a key through the quorum, then look at the alarms."""
+    """Check an endpoint's health: perform a linearizable read, then check for active alarms."""
     try:
         channel = session.open_channel([endpoint], "client")
     except ClientError as error:
@@ -80,7 +80,7 @@ def _probe(session: Session, endpoint: str, channel: Channel) -> Health:
         request = RangeRequest(key=b"health")
         session.call(methods.RANGE, request, RangeResponse, repeatable=True, channel=channel)
     except ClientError as failure:
-        if failure.message != PERMISSION_DENIED:  # being refused took a quorum, too
+        if failure.message != PERMISSION_DENIED:  # a denied read also proves a quorum
             error = str(failure)
     took = format_duration(time.perf_counter_ns() - started)
     if not error:

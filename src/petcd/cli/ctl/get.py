@@ -52,8 +52,10 @@ _TARGETS = {
 
 
 def key_range(flags: FlagSet, args: list[str]) -> tuple[bytes, bytes]:
-    """Key and range end of `<key> [range_end]` with `--prefix` and `--from-key`; `args` has one or
-    two words.  Raises CommandError."""
+    """Return the key and range end for `<key> [range_end]`, `--prefix` and `--from-key`.
+
+    `args` has one or two items. Raises CommandError.
+    """
     prefix, from_key = flags.boolean("prefix"), flags.boolean("from-key")
     key = os.fsencode(args[0])
     if len(args) > 1:
@@ -72,7 +74,7 @@ def key_range(flags: FlagSet, args: list[str]) -> tuple[bytes, bytes]:
 
 
 def refuse_both(flags: FlagSet, one: str, other: str) -> None:
-    """Two flags that contradict each other."""
+    """Raise CommandError if two mutually exclusive flags are both set."""
     if flags.boolean(one) and flags.boolean(other):
         raise CommandError(
             BAD_ARGUMENTS, f"`--{one}` and `--{other}` cannot be set at the same time, choose one"
@@ -80,7 +82,7 @@ def refuse_both(flags: FlagSet, one: str, other: str) -> None:
 
 
 def revision_bounds(flags: FlagSet, what: str) -> tuple[int, int]:
-    """The values of `--min-<what>-rev` and `--max-<what>-rev`.  Raises CommandError."""
+    """Return the values of `--min-<what>-rev` and `--max-<what>-rev`. Raises CommandError."""
     low, high = (max(flags.integer(f"{end}-{what}-rev"), 0) for end in ("min", "max"))
     if low > high > 0:
         raise CommandError(BAD_FEATURE, f"--min-{what}-rev {low} is above --max-{what}-rev {high}")
@@ -88,7 +90,7 @@ def revision_bounds(flags: FlagSet, what: str) -> tuple[int, int]:
 
 
 def range_request(flags: FlagSet, args: list[str]) -> RangeRequest:
-    """The request of a `get` command line.  Raises CommandError."""
+    """Build the request for a `get` command line. Raises CommandError."""
     if not args:
         raise CommandError(
             BAD_ARGUMENTS,
@@ -107,7 +109,7 @@ def range_request(flags: FlagSet, args: list[str]) -> RangeRequest:
     if target is None:
         raise CommandError(BAD_FEATURE, f"bad sort target {flags.string('sort-by')}")
     if target == SortTarget.KEY and order == SortOrder.ASCEND:
-        order = SortOrder.NONE  # what a server does anyway, without sorting
+        order = SortOrder.NONE  # the server's default order, which needs no sorting
     created, changed = revision_bounds(flags, "create"), revision_bounds(flags, "mod")
     return RangeRequest(
         key=key,
@@ -127,8 +129,10 @@ def range_request(flags: FlagSet, args: list[str]) -> RangeRequest:
 
 
 def streamed(session: Session, request: RangeRequest) -> Iterator[RangeResponse]:
-    """The answer in pieces; the last one has header, count and whether there is more.  The command
-    timeout is for each of them, however long the whole takes."""
+    """Yield the response in chunks. The last chunk has the `header`, `count` and `more` fields.
+
+    The command timeout applies to each chunk, not to the whole response.
+    """
     until = time.monotonic() + session.timeout_s
     stream = session.channel.stream(methods.RANGE_STREAM, until=until)
     stream.send(request.encode(), last=True)
@@ -139,7 +143,7 @@ def streamed(session: Session, request: RangeRequest) -> Iterator[RangeResponse]
 
 
 def joined(pieces: Iterator[RangeResponse]) -> RangeResponse:
-    """The pieces as one answer."""
+    """Merge the chunks into one response."""
     kvs: list[KeyValue] = []
     answer = RangeResponse()
     for answer in pieces:

@@ -1,4 +1,4 @@
-"""`etcdctl lease` grant, revoke, timetolive, list, keep-alive."""
+"""`etcdctl lease grant`, `revoke`, `timetolive`, `list` and `keep-alive`."""
 
 from __future__ import annotations
 

@@ -1,10 +1,13 @@
-"""Load for `check`: many clients, a connection each, one call at a time, at a given rate.
+"""The load generator of `etcdctl check`.
 
-One thread and one selector drive them all; a client is a socket under the HTTP/2 engine.  Calls are
-handed out evenly over time; when all clients are busy, up to one call per client waits, and what
-falls behind that is not made up for, so that a slow server is measured and not buried.
+Each client has its own connection and at most one request in flight. A client is a socket with an
+HTTP/2 engine, and one thread drives all clients through a selector.
 
-Latency counts from the moment a client takes a call until its answer is read.
+Requests are scheduled evenly at the target rate. When all clients are busy, at most one request per
+client is queued. Further requests are skipped and never sent later, so that a slow server is
+measured without being overloaded.
+
+Latency is measured from when a client sends a request until its response has been read.
 """
 
 from __future__ import annotations
@@ -28,18 +31,21 @@ if TYPE_CHECKING:
 
 READ_BYTES = 64 << 10
 CATCH_UP_S = 0.02
-"""A delay of our own loop up to this is made up for at once."""
+"""If the generator's own loop is late by at most this long, the missed requests are still sent."""
 TICK_S = 0.2
-"""The progress is shown this often."""
+"""The interval between progress updates."""
 CONNECT_S = 5.0
 REDIAL_S = 0.2
 DRAIN_S = 30.0
-"""How long the last answers are waited for."""
+"""How long to wait for outstanding responses at the end of a run."""
 
 
 class Load:
-    """How much: `rate` calls a second (0: as fast as it goes), until `seconds` have passed or
-    `calls` have been made (0: no bound)."""
+    """The size of a workload.
+
+    `rate` is in requests per second; 0 means unlimited. The run stops after `seconds` or after
+    `calls` requests; 0 disables either limit.
+    """
 
     __slots__ = ("calls", "clients", "rate", "seconds")
 
@@ -54,7 +60,8 @@ class Load:
 
 
 class Outcome:
-    """What came out.  `latencies` in seconds, of calls that succeeded; `errors` by text."""
+    """The result of a run: latencies of successful requests in seconds, and error counts by text.
+    """
 
     def __init__(self) -> None:
         self.latencies: list[float] = []
@@ -63,7 +70,7 @@ class Outcome:
 
     @property
     def rate(self) -> float:
-        """Successful calls a second."""
+        """Successful requests per second."""
         return len(self.latencies) / self.total_s if self.total_s else 0.0
 
     @property
@@ -72,7 +79,7 @@ class Outcome:
 
     @property
     def stddev_s(self) -> float:
-        """Standard deviation of the latencies."""
+        """The standard deviation of the latencies, in seconds."""
         count = len(self.latencies)
         if not count:
             return 0.0
@@ -81,7 +88,7 @@ class Outcome:
 
 
 class _Client:
-    """One connection and the call it is waiting for."""
+    """One connection and its request in flight."""
 
     __slots__ = ("call", "engine", "sock", "started", "unsent")
 
@@ -96,7 +103,7 @@ class _Client:
 
 
 class LoadDriver:
-    """Runs one `Load`.  `next_body` makes the request of each call."""
+    """Runs one `Load`. `next_body` returns the encoded message for each request."""
 
     def __init__(
         self,
@@ -120,7 +127,7 @@ class LoadDriver:
         self.tls = tls
         self.outcome = Outcome()
         self.stopping = False
-        """Set from outside (a signal) to make no further call."""
+        """A signal handler sets this to stop scheduling requests."""
         self.selector = selectors.DefaultSelector()
         self.idle: deque[_Client] = deque()
         self.busy = 0
@@ -134,13 +141,13 @@ class LoadDriver:
     # -- the run -----------------------------------------------------------------------------------
 
     def connect(self) -> None:
-        """Open all connections.  Raises DialError."""
+        """Open all connections. Raises DialError."""
         _allow_files(self.load.clients)
         for _ in range(self.load.clients):
             self._open()
 
     def run(self) -> Outcome:
-        """Make the calls and wait for their answers."""
+        """Send the requests and wait for their responses."""
         started = self._due = self.clock()
         next_tick = started
         ending = started + self.load.seconds if self.load.seconds else None
@@ -172,13 +179,13 @@ class LoadDriver:
         self.selector.close()
 
     def _finished(self, now: float, ending: float | None) -> bool:
-        """Whether no further call is to be planned."""
+        """Return True if no more requests should be scheduled."""
         if self.stopping or (ending is not None and now >= ending):
             return True
         return bool(self.load.calls) and self._made + self._waiting >= self.load.calls
 
     def _plan(self, now: float) -> None:
-        """Put the calls that are due by now in front of the clients."""
+        """Queue the requests that are due at `now`."""
         room = self.load.clients - self._waiting
         if not self.load.rate:
             left = self.load.calls - self._made - self._waiting if self.load.calls else room
@@ -236,7 +243,7 @@ class LoadDriver:
             self.selector.modify(client.sock, wanted, client)
 
     def _advance(self, client: _Client) -> None:
-        """Read what came for a client (or go on writing)."""
+        """Handle a ready socket: read the available data, or continue a partial write."""
         try:
             data = client.sock.recv(READ_BYTES)
         except BlockingIOError:
@@ -268,7 +275,7 @@ class LoadDriver:
         self.idle.append(client)
 
     def _drop(self, client: _Client, reason: str) -> None:
-        """Give a connection up; its call failed."""
+        """Close a client's connection, and count its request in flight as failed."""
         if client.call is not None:
             self.busy -= 1
             client.call = None
@@ -295,7 +302,7 @@ class LoadDriver:
 
 
 def _allow_files(count: int) -> None:
-    """Raise the limit of open files, as far as we may, so that `count` sockets fit."""
+    """Raise the soft limit on open files to fit `count` sockets, up to the hard limit."""
     import resource
 
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)

@@ -1,11 +1,11 @@
-"""`etcdctl make-mirror`: the keys of one cluster, kept up to date in another.
+"""`etcdctl make-mirror`: continuously replicates keys from one cluster to another.
 
-    pairs as of a revision --> destination
-    changes behind it -------> destination, each revision as one transaction
+    all keys at one revision --> destination
+    later changes -------------> destination, one transaction per revision
 
-Puts and deletions can be repeated, so that neither side's restarts end it. But a member of the
-destination that was held up may carry out the first copy of a repeated transaction late, and put
-back what newer changes have replaced.
+Puts and deletes are retried, so the mirror survives restarts of either cluster. Retries have a
+risk: a stalled destination member may apply the first attempt of a transaction late, and so
+overwrite newer changes.
 """
 
 from __future__ import annotations
@@ -40,14 +40,14 @@ from petcd.wire.watch import WatchCreateRequest
 PROGRESS_S = 30.0
 PAIRS_A_READ = 1_000
 BATCH_BYTES = 1 << 20
-"""A transaction is sent when it is so large; servers take 1.5 MiB."""
-# What the destination's flags stand for.
+"""The maximum size of the values in one transaction. Servers accept 1.5 MiB by default."""
+# The global flags that have a `--dest-` counterpart.
 DESTINATION_FLAGS = ("cert", "key", "cacert", "insecure-transport", "user", "password")
 SHARED_FLAGS = ("dial-timeout", "keepalive-time", "keepalive-timeout")
 
 
 class Mirror:
-    """`total`: puts and deletions that the destination has taken."""
+    """Writes to the destination. `total` counts the puts and deletes that were applied."""
 
     def __init__(self, channel: Channel, ops_max: int) -> None:
         self.total = 0
@@ -55,7 +55,7 @@ class Mirror:
         self._ops_max = max(ops_max, 1)
 
     def write(self, ops: Iterable[RequestOp]) -> None:
-        """In one transaction, or in several when they are too many.  Raises ClientError."""
+        """Apply `ops` in one transaction, or several if they exceed a limit. Raises ClientError."""
         batch: list[RequestOp] = []
         size = 0
         for op in ops:
@@ -75,7 +75,7 @@ class Mirror:
 
 
 class Names:
-    """From the keys of the source to those of the destination."""
+    """Maps source keys to destination keys."""
 
     def __init__(self, flags: FlagSet) -> None:
         self.prefix = os.fsencode(flags.string("prefix"))
@@ -88,11 +88,11 @@ class Names:
         self._new = b"" if flags.boolean("no-dest-prefix") else given or self.prefix
 
     def range(self) -> tuple[bytes, bytes]:
-        """What is mirrored: key and range end."""
+        """Return the key and range end of the mirrored range."""
         return self.prefix or b"\0", prefix_end(self.prefix) if self.prefix else FROM_KEY
 
     def renamed(self, key: bytes) -> bytes:
-        """The key at the destination."""
+        """Return the destination key for a source key."""
         return self._new + key[len(self.prefix) :]
 
 
@@ -110,7 +110,7 @@ def run(session: Session) -> None:
 
 
 def _destination(session: Session) -> Session:
-    """An invocation whose global flags are those for the destination."""
+    """Return a session whose global flags configure the connection to the destination."""
     flags, console = session.flags, session.console
     session.prepare()
     theirs = FlagSet(session.inherited)
@@ -132,11 +132,11 @@ def _show_progress(session: Session, mirror: Mirror) -> None:
             session.console.line(str(mirror.total))
             session.console.flush()
         except BrokenPipeError:
-            os._exit(128 + SIGPIPE)  # what shells see; only the main thread can die of the signal
+            os._exit(128 + SIGPIPE)  # the shell's code; only the main thread can die of SIGPIPE
 
 
 def _copy_all(channel: Channel, names: Names, mirror: Mirror) -> int:
-    """All pairs as of one revision, which is returned."""
+    """Copy all keys as of one revision, and return that revision."""
     key, end = names.range()
     revision = 0
     while True:
@@ -153,7 +153,7 @@ def _copy_all(channel: Channel, names: Names, mirror: Mirror) -> int:
 
 
 def _follow(channel: Channel, names: Names, mirror: Mirror, revision: int) -> None:
-    """Every change from a revision on, until the server ends it.  Raises CommandError."""
+    """Mirror all changes from `revision` on. Raises CommandError if the watch is canceled."""
     key, end = names.range()
     watcher = Watcher(channel, persistent=True)
     watcher.create(
@@ -161,7 +161,7 @@ def _follow(channel: Channel, names: Names, mirror: Mirror, revision: int) -> No
             key=key,
             range_end=end,
             start_revision=revision,
-            progress_notify=True,  # a quiet watch could not go on behind a compaction
+            progress_notify=True,  # lets an idle watch resume after a compaction
         )
     )
     while True:
@@ -173,7 +173,7 @@ def _follow(channel: Channel, names: Names, mirror: Mirror, revision: int) -> No
 
 
 def _revisions(events: Sequence[Event]) -> Iterator[list[Event]]:
-    """The events of each revision together."""
+    """Group the events by revision."""
     together: list[Event] = []
     for event in events:
         if together and _revision_of(event) != _revision_of(together[0]):

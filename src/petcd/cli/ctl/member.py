@@ -1,4 +1,4 @@
-"""`etcdctl member` list, add, remove, update, promote."""
+"""`etcdctl member list`, `add`, `remove`, `update` and `promote`."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ PEER_URLS = Flag("peer-urls", STRING, "", "peer URLs of the member, separated by
 
 
 def member_list(session: Session, channel: Channel | None = None) -> MemberListResponse:
-    """The members, as the cluster agrees.  Raises ClientError."""
+    """Return the member list, using a linearizable read. Raises ClientError."""
     request = MemberListRequest(linearizable=True)
     return session.call(
         methods.MEMBER_LIST, request, MemberListResponse, repeatable=True, channel=channel
@@ -72,7 +72,7 @@ def _new_name(session: Session) -> str:
 def tell_environment(
     session: Session, name: str, member_id: int, members: Sequence[Member], peer_urls: str
 ) -> None:
-    """With which the new member is to be started."""
+    """Print the environment variables with which the new member must be started."""
     everyone = [
         f"{name if member_id == member.ID else member.name}={url}"
         for member in members
@@ -107,7 +107,7 @@ def run_promote(session: Session) -> None:
 
 
 def id_argument(session: Session) -> int:
-    """The member that the command is about.  Raises CommandError."""
+    """Parse the command's argument as a hexadecimal member ID. Raises CommandError."""
     if len(session.args) != 1:
         raise CommandError(BAD_ARGUMENTS, "member ID is not provided")
     try:

@@ -1,12 +1,13 @@
-"""`etcdctl member replace`: a member that lost data comes back under a new id.
+"""`etcdctl member replace`: re-adds a member that lost data, under a new member ID.
 
-    check the others --> remove the old id --> move the old data aside --> add a new id
+    check the other members --> remove the old ID --> move the old data aside --> add a new ID
 
-A member that lost a part of its log may have forgotten a vote, or entries that were committed
-thanks to it. The cluster would take its word all the same. Under a new id it has promised nothing.
+A member that lost part of its WAL may have forgotten a vote, or entries that were committed with
+its acknowledgment. Raft would still rely on that vote or acknowledgment. A member with a new ID has
+made no such promises.
 
-From the moment the new id is added it counts as a voter that does not run. So the others alone must
-be a majority of all, and are asked beforehand.
+Once added, the new ID counts as a voter even though it is not running yet. The other members must
+therefore form a quorum on their own, and the command checks their health first.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 
     _Answer = TypeVar("_Answer", bound=Message)
 
-# A cluster refuses changes for the first seconds after members were connected to each other.
+# A cluster rejects membership changes for the first few seconds after its members connect.
 PATIENCE_S = 15.0
 PAUSE_S = 0.5
 
@@ -86,7 +87,7 @@ def run_replace(session: Session) -> None:
 
 
 def _check_others(session: Session, others: list[Member], old: Member) -> None:
-    """Refuse when the others could not decide without the member."""
+    """Raise CommandError unless the other healthy voters form a quorum without `old`."""
     voters = [member for member in others if not member.isLearner]
     needed = (len(voters) + (not old.isLearner)) // 2 + 1
     urls = {url: member.ID for member in voters for url in member.clientURLs}
@@ -101,7 +102,7 @@ def _check_others(session: Session, others: list[Member], old: Member) -> None:
 
 
 def _check_stopped(session: Session, old: Member) -> None:
-    """Refuse when the member runs, from data that is elsewhere."""
+    """Raise CommandError if the member is running, which it can be from another data directory."""
     for url in old.clientURLs:
         try:
             channel = session.open_channel([url], logger="")
@@ -118,13 +119,18 @@ def _check_stopped(session: Session, old: Member) -> None:
 
 
 def _answers(error: str) -> bool:
-    """Alarms do not stop changes of membership, and may be what the member is replaced for."""
+    """Return True if a health check passed, or failed only because of alarms.
+
+    Alarms do not block membership changes, and an alarm may be the reason for the replacement.
+    """
     return not error or error.startswith("Active Alarm(s): ")
 
 
 def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]:
-    """What is to be moved where: under names that a new member leaves alone. Raises CommandError
-    when that will not do, the member still runs, or the data is another one's."""
+    """Return the (source, target) renames that move the old data to paths a new member ignores.
+
+    Raises CommandError if the data cannot be moved, is in use, or belongs to another member.
+    """
     moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     member = os.path.join(data_dir, "member")
     if not os.path.isdir(member):
@@ -152,7 +158,10 @@ def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]
 
 
 def _check_owner(wal_path: str, member_id: int) -> None:
-    """Refuse when the log is another member's. Of one that is lost or unreadable nobody knows."""
+    """Raise CommandError if the WAL belongs to another member.
+
+    A missing or unreadable WAL passes the check, because its owner cannot be determined.
+    """
     try:
         owner = Metadata.decode(read_metadata(wal_path)).NodeID
     except (WalNotFound, OSError, DecodeError):
@@ -162,7 +171,7 @@ def _check_owner(wal_path: str, member_id: int) -> None:
 
 
 def _change(session: Session, path: bytes, request: Message, answer: type[_Answer]) -> _Answer:
-    """A change of membership, again as long as the cluster finds itself unhealthy."""
+    """Send a membership change, retrying for a limited time on "unhealthy cluster" errors."""
     until_s = time.monotonic() + PATIENCE_S
     while True:
         try:

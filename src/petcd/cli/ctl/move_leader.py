@@ -38,7 +38,7 @@ def run(session: Session) -> None:
 
 
 def _find_leader(session: Session) -> tuple[int, Channel] | None:
-    """The leader's id and the way to it.  Raises ClientError."""
+    """Find the leader among the endpoints. Return its ID and a channel. Raises ClientError."""
     for endpoint in session.endpoint_texts:
         channel = session.open_channel([endpoint])
         status = session.call(

@@ -1,6 +1,6 @@
-"""Passwords from stdin: asked for with a prompt, unseen on a terminal, or just read.
+"""Reads passwords from stdin, with or without a prompt.
 
-As in the original, blanks around a typed password do not belong to it.
+As in etcd's etcdctl, leading and trailing whitespace is not part of the password.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from petcd.cli.ctl.console import Console
 
 
 def ask_password(console: Console, prompt: str = "Password: ") -> str:
-    """What was typed; "" when stdin has ended."""
+    """Prompt for a password, without echo on a terminal. Return "" at the end of input."""
     console.write(prompt.encode())
     console.flush()
     with _without_echo(console):
@@ -23,7 +23,7 @@ def ask_password(console: Console, prompt: str = "Password: ") -> str:
 
 
 def read_password(console: Console) -> str:
-    """The first word of the next line, for scripts; "" when there is none."""
+    """Return the first word of the next line without prompting, or "" if there is none."""
     words = console.stdin.readline().split(None, 1)
     return os.fsdecode(words[0]) if words else ""
 

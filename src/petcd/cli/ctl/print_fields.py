@@ -1,4 +1,4 @@
-"""The format that shows everything, a line a field: `"Name" : value`, strings quoted."""
+"""The `fields` output format: one `"Name" : value` line per field, with strings quoted."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 class FieldsPrinter(Printer):
-    """See the module."""
+    """Prints every field of a response on its own line."""
 
     name = "fields"
 
@@ -183,7 +183,7 @@ class FieldsPrinter(Printer):
         self._header(answer.header)
         for permission in answer.perm:
             kind = PermissionType.names().get(permission.permType, str(permission.permType))
-            self._field("PermType", f" {kind}")  # two blanks, as in the original
+            self._field("PermType", f" {kind}")  # two spaces, as in etcd's output
             self._field("Key", quote(permission.key))
             self._field("RangeEnd", quote(permission.range_end))
 

@@ -1,4 +1,4 @@
-"""The format for programs: one JSON value a line."""
+"""The `json` output format: one JSON value per line."""
 
 from __future__ import annotations
 
@@ -45,13 +45,13 @@ def _array(items: Sequence[str]) -> str:
 
 
 def _flat(header: ResponseHeader | None, *members: str) -> str:
-    """The header's members and others in one object, as the lease answers have them."""
+    """Return one JSON object with the header's fields and `members`, as lease commands print."""
     inside = message_json(header)[1:-1] if header is not None else ""
     return "{" + ",".join([part for part in (inside, *members) if part]) + "}"
 
 
 class JsonPrinter(Printer):
-    """`--hex` concerns only the ids of the member list."""
+    """Prints responses as JSON. `--hex` affects only the IDs in the member list."""
 
     name = "json"
 

@@ -1,7 +1,7 @@
-"""The raw format: the answer's bytes, without a newline.
+"""The `protobuf` output format: the encoded response, without a trailing newline.
 
-Of most lease answers only the header is written, and a revocation cannot be shown: so does the
-original, and whoever parses its output depends on it.
+Most lease commands write only the response header, and `lease revoke` fails. etcd's etcdctl behaves
+the same way, and programs that parse its output depend on that.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 
 
 class ProtobufPrinter(Printer):
-    """See the module."""
+    """Writes responses in protobuf encoding."""
 
     name = "protobuf"
 

@@ -1,4 +1,4 @@
-"""The format for people and for shell scripts: bare keys and values, a line each."""
+"""The `simple` output format, which is the default: unquoted keys and values, one per line."""
 
 from __future__ import annotations
 
@@ -42,12 +42,12 @@ EXPIRED_TTL = -1
 
 
 def lease_text(lease_id: int) -> str:
-    """A lease id: 16 hexadecimal digits."""
+    """Format a lease ID as 16 hexadecimal digits."""
     return f"{lease_id:016x}"
 
 
 def range_text(key: bytes, end: bytes) -> str:
-    """The keys of a permission: `k`, `[k, e)` or `[k, <open ended>`."""
+    """Format a permission's key range as `k`, `[k, e)` or `[k, <open ended>`."""
     start = key.decode("utf-8", "surrogateescape")
     if not end:
         return start
@@ -57,7 +57,7 @@ def range_text(key: bytes, end: bytes) -> str:
 
 
 class SimplePrinter(Printer):
-    """`value_only`: without the key lines."""
+    """Prints responses as plain text. If `value_only` is set, keys are omitted."""
 
     name = "simple"
     value_only = False
@@ -203,12 +203,12 @@ class SimplePrinter(Printer):
 
 
 def event_type(kind: int) -> str:
-    """PUT or DELETE."""
+    """Return the name of an event type: PUT or DELETE."""
     return EventType.names().get(kind, str(kind))
 
 
 def alarm_name(kind: int) -> str:
-    """NOSPACE, CORRUPT, ..."""
+    """Return the name of an alarm type, such as NOSPACE or CORRUPT."""
     from petcd.wire.maintenance import AlarmType
 
     return AlarmType.names().get(kind, str(kind))

@@ -1,4 +1,4 @@
-"""The format with boxes, for what is a table: members and endpoints."""
+"""The `table` output format, which supports member lists, endpoints and snapshots."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class TablePrinter(Printer):
-    """See the module."""
+    """Prints responses as ASCII tables with a header row."""
 
     name = "table"
 

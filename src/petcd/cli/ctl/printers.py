@@ -1,6 +1,6 @@
-"""What an output format must be able to print.  The formats are in modules of their own.
+"""The interface of an output format. Each format is implemented in a `print_*` module.
 
-A format that does not know a kind of answer inherits the refusal.
+For any response that a format does not support, it inherits a method that raises an error.
 """
 
 from __future__ import annotations
@@ -80,7 +80,7 @@ _FORMATS = {
 
 
 class Health:
-    """What came out of probing an endpoint.  `took` is a printed duration, `error` "" if none."""
+    """The result of an endpoint health check. `took` is a formatted duration; `error` may be ""."""
 
     __slots__ = ("endpoint", "error", "healthy", "took")
 
@@ -92,7 +92,7 @@ class Health:
 
 
 class SnapshotStatus:
-    """What is in a snapshot file; `size` in bytes."""
+    """A summary of a snapshot file. `size` is in bytes."""
 
     __slots__ = ("hash", "revision", "size", "total_keys")
 
@@ -104,7 +104,10 @@ class SnapshotStatus:
 
 
 class Printer:
-    """Base of the formats: refuses everything.  `hex_bytes`: show keys and values as `\\xNN`."""
+    r"""The base class of output formats. Every method reports that the format is unsupported.
+
+    If `hex_bytes` is set, keys and values are printed as `\\xNN` escapes.
+    """
 
     name = ""
 
@@ -113,7 +116,7 @@ class Printer:
         self.hex_bytes = hex_bytes
 
     def refuse(self) -> NoReturn:
-        """This format cannot show that."""
+        """Raise CommandError because this format cannot print the response."""
         raise CommandError(BAD_FEATURE, f"{self.name} not supported as output format")
 
     def get(self, answer: RangeResponse) -> None:
@@ -150,14 +153,14 @@ class Printer:
         self.refuse()
 
     def member_changed(self, what: str, member_id: int, answer: MemberChange) -> None:
-        """`what` was done: "added to", "removed from", "updated in", "promoted in"."""
+        """Print a change. `what` is "added to", "removed from", "updated in" or "promoted in"."""
         self.refuse()
 
     def leader_moved(self, leader: int, target: int, answer: MoveLeaderResponse) -> None:
         self.refuse()
 
     def downgraded(self, what: str, answer: DowngradeResponse) -> None:
-        """`what` was done, as a line for people."""
+        """Print a downgrade response. `what` is the message for the simple format."""
         self.refuse()
 
     def alarms(self, answer: AlarmResponse) -> None:
@@ -182,7 +185,7 @@ class Printer:
         self.refuse()
 
     def access_changed(self, what: str, answer: AccessChange) -> None:
-        """`what` was done to a user or role, as a line for people."""
+        """Print a change to a user or role. `what` is the message for the simple format."""
         self.refuse()
 
     def user_get(self, name: str, answer: AuthUserGetResponse) -> None:
@@ -199,7 +202,7 @@ class Printer:
 
 
 def load_printer(name: str, console: Console, hex_bytes: bool) -> Printer:
-    """The printer of a format.  Raises CommandError when there is none of that name."""
+    """Return the printer for the format `name`. Raises CommandError if the format is unknown."""
     where = _FORMATS.get(name)
     if where is None:
         raise CommandError(BAD_FEATURE, "unsupported output format")

@@ -23,9 +23,9 @@ _NEEDS = "put command needs 1 argument and input from stdin or 2 arguments"
 
 
 def put_request(flags: FlagSet, args: list[str], console: Console | None) -> PutRequest:
-    """The request of a `put` command line; a missing value is read from stdin, if given.
+    """Build the request for a `put` command line. Raises CommandError.
 
-    Raises CommandError.
+    If the value is omitted and `console` is given, the value is read from stdin.
     """
     if not args:
         raise CommandError(BAD_ARGUMENTS, _NEEDS)

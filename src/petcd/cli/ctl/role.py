@@ -1,6 +1,6 @@
-"""`etcdctl role` add, delete, get, list, grant-permission, revoke-permission.
+"""`etcdctl role add`, `delete`, `get`, `list`, `grant-permission` and `revoke-permission`.
 
-Like the original these wait for a server as long as it takes, whatever `--command-timeout` says.
+As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefinitely.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from petcd.wire.auth import (
 )
 
 FIRST_KEY = b"\0"
-"""Stands for the empty key, which no permission can begin with."""
+"""Replaces an empty key, because a permission's range cannot start with the empty key."""
 RANGE_FLAGS = (
     Flag("prefix", BOOL, False, "all keys that begin with <key>"),
     Flag("from-key", BOOL, False, "all keys from <key> on"),
@@ -66,7 +66,7 @@ def run_delete(session: Session) -> None:
 
 
 def role_get(session: Session, name: str) -> AuthRoleGetResponse:
-    """What a role allows.  Raises ClientError."""
+    """Return a role's permissions. Raises ClientError."""
     request = AuthRoleGetRequest(role=name)
     return session.call(
         methods.ROLE_GET, request, AuthRoleGetResponse, repeatable=True, timed=False
@@ -136,8 +136,10 @@ def run_revoke_permission(session: Session) -> None:
 
 
 def permission_range(flags: FlagSet, words: list[str]) -> tuple[bytes, bytes]:
-    """Key and range end of `<key> [endkey]` with `--prefix` and `--from-key`; more words, and an
-    end after an empty key, count for nothing.  Raises CommandError."""
+    """Return the key and range end for `<key> [endkey]`, `--prefix` and `--from-key`.
+
+    Extra arguments are ignored, and so is an end key after an empty key. Raises CommandError.
+    """
     prefix, from_key = flags.boolean("prefix"), flags.boolean("from-key")
     key = os.fsencode(words[0])
     if key and len(words) > 1:

@@ -1,4 +1,4 @@
-"""Answers as rows of text: the columns that the simple and the table format share."""
+"""Converts responses to the rows of text that the simple and table formats share."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ SNAPSHOT_COLUMNS = ("hash", "revision", "total keys", "total size")
 
 
 def truth(value: bool) -> str:
-    """A boolean as Go prints it."""
+    """Format a boolean as Go does."""
     return "true" if value else "false"
 
 
 def member_rows(answer: MemberListResponse) -> list[list[str]]:
-    """One row a member."""
+    """Return one row per member."""
     return [
         [
             f"{member.ID:x}",
@@ -43,12 +43,12 @@ def member_rows(answer: MemberListResponse) -> list[list[str]]:
 
 
 def health_rows(found: Sequence[Health]) -> list[list[str]]:
-    """One row an endpoint."""
+    """Return one row of health check results per endpoint."""
     return [[item.endpoint, truth(item.healthy), item.took, item.error] for item in found]
 
 
 def status_rows(found: Sequence[tuple[str, StatusResponse]]) -> list[list[str]]:
-    """One row an endpoint."""
+    """Return one row of status fields per endpoint."""
     rows = []
     for endpoint, status in found:
         member_id = status.header.member_id if status.header is not None else 0
@@ -70,11 +70,11 @@ def status_rows(found: Sequence[tuple[str, StatusResponse]]) -> list[list[str]]:
 
 
 def hash_rows(found: Sequence[tuple[str, HashKVResponse]]) -> list[list[str]]:
-    """One row an endpoint."""
+    """Return one row with the hash per endpoint."""
     return [[endpoint, str(answer.hash)] for endpoint, answer in found]
 
 
 def snapshot_row(status: SnapshotStatus) -> list[str]:
-    """The one row of a file."""
+    """Return the row that describes a snapshot file."""
     size = format_size(status.size)
     return [f"{status.hash:x}", str(status.revision), str(status.total_keys), size]

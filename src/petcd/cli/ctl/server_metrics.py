@@ -1,4 +1,4 @@
-"""A figure from a member's `/metrics`."""
+"""Reads a metric from a member's `/metrics` endpoint."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ TIMEOUT_S = 10.0
 
 
 class MetricFault(Exception):
-    """The figure cannot be had; the text says why."""
+    """The metric could not be fetched or parsed. The message gives the reason."""
 
 
 def resident_memory(endpoint: Endpoint, tls: ClientTls | None) -> float:
-    """Bytes of memory that a member's process holds.  Raises MetricFault."""
+    """Return the resident memory of a member's process, in bytes. Raises MetricFault."""
     try:
         host, port = split_host_port(endpoint.address)
         connection = HTTPConnection(host, int(port), timeout=TIMEOUT_S)
@@ -38,7 +38,7 @@ def resident_memory(endpoint: Endpoint, tls: ClientTls | None) -> float:
 
 
 def metric(text: str, name: str) -> float:
-    """The value of a metric without labels in the text format.  Raises MetricFault."""
+    """Return the value of an unlabeled metric in Prometheus text format. Raises MetricFault."""
     for line in text.splitlines():
         found, _, value = line.partition(" ")
         if found == name:

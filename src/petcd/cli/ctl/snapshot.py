@@ -1,4 +1,4 @@
-"""`snapshot` save, status, restore."""
+"""`etcdctl snapshot save`, `status` and `restore`."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ DEFAULT_URL = "http://localhost:2380"
 
 
 class SaveFailed(Exception):
-    """The snapshot was not saved; the text says why."""
+    """The snapshot could not be saved. The message gives the reason."""
 
 
 # -- save ------------------------------------------------------------------------------------------
@@ -121,7 +121,7 @@ def _private(path: str, flags: int) -> int:
 
 
 def fetch(stream: Stream, file: BinaryIO, until: float | None, console: Console) -> int:
-    """Write what comes, check that it is whole; its size in bytes."""
+    """Write the snapshot stream to `file`, verify its checksum, and return its size in bytes."""
     started, columns = time.monotonic(), terminal_columns(1)
     progress: Progress | None = None
     digest, last, size = hashlib.sha256(), b"", 0

@@ -1,6 +1,6 @@
-"""The commands of API 3 and the flags that all of them share.
+"""The command table of etcdctl for the v3 API, and the global flags.
 
-A row here and a module beside it make a command.
+To add a command, add an `Entry` here and a `Command` in the module that the entry names.
 """
 
 from __future__ import annotations

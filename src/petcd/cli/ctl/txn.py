@@ -25,8 +25,11 @@ FLAGS = (Flag("interactive", BOOL, False, "say what is to be typed", "i"),)
 def read_block(
     source: Iterator[bytes], parse: Callable[[str], _Item], is_last: bool = False
 ) -> list[_Item]:
-    """The lines up to an empty one, each parsed.  The end of input ends only the last block: what
-    is cut off earlier is not a whole transaction.  Raises CommandError."""
+    """Parse each line up to the next empty line. Raises CommandError.
+
+    The end of input may terminate only the last block. Input that ends earlier is an incomplete
+    transaction.
+    """
     items: list[_Item] = []
     for raw in source:
         line = raw.decode("utf-8", "surrogateescape").strip()

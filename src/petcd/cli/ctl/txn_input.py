@@ -1,12 +1,15 @@
-"""The language of `etcdctl txn`: comparisons and requests, one a line.
+"""Parses the input of `etcdctl txn`, which has one comparison or request per line.
 
 ```
-compare   target("key") op "value"      ver version c create m mod val value lease;  = != < >
+compare   target("key") op "value"
+target    ver | version | c | create | m | mod | val | value | lease
+op        = | != | < | >
 request   put KEY VALUE [flags] | get KEY [END] [flags] | del KEY [END] [flags]
-words     plain   'as it is'   "with Go's escapes"
+word      plain | 'literal text' | "text with Go escapes"
 ```
 
-Pure.  A `put` without a value is refused, since stdin is what is being read.
+This module does no I/O. A `put` without a value is rejected, because stdin holds the transaction
+and cannot supply the value.
 """
 
 from __future__ import annotations
@@ -53,7 +56,7 @@ _REQUESTS = Group(
 
 
 def split_words(line: str) -> list[str]:
-    """The words of a line.  Raises CommandError when a word in double quotes is malformed."""
+    """Split a line into words. Raises CommandError if a double-quoted word is malformed."""
     words = []
     for word in _WORD.findall(line):
         if word[0] == "'":
@@ -69,7 +72,7 @@ def split_words(line: str) -> list[str]:
 
 
 class _Scan:
-    """What could be read of `"key") op "value"`, in order; `count` of the three."""
+    """Parses `"key") op "value"`. `count` is how many of the three parts were parsed."""
 
     __slots__ = ("count", "key", "operator", "value")
 
@@ -93,7 +96,7 @@ class _Scan:
 
 
 def _literal(text: str) -> tuple[bytes | None, str]:
-    """A quoted string at the start of `text` (blanks aside), None if there is none; the rest."""
+    """Parse a quoted string after optional whitespace. Return it, or None, and the rest."""
     stripped = text.lstrip()
     found = _LITERAL.match(stripped)
     if found is None:
@@ -105,7 +108,7 @@ def _literal(text: str) -> tuple[bytes | None, str]:
 
 
 def parse_compare(line: str) -> Compare:
-    """A comparison.  Raises CommandError."""
+    """Parse a comparison line. Raises CommandError."""
     target_name, parenthesis, rest = line.partition("(")
     if not parenthesis:
         raise CommandError(INVALID_INPUT, f"malformed comparison: {line}")
@@ -146,7 +149,7 @@ def _set_operand(compare: Compare, value: bytes) -> None:
 
 
 def parse_request(line: str) -> RequestOp:
-    """A request.  Raises CommandError."""
+    """Parse a `get`, `put` or `del` line. Raises CommandError."""
     words = split_words(line)
     if len(words) < 2:
         raise CommandError(INVALID_INPUT, f"invalid txn compare request: {line}")

@@ -1,6 +1,6 @@
-"""`etcdctl user` add, delete, get, list, passwd, grant-role, revoke-role.
+"""`etcdctl user add`, `delete`, `get`, `list`, `passwd`, `grant-role` and `revoke-role`.
 
-Like the original these wait for a server as long as it takes, whatever `--command-timeout` says.
+As in etcd's etcdctl, these commands ignore `--command-timeout` and wait indefinitely.
 """
 
 from __future__ import annotations
@@ -57,7 +57,10 @@ def run_add(session: Session) -> None:
 
 
 def _new_user(session: Session) -> tuple[str, str]:
-    """Name and password.  Only without a flag about it may the password follow the name."""
+    """Return the new user's name and password.
+
+    The argument is split as `name:password` only if no password flag is set.
+    """
     text = _name(session, "add")
     given = session.flags.string("new-user-password")
     if session.flags.boolean("no-password"):

@@ -33,7 +33,7 @@ READ_BYTES = 64 << 10
 
 
 class Watching:
-    """The watches of one invocation and what is run for their events."""
+    """The active watches of one invocation, each with the command to run for its events."""
 
     def __init__(self, session: Session) -> None:
         self.session = session
@@ -41,11 +41,11 @@ class Watching:
         self.commands: dict[Watch, list[str]] = {}
 
     def add(self, line: WatchLine) -> None:
-        """Begin a watch."""
+        """Start a watch."""
         self.commands[self.watcher.create(line.request)] = line.command
 
     def show(self, updates: list[WatchUpdate]) -> None:
-        """Print updates and run commands.  Raises Ended when a command fails."""
+        """Print the updates and run their commands. Raises Ended if a command fails."""
         console = self.session.console
         for update in updates:
             if update.canceled:
@@ -62,7 +62,7 @@ class Watching:
                 del self.commands[update.watch]
 
     def _execute(self, command: list[str], revision: int, event: Event) -> None:
-        """Run a command for an event and wait for it."""
+        """Run `command` for one event and wait for it to exit."""
         from petcd.cli.ctl.run_command import Failed, run_command
 
         pair = event.kv or KeyValue()
@@ -104,7 +104,7 @@ def run(session: Session) -> None:
 
 
 def _converse(watching: Watching, env_keys: list[str]) -> None:
-    """Take lines from stdin while the watches go on.  Ends with an error when stdin does."""
+    """Read commands from stdin while printing events. Raises CommandError at the end of input."""
     import os
 
     fd = watching.session.console.stdin.fileno()
@@ -123,7 +123,7 @@ def _converse(watching: Watching, env_keys: list[str]) -> None:
 
 
 def _wait_beside(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]:
-    """Wait for updates, or until a file descriptor can be read (then True)."""
+    """Wait for updates or for input on `fd`. Return the updates and whether `fd` is readable."""
     if watcher.session.idle and not watcher.is_open:
         poll = select.poll()
         poll.register(fd, select.POLLIN)
@@ -140,7 +140,7 @@ def _wait_beside(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]:
 
 
 def _obey(watching: Watching, text: str, env_keys: list[str]) -> None:
-    """Carry out one line: a watch or a request for progress."""
+    """Execute one interactive line, which starts a watch or requests a progress notification."""
     from petcd.cli.ctl.txn_input import split_words
 
     console = watching.session.console

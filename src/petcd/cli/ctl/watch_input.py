@@ -1,7 +1,7 @@
-"""What a `watch` command line asks for: keys, options, and the command to run for each event.
+"""Parses the arguments of `watch`: keys, options, and the command to run for each event.
 
-The same words are understood on the command line and, with `watch -i`, line by line from stdin.
-The key may come from `ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END` instead of arguments.
+The command line and the lines that `watch -i` reads from stdin have the same syntax.
+`ETCDCTL_WATCH_KEY` and `ETCDCTL_WATCH_RANGE_END` can replace the key arguments.
 """
 
 from __future__ import annotations
@@ -29,11 +29,11 @@ BAD_NUMBER = "bad number of arguments"
 
 
 class InvalidWatch(Exception):
-    """Keys that make no watch; on the command line fatal, in a dialogue only said."""
+    """The key arguments are invalid. Interactive mode reports this error and continues."""
 
 
 class WatchLine:
-    """A watch as asked for.  `command` is run for each event unless it is empty."""
+    """A parsed watch request. If `command` is not empty, it runs for each event."""
 
     __slots__ = ("command", "request")
 
@@ -43,7 +43,7 @@ class WatchLine:
 
 
 def keys_from(env: Mapping[str, str]) -> list[str]:
-    """Key and range end from the environment, [] when none are there.  Raises CommandError."""
+    """Return the key and range end that are set in the environment. Raises CommandError."""
     key, end = env.get(KEY_VARIABLE, ""), env.get(END_VARIABLE, "")
     if end and not key:
         raise CommandError(
@@ -53,7 +53,7 @@ def keys_from(env: Mapping[str, str]) -> list[str]:
 
 
 def watch_line(flags: FlagSet, env_keys: list[str]) -> WatchLine:
-    """The watch of a parsed line.  Raises CommandError or InvalidWatch."""
+    """Build a watch from parsed flags and arguments. Raises CommandError or InvalidWatch."""
     keys, command = flags.args, []
     if flags.dash is not None:
         keys, command = flags.args[: flags.dash], flags.args[flags.dash :]

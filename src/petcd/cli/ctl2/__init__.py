@@ -1,11 +1,12 @@
-"""etcdctl's commands of API 2.
+"""etcdctl's commands for the v2 API.
 
 ```
-table      names, global flags, where each command is
-program    finds the command that is meant, reads its flags, runs it
-session    what a command works with: flags, streams, the way to the cluster
-help       the help of program and commands
-output     answers of the keys API in the three formats
-the others one command, or a family of them
+table      the command table and the global flags
+program    looks up a command, parses its flags and runs it
+session    the state of one invocation: flags, streams and cluster connections
+help       formats the help texts
+output     prints responses of the keys API in the three output formats
 ```
+
+Most other modules implement one command or a group of related commands.
 """

@@ -1,4 +1,4 @@
-"""`backup`: copy a data directory into one that `etcd --force-new-cluster` starts from."""
+"""`backup`: copies a data directory, for use with `etcd --force-new-cluster`."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from petcd.server.start.backup import BackupFailed, Places, back_up
 from petcd.storage.errors import ProcessNumberTaken, StorageError
 
 CHILD = "PETCD_BACKUP_CHILD"
-"""Set for the process that tries it a second time."""
+"""This variable is set for the child process that retries the backup."""
 
 
 def run(session: Session) -> None:
@@ -27,7 +27,7 @@ def run(session: Session) -> None:
 
 
 def make_backup(flags: FlagSet, console: Console) -> str:
-    """Make it and show the progress; returns what is wrong, "" when all is well."""
+    """Create the backup and log its progress. Return an error message, or "" on success."""
     data_dir, backup_dir = flags.string("data-dir"), flags.string("backup-dir")
     missing = [name for name in ("backup-dir", "data-dir") if not flags.string(name)]
     if missing:
@@ -42,7 +42,8 @@ def make_backup(flags: FlagSet, console: Console) -> str:
     try:
         back_up(places, _new_id(), _new_id(), tell)
     except ProcessNumberTaken as error:
-        # The first process of a container, as the member is of its own: a child has another number.
+        # This process has the member's PID, as when each is the first process in its own container.
+        # Retry in a child process, which has a different PID.
         if os.environ.get(CHILD):
             return str(error)
         console.flush()
@@ -56,7 +57,7 @@ def make_backup(flags: FlagSet, console: Console) -> str:
 
 
 def _new_id() -> int:
-    """An id that no member or cluster has."""
+    """Return a random non-zero member or cluster ID."""
     return int.from_bytes(os.urandom(8)) or 1
 
 

@@ -1,4 +1,4 @@
-"""`exec-watch`: run a command on every change, without waiting for the one before."""
+"""`exec-watch`: runs a command for each change, without waiting for earlier runs to finish."""
 
 from __future__ import annotations
 
@@ -16,20 +16,20 @@ from petcd.client.v2.keys import Event
 
 
 class Children:
-    """Commands that run.  Each is waited for when the system says that one has ended."""
+    """The running child processes. A SIGCHLD handler reaps those that have exited."""
 
     def __init__(self) -> None:
         self._running: list[subprocess.Popen[bytes]] = []
         signal.signal(signal.SIGCHLD, lambda number, frame: self._reap())
 
     def start(self, command: Sequence[str], env: dict[str, str]) -> None:
-        """Raises Complaint."""
+        """Start `command` in the background. Raises Complaint if it cannot be started."""
         try:
             child = subprocess.Popen(command, stdin=subprocess.DEVNULL, env=env)
         except OSError as error:
             raise Complaint(_not_started(command[0], error), ERROR) from None
         self._running.append(child)
-        self._reap()  # it may have ended before it stood in the list
+        self._reap()  # the child may have exited before it was added to the list
 
     def _reap(self) -> None:
         self._running = [child for child in self._running if child.poll() is None]
@@ -55,7 +55,7 @@ def run(session: Session) -> None:
 
 
 def _key_and_command(args: Sequence[str]) -> tuple[str, list[str]]:
-    """`key -- command`.  Without the dashes the key stands last, as it does in etcd's."""
+    """Split `key -- command`. Without `--`, the key is the last argument, as in etcd."""
     if len(args) < 2:
         raise Complaint("Error:  key and command to exec required", BAD_ARGUMENTS)
     if "--" in args[1:]:

@@ -1,4 +1,4 @@
-"""Exit codes of the v2 commands, and how a command ends with one."""
+"""The exit codes of the v2 commands, and the exception that makes a command exit."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ BAD_ARGUMENTS = 128
 
 
 class Complaint(Exception):
-    """Ends the command: a text on stderr as it is, and an exit code."""
+    """Makes the command print `text` to stderr, without a prefix, and exit with `code`."""
 
     def __init__(self, text: str, code: int = ERROR) -> None:
         super().__init__(text)

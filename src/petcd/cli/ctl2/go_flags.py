@@ -1,8 +1,9 @@
-"""Flags as the command-line library of etcd's v2 tools reads them.
+"""Parses flags like the command-line library of etcd's v2 tools.
 
-`-name value`, `--name=value`; one dash or two.  Every name of a flag is equal, the short one too;
-letters cannot be joined.  Flags end at the first argument or at `--`; but those of a command are
-first moved in front of the arguments, so that `set /k v --ttl 60` works.
+A flag is written as `-name value` or `--name=value`, with one or two dashes. The short name is an
+ordinary alias, so short flags cannot be combined. Flag parsing stops at the first positional
+argument or at `--`. A command's own flags are first moved before its arguments, so that `set /k v
+--ttl 60` works.
 
 Source: the documented behaviour of Go's flag package and of urfave/cli 1.22.
 """
@@ -18,7 +19,7 @@ from petcd.go_text.units import DurationFault
 
 
 def read(flags: FlagSet, words: Sequence[str]) -> None:
-    """Values into `flags`, the rest into its `args`.  Raises FlagError."""
+    """Store flag values in `flags` and the remaining words in `flags.args`. Raises FlagError."""
     names = {**flags.flags, **flags.shorts}
     used: dict[str, str] = {}
     pos = 0
@@ -59,9 +60,9 @@ def _assign(flags: FlagSet, flag: Flag, name: str, text: str) -> None:
 
 
 def flags_first(flags: FlagSet, words: Sequence[str]) -> list[str]:
-    """A command's words with its flags in front, each with the word behind it.
+    """Reorder a command's words so that its flags, each with the following word, come first.
 
-    What follows a flag moves along even when the flag takes no value; nothing moves behind `--`.
+    The following word moves even if the flag takes no value. Words after `--` never move.
     """
     front: list[str] = []
     behind: list[str] = []

@@ -1,4 +1,4 @@
-"""`cluster-health`: ask every member whether it can serve."""
+"""`cluster-health`: checks the `/health` endpoint of every member."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def run(session: Session) -> None:
 
 
 def _check_all(session: Session, cluster: Cluster, members: Sequence[Member]) -> bool:
-    """Prints a line for each member and the verdict."""
+    """Print the health of each member and of the cluster. Return True if all are healthy."""
     count = sum([_is_healthy(session, cluster, member) for member in members])
     if count == len(members):
         session.console.line("cluster is healthy")
@@ -72,7 +72,7 @@ def _is_healthy(session: Session, cluster: Cluster, member: Member) -> bool:
 
 
 def _health(cluster: Cluster, text: str) -> bool:
-    """Raises V2Failure."""
+    """Return True if the member at the URL `text` reports that it is healthy. Raises V2Failure."""
     url = Url(text)
     answer = cluster.dialer.ask(url, Request("GET", f"{url.path}/health"), None, patient=True)
     return json_object(answer.body).get("health") in ("true", True)

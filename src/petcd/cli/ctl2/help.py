@@ -1,4 +1,4 @@
-"""The help of the program, a group or a command, in the sections that etcd's v2 tools use."""
+"""Formats the help of the program, a group or a command, with the sections of etcd's v2 tools."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def of_group(root: Group, group: Group, help_flag: Flag) -> str:
 
 
 def of_command(path: Sequence[Group | Entry], command: Command) -> str:
-    """`path` from the program to the command."""
+    """Return a command's help. `path` leads from the root group to the command."""
     name = " ".join([node.name for node in path])
     options = "[command options] " if command.flags else ""
     sections = [
@@ -71,7 +71,7 @@ def _columns(rows: Sequence[tuple[str, str]]) -> list[str]:
 
 
 def flag_lines(flags: Sequence[Flag]) -> list[str]:
-    """One line per flag, in their order: `--recursive, -r  what it does`."""
+    """Return one line per flag, in declaration order: `--recursive, -r  description`."""
     rows = []
     for flag in flags:
         value = "" if flag.kind == BOOL else " value"

@@ -1,8 +1,9 @@
-"""`import`: write the keys of an etcd 0.4 snapshot into a cluster, or with `--data-dir` those of a
-later etcd (`member_import`).
+"""`import`: writes the keys of an etcd 0.4 snapshot to a cluster.
 
-The snapshot is the JSON of that version's store: nodes with `Path`, `Value`, `ExpireTime` and, for
-directories, `Children` by name. Empty directories are not written, as in etcd.
+With `--data-dir`, `member_import` imports the v2 keys of a later etcd version instead.
+
+The snapshot is the etcd 0.4 store as JSON. Each node has `Path`, `Value` and `ExpireTime`, and a
+directory also has `Children`, keyed by name. As in etcd, empty directories are not imported.
 """
 
 from __future__ import annotations
@@ -25,13 +26,13 @@ from petcd.client.v2.keys import Keys
 from petcd.saved_text import UnreadableText, decode
 
 TTL_S_MIN = 300
-"""What is about to expire gets some time to be renewed by its owner."""
+"""The minimum TTL of an imported key, which gives its owner time to refresh it."""
 YEAR_2000 = 946684800.0
-"""Nodes that end before are meant to stay."""
+"""An expiry time before this timestamp means that the node never expires."""
 
 
 class File(NamedTuple):
-    """A key to write; `ttl_s` 0: for ever."""
+    """A key to import. A `ttl_s` of 0 means that the key never expires."""
 
     key: str
     value: str
@@ -39,7 +40,7 @@ class File(NamedTuple):
 
 
 class Node:
-    """A node of a snapshot."""
+    """A key or directory in a snapshot."""
 
     def __init__(self, fields: object) -> None:
         if not isinstance(fields, dict):
@@ -53,23 +54,23 @@ class Node:
             self.children = {name: Node(child) for name, child in children.items()}
 
     def ttl_s(self, now: float) -> int:
-        """Seconds that it has left, 0 for ever.  Raises ValueError."""
+        """Return the remaining TTL, or 0 if the node never expires. Raises ValueError."""
         if not self.expires or self.expires.startswith("0001-"):
             return 0
-        # fractions may have nine digits, which Python does not read
+        # Drop the fractional seconds, which can have more digits than Python supports.
         head, _, zone = self.expires.replace("Z", "+00:00").partition("+")
         ends = datetime.fromisoformat(f"{head.partition('.')[0]}+{zone or '00:00'}").timestamp()
         return 0 if ends < YEAR_2000 else max(math.ceil(ends - now), 1)
 
     def find(self, path: str) -> Node:
-        """A node below; raises KeyError."""
+        """Return the descendant at `path`. Raises KeyError if it does not exist."""
         node = self
         for name in filter(None, path.split("/")):
             node = (node.children or {})[name]
         return node
 
     def files(self, now: float) -> Iterator[File]:
-        """All below that is not hidden."""
+        """Yield all keys in this subtree, skipping hidden nodes."""
         if self.children is None:
             yield File(self.path, self.value, self.ttl_s(now))
             return
@@ -117,7 +118,7 @@ def _not_found(path: str) -> Complaint:
 
 
 def _write(session: Session, files: list[File], clients: int) -> None:
-    """Each client takes the next file until none is left, or until one fails."""
+    """Write the keys with concurrent clients, stopping at the first failure."""
     left = iter(files)
     lock = threading.Lock()
     failures: list[Complaint] = []

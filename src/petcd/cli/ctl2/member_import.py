@@ -1,8 +1,8 @@
-"""`import --data-dir`: the v2 keys that a member of etcd left on its disk go into a cluster.
+"""`import --data-dir`: writes the v2 keys from an etcd member's data directory to a cluster.
 
-etcd keeps them apart from the keys of v3, so a take-over of its data directory does not bring them.
-They go through the log like any other write, and nothing that is there is overwritten: so the
-command can be repeated, and what both sides have with different values is listed.
+etcd stores v2 keys separately from v3 keys, so a take-over of its data directory does not convert
+them. This command sends them as ordinary writes through Raft. It never overwrites an existing key,
+so it is safe to repeat, and it lists the existing keys whose values differ.
 """
 
 from __future__ import annotations
@@ -30,7 +30,11 @@ _IN_THE_WAY = (_NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS)
 
 
 class Import:
-    """Writes keys with several clients; `written` and `alike` count, `differing` are paths."""
+    """Writes keys with concurrent clients.
+
+    `written` counts new keys, `alike` counts keys that already had the same value, and `differing`
+    lists the paths of keys that exist with a different value.
+    """
 
     def __init__(self, keys: Iterable[Key]) -> None:
         self._left = iter(keys)
@@ -40,7 +44,7 @@ class Import:
         self.failures: list[V2Failure] = []
 
     def run(self, clients: list[Keys]) -> None:
-        """Each takes the next key until none is left, or until one fails."""
+        """Write the keys with one thread per client, stopping at the first failure."""
         threads = [threading.Thread(target=self._work, args=(client,)) for client in clients]
         for thread in threads:
             thread.start()
@@ -66,7 +70,7 @@ class Import:
 
 
 def import_member(session: Session, data_dir: str, clients: int) -> None:
-    """Do it. Raises Complaint."""
+    """Import the v2 keys in `data_dir` and print a summary. Raises Complaint."""
     try:
         found = read_v2_keys(data_dir, session.flags.string("wal-dir"))
     except (DataUnusable, StorageError) as error:
@@ -81,7 +85,7 @@ def import_member(session: Session, data_dir: str, clients: int) -> None:
     directories = Import(key for key in keys if key.value is None)
     files = Import(key for key in keys if key.value is not None)
     connected = [session.keys() for _ in range(clients)]
-    directories.run(connected[:1])  # in order, for one may be in another
+    directories.run(connected[:1])  # one client, so that parents are created before children
     if not directories.failures:
         files.run(connected)
     for path in sorted((*directories.differing, *files.differing)):
@@ -95,7 +99,7 @@ def import_member(session: Session, data_dir: str, clients: int) -> None:
 
 
 def _living(keys: Iterable[Key], now_ns: int) -> Iterator[Key]:
-    """Those whose time is not up, nor that of a directory above."""
+    """Yield the keys that have not expired and are not inside an expired directory."""
     ended = "/"
     for key in keys:
         if key.path.startswith(ended) and ended != "/":
@@ -107,7 +111,10 @@ def _living(keys: Iterable[Key], now_ns: int) -> Iterator[Key]:
 
 
 def _write(client: Keys, key: Key) -> tuple[bool, bool]:
-    """(whether it was there, whether the cluster has it as it is to be). Raises V2Failure."""
+    """Create `key` unless it exists. Raises V2Failure.
+
+    Return whether the key already existed, and whether the cluster now has the imported value.
+    """
     ttl_s = max(-(-(key.expires_ns - time.time_ns()) // 10**9), 1) if key.expires_ns else 0
     try:
         client.set(key.path, key.value, None, ttl_s, prev_exist=False)
@@ -117,8 +124,8 @@ def _write(client: Keys, key: Key) -> tuple[bool, bool]:
             raise
     try:
         node = client.get(key.path, None).node
-    except KeysError:  # something above it is a file
+    except KeysError:  # a parent path is a key, not a directory
         return True, False
     if key.value is None or node.is_dir:
         return True, key.value is None and node.is_dir
-    return True, node.value == replace_surrogates(key.value)  # as answers have it
+    return True, node.value == replace_surrogates(key.value)  # responses replace invalid UTF-8

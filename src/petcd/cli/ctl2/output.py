@@ -1,4 +1,4 @@
-"""Answers of the keys API as text: `simple`, `extended`, `json`."""
+"""Prints responses of the keys API in the `simple`, `extended` or `json` format."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from petcd.client.v2.keys import Event
 
 
 def show_event(console: Console, event: Event, output: str) -> None:
-    """One answer; a format that does not exist is complained about, no more."""
+    """Print one response. An unknown format prints an error but does not fail the command."""
     previous = "" if event.previous is None else event.previous.value
     if output == "simple":
         if event.action == "delete":

@@ -1,6 +1,6 @@
-"""Find the v2 command that a command line means, read its flags, run it.
+"""Looks up the v2 command on a command line, parses its flags and runs it.
 
-Global flags stand in front of the command's name.  Names are not cut short as they may be in API 3.
+Global flags must precede the command name. Unlike v3 commands, names cannot be abbreviated.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ HELP_NAMES = ("help", "h")
 
 
 def command_name(words: Sequence[str]) -> str:
-    """The command that a line of this set would name, "" when it is none of this set."""
+    """Return the first word after the v2 global flags, or "" if those flags cannot be parsed."""
     flags = FlagSet(ROOT.flags)
     try:
         go_flags.read(flags, words)
@@ -29,7 +29,7 @@ def command_name(words: Sequence[str]) -> str:
 
 
 def run(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """One command line; the exit code."""
+    """Run a command line and return the exit code."""
     flags = FlagSet(ROOT.flags)
     try:
         go_flags.read(flags, words)
@@ -54,7 +54,7 @@ def _run_in(
     env: Mapping[str, str],
     console: Console,
 ) -> int:
-    """The command that the first word names in the last group of `path`."""
+    """Look up the first word in the last group of `path`, and run that command."""
     name, *rest = words
     if name in HELP_NAMES:
         return _help(path, rest, console)

@@ -40,7 +40,7 @@ def run_ls(session: Session) -> None:
     if not event.node.is_dir:
         session.console.line(event.node.key)
     slash = "/" if flags.boolean("p") else ""
-    # A stack, since directories may lie deeper in each other than calls go.
+    # Use an explicit stack, because directories can be nested deeper than the recursion limit.
     left = [*reversed(event.node.nodes or [])]
     while left:
         node = left.pop()

@@ -78,7 +78,7 @@ def _change(session: Session, is_grant: bool) -> None:
 
 
 def _access(session: Session) -> tuple[str, bool, bool]:
-    """(path, whether it is about reading, whether about writing).  Raises Complaint."""
+    """Return the path, and whether read and write access are selected. Raises Complaint."""
     flags = session.flags
     path = flags.string("path")
     if not path:

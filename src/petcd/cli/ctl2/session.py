@@ -1,4 +1,4 @@
-"""One invocation of a v2 command: its flags and arguments, its streams, its way to the cluster."""
+"""The state of one v2 command invocation: flags, arguments, streams and cluster connections."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ DIAL_TIMEOUT_S = 30.0
 
 
 class Session:
-    """`flags` are the command's own, `global_flags` those that stood in front of its name."""
+    """One invocation. `flags` are the command's own; `global_flags` precede the command name."""
 
     def __init__(
         self, *, flags: FlagSet, global_flags: FlagSet, env: Mapping[str, str], console: Console
@@ -46,7 +46,7 @@ class Session:
 
     @property
     def output(self) -> str:
-        """The output format; it may be one that does not exist."""
+        """The value of `--output`, which is not validated."""
         return self.global_flags.string("output")
 
     @property
@@ -54,22 +54,22 @@ class Session:
         return self.global_flags.boolean("debug")
 
     def deadline(self) -> float:
-        """The time of the monotonic clock at which a command that begins now must have ended."""
+        """Return the monotonic time at which a command that starts now times out."""
         return time.monotonic() + self.global_flags.seconds("total-timeout")
 
     def string(self, flag: str, *variables: str) -> str:
-        """A global flag, or else the first of the variables that says something."""
+        """Return the value of a global flag or, if it is empty, of the first non-empty variable."""
         texts = [self.global_flags.string(flag), *[self.env.get(name, "") for name in variables]]
         return next(filter(None, texts), "")
 
     # -- the cluster -------------------------------------------------------------------------------
 
     def keys(self) -> Keys:
-        """The keys API of the cluster, whose endpoints are known by then.  Raises Complaint."""
+        """Sync the endpoints and return a client for the keys API. Raises Complaint."""
         return Keys(self.synced_cluster())
 
     def synced_cluster(self) -> Cluster:
-        """The cluster at the endpoints that its members publish.  Raises Complaint."""
+        """Return a client for the advertised client URLs, unless `--no-sync`. Raises Complaint."""
         cluster = self.open_cluster()
         if not self.global_flags.boolean("no-sync"):
             self._sync(cluster)
@@ -77,13 +77,13 @@ class Session:
         return cluster
 
     def given_cluster(self) -> Cluster:
-        """The cluster at the endpoints that were given."""
+        """Return a client for the given endpoints, without syncing them."""
         cluster = self.open_cluster()
         self._note(f"Cluster-Endpoints: {', '.join(cluster.endpoints)}")
         return cluster
 
     def auth(self) -> Auth:
-        """The access control API, for one command.  Raises Complaint."""
+        """Return a client for the auth API, with one deadline for the command. Raises Complaint."""
         from petcd.client.v2.auth import Auth
 
         cluster = self.synced_cluster()
@@ -91,7 +91,7 @@ class Session:
         return Auth(cluster, self.deadline())
 
     def open_cluster(self) -> Cluster:
-        """No request is sent yet.  Raises Complaint."""
+        """Create a client without sending a request. Raises Complaint."""
         cluster = Cluster(self._discovered() or self._given().split(","), self._settings())
         self._clusters.append(cluster)
         return cluster
@@ -105,7 +105,7 @@ class Session:
         )
 
     def _discovered(self) -> list[str]:
-        """Endpoints from DNS, empty when no domain is given.  Raises Complaint."""
+        """Return the endpoints from DNS discovery, or [] without a domain. Raises Complaint."""
         domain = self.string("discovery-srv", "ETCDCTL_DISCOVERY_SRV")
         if not domain:
             return []
@@ -135,7 +135,7 @@ class Session:
         return self.name_and_password(text, "Password: ") if text else None
 
     def name_and_password(self, text: str, prompt: str) -> tuple[str, str]:
-        """Both from `name:password`; a password that is not there is asked for."""
+        """Split `name:password`, and prompt for the password if it is omitted."""
         name, colon, password = text.partition(":")
         if not colon:
             from petcd.cli.ctl.password import ask_password
@@ -185,18 +185,18 @@ class Session:
     # -- arguments ---------------------------------------------------------------------------------
 
     def check_no_arguments(self) -> None:
-        """Raises Complaint."""
+        """Raise Complaint if the command was given arguments."""
         if self.args:
             raise Complaint("No arguments accepted")
 
     def key(self) -> str:
-        """The first argument.  Raises Complaint."""
+        """Return the first argument. Raises Complaint if it is missing."""
         if not self.args:
             raise Complaint("Error:  key required", BAD_ARGUMENTS)
         return self.args[0]
 
     def value(self) -> str:
-        """The second argument, or all of stdin.  Raises Complaint."""
+        """Return the second argument or else all of stdin. Raises Complaint if stdin is empty."""
         if len(self.args) > 1:
             return self.args[1]
         text = self.console.stdin.read().decode("utf-8", "surrogateescape")
@@ -206,14 +206,14 @@ class Session:
 
 
 def complaint_of(error: V2Failure, code: int) -> Complaint:
-    """A failure as key commands tell it."""
+    """Convert a failure to the error format of the key commands."""
     detail = f"\n{error.detail()}" if isinstance(error, ClusterUnavailable) else ""
     return Complaint(f"Error:  {error}{detail}", code)
 
 
 @contextlib.contextmanager
 def told_plainly(before: str = "") -> Iterator[None]:
-    """Failures as the commands for members, users and roles tell them: the text, exit code 1."""
+    """Report failures as the member, user and role commands do: the bare message, exit code 1."""
     try:
         yield
     except V2Failure as error:

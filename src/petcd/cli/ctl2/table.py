@@ -1,4 +1,4 @@
-"""The commands of API 2 and the flags that stand in front of them."""
+"""The command table of etcdctl for the v2 API, and the global flags."""
 
 from __future__ import annotations
 

@@ -24,7 +24,7 @@ def run_get(session: Session) -> None:
     with told_plainly():
         roles = session.auth().roles_of(name)
     session.console.line(f"User: {name}")
-    # As in etcd: a blank for each role comes first.
+    # As in etcd's output, the list is preceded by one space per role.
     session.console.line(f"Roles: {' ' * len(roles)}{' '.join(roles)}")
 
 

@@ -1,4 +1,4 @@
-"""`watch`: show the next change, or every one."""
+"""`watch`: prints the next change to a key, or all changes with `--forever`."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def run(session: Session) -> None:
 
 
 def events(keys: Keys, key: str, after_index: int, recursive: bool) -> Iterator[Event]:
-    """Every change of a key behind an index, for ever.  Raises V2Failure."""
+    """Yield every change to `key` after `after_index`, indefinitely. Raises V2Failure."""
     wait_index = after_index % (1 << 64)
     if wait_index:
         wait_index += 1
@@ -43,7 +43,7 @@ def events(keys: Keys, key: str, after_index: int, recursive: bool) -> Iterator[
 
 
 def end_on_interrupt() -> None:
-    """From here on Ctrl-C is a way to end well."""
+    """Make Ctrl-C exit the process with code 0."""
     signal.signal(signal.SIGINT, lambda number, frame: os._exit(SUCCESS))
 
 

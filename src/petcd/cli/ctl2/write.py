@@ -1,4 +1,4 @@
-"""`set`, `mk`, `update` of files; `mkdir`, `setdir`, `updatedir` of directories."""
+"""`set`, `mk` and `update` for keys; `mkdir`, `setdir` and `updatedir` for directories."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Commands of etcdutl, which works on files that no member uses."""
+"""The commands of etcdutl, which works offline on data directories and snapshot files."""

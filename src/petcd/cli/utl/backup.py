@@ -1,4 +1,4 @@
-"""`etcdutl backup`: as etcdctl's of API 2."""
+"""`etcdutl backup`, which shares its implementation with the v2 `etcdctl backup`."""
 
 from __future__ import annotations
 

@@ -37,7 +37,7 @@ def run(session: Session) -> None:
 
 
 def _tell_defragment(session: Session, path: str) -> None:
-    """With the lines that etcd writes for it."""
+    """Defragment the database at `path`, logging the same messages as etcd."""
     log, before, started_s = session.log(), os.path.getsize(path), time.monotonic()
     sizes: dict[str, str | int] = {"path": path, "current-db-size-bytes": before}
     log("info", CALLER, "defragmenting", {**sizes, "current-db-size": format_size(before)})

@@ -1,4 +1,4 @@
-"""`etcdutl migrate`: as far as there are formats to choose from, which is one."""
+"""`etcdutl migrate`. petcd has one storage format, so this command only checks the target."""
 
 from __future__ import annotations
 

@@ -1,5 +1,8 @@
-"""`etcdutl snapshot`: `restore` as etcdctl's, but the directory must be named; `save` from the
-directory of a stopped member."""
+"""`etcdutl snapshot restore` and `snapshot save`.
+
+`restore` is etcdctl's command with `--data-dir` required. `save` reads the data directory of a
+stopped member.
+"""
 
 from __future__ import annotations
 
@@ -14,7 +17,7 @@ from petcd.storage.errors import StorageError
 
 
 def need_data_dir(session: Session) -> str:
-    """The flag's value; raises CommandError without one."""
+    """Return the value of `--data-dir`. Raises CommandError if it is not set."""
     data_dir = session.flags.string("data-dir")
     if not data_dir:
         raise CommandError(ERROR, 'required flag(s) "data-dir" not set')
@@ -22,7 +25,7 @@ def need_data_dir(session: Session) -> str:
 
 
 def run_save(session: Session) -> None:
-    """Without a directory nobody shall take the help for a saved file."""
+    """Save a snapshot. Fails without `--data-dir`, so that a script cannot assume it has one."""
     data_dir = session.flags.string("data-dir")
     if not data_dir:
         text = (

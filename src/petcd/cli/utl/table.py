@@ -1,4 +1,4 @@
-"""The commands and the flag that all of them share."""
+"""The command table of etcdutl, and its global flag."""
 
 from __future__ import annotations
 

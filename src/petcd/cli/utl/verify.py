@@ -1,4 +1,4 @@
-"""`etcdutl verify` and `check v2store`: what a stopped member's files are like."""
+"""`etcdutl verify` and `check v2store`, which inspect the files of a stopped member."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from petcd.wire.codec import DecodeError
 
 T = TypeVar("T")
 UNREADABLE = (DecodeError, IndexError, LeaseRecordDamaged, struct.error)
-"""What damaged rows raise in pages that are whole."""
+"""The exceptions raised by corrupt records in structurally valid database pages."""
 PLACES = (
     Flag("data-dir", STRING, "", "the directory of a stopped member"),
     Flag("wal-dir", STRING, "", "its log, when that is elsewhere"),
@@ -30,7 +30,7 @@ PLACES = (
 
 
 def _done(work: Callable[[str, str], T], session: Session) -> T:
-    """With the two directories.  Raises CommandError."""
+    """Call `work` with the data directory and the WAL directory. Raises CommandError."""
     data_dir = need_data_dir(session)
     with reported(data_dir):
         return work(data_dir, session.flags.string("wal-dir"))
@@ -38,7 +38,7 @@ def _done(work: Callable[[str, str], T], session: Session) -> T:
 
 @contextmanager
 def reported(path: str) -> Iterator[None]:
-    """What the block finds wrong with the files of `path` becomes a CommandError."""
+    """Convert storage, decoding and OS errors about the files at `path` to CommandError."""
     try:
         yield
     except (DataUnusable, StorageError) as error:
