@@ -1,12 +1,13 @@
-"""Automatic compaction: which revision may go, asked once in a while with the time passed in.
+"""Automatic compaction policies. The caller polls a policy with the current time and revision.
 
-    periodic   keep the history of the last `retention`; a bare number means hours
-    revision   keep the last `retention` revisions
+    periodic   retain the history of the last `retention`; a bare number means hours
+    revision   retain the last `retention` revisions
 
-A sample of (time, revision) is taken every tenth of the retention (at most every six minutes); the
-newest sample that is older than the retention tells the revision. All members take samples, so that
-whoever leads next knows what is old; only the leader compacts.
-Source: etcd's compactor; on by default here, so that history does not grow without bound.
+The periodic policy samples (time, revision) ten times per retention period, and at least every six
+minutes. It compacts to the newest sample that is older than the retention. Only the leader
+compacts, but every member takes samples, so that a new leader can continue immediately.
+
+Source: etcd's compactor. petcd enables it by default, so that history cannot grow without bound.
 """
 
 from collections import deque
@@ -20,16 +21,16 @@ SAMPLES_IN_RETENTION = 10
 
 
 class AutoCompaction(Protocol):
-    """When to look, and what to compact to."""
+    """A policy that decides when to compact, and to which revision."""
 
     interval_s: float
 
     def revision_due(self, now_s: float, revision: int, is_leader: bool = True) -> int | None:
-        """The revision to compact to, None for nothing; to be asked every `interval_s`."""
+        """Return the revision to compact to now, or None. Call every `interval_s` seconds."""
         ...
 
     def skip(self, span_s: float) -> None:
-        """The history has got so much older at once."""
+        """Age the history by `span_s` seconds, as if the clock had jumped forward."""
         ...
 
 
@@ -42,7 +43,7 @@ class RevisionCompaction:
         self._last = 0
 
     def revision_due(self, now_s: float, revision: int, is_leader: bool = True) -> int | None:
-        """See AutoCompaction."""
+        """Return the current revision minus the retention, or None if no compaction is due."""
         due = revision - self._retention
         if due <= 0 or due == self._last or not is_leader:
             return None
@@ -50,7 +51,7 @@ class RevisionCompaction:
         return due
 
     def skip(self, span_s: float) -> None:
-        """See AutoCompaction; time does not matter."""
+        """Do nothing: this policy does not depend on time."""
 
 
 class PeriodicCompaction:
@@ -66,13 +67,13 @@ class PeriodicCompaction:
         self._last = 0
 
     def revision_due(self, now_s: float, revision: int, is_leader: bool = True) -> int | None:
-        """See AutoCompaction."""
+        """Record a sample and return the revision to compact to, or None if none is due."""
         self._samples.append((now_s, revision))
         due = 0
         while self._samples and now_s - self._samples[0][0] >= self._retention_s:
             due = self._samples.popleft()[1]
         if due:
-            # Until the next look the newest sample that is old enough must stay known.
+            # Keep the newest expired sample for the next call.
             self._samples.appendleft((now_s - self._retention_s, due))
         if due <= self._last or not is_leader:
             return None
@@ -82,14 +83,14 @@ class PeriodicCompaction:
         return due
 
     def skip(self, span_s: float) -> None:
-        """See AutoCompaction."""
+        """Age all samples by `span_s` seconds."""
         self._samples = deque((time_s - span_s, revision) for time_s, revision in self._samples)
         if self._last_s is not None:
             self._last_s -= span_s
 
 
 def auto_compaction(mode: str, retention: str) -> AutoCompaction | None:
-    """The compaction that the flags ask for; None when it is off. Raises ValueError."""
+    """Return the policy that the flags select, or None if disabled. Raises ValueError."""
     kept = read_retention(mode, retention)
     if not kept:
         return None

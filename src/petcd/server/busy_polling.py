@@ -1,40 +1,42 @@
-"""Staying awake for a client that asks again at once.
+"""Busy polling for a client that sends its next request immediately.
 
-A client that waits for each answer before it asks the next leaves the member asleep in between: the
-processor halts, and waking it costs more than the request (30 to 60 us on a virtual machine, of a
-put's 350). So after a lone answer the loop looks at its sockets without sleeping, for as long as
-such a client would take.
+A sequential client lets the member sleep between requests. The CPU halts, and waking it is
+expensive: 30 to 60 us on a virtual machine, out of 350 us for a put. After responding to an
+unbatched request, the loop therefore polls its sockets without sleeping, for about as long as such
+a client needs.
 
-    answer written -> bytes within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` lone answers
-                                               no:  one of them is used up
+    response written -> data within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` responses
+                                                no:  the budget decreases by one
 
-While both sides sleep, the time until the next request includes two awakenings, and on a busy host
-a quick client looks slow for good. So one that asks again within `SOON_S` is tried now and then.
+While both sides sleep, the gap between requests includes two wakeups, so on a busy host a fast
+client would always look slow. Polling is therefore retried occasionally for a client whose requests
+arrive within `SOON_S`.
 
-This is what the kernel's `SO_BUSY_POLL` does for network cards, and `haltpoll` for a guest's
-processors. An idle member stays idle, and a client that pauses between its requests costs nothing.
-A member that shares its machine's only processor with the client never polls, nor does one in a
-container that may use less than two: it would spend what its next requests need. A member of a
-larger cluster does not either: it waits for others.
+The kernel's `SO_BUSY_POLL` does the same for network cards, and `haltpoll` for virtual CPUs. An
+idle member does not poll, and a client that pauses between requests costs nothing.
+
+A member never polls if it has fewer than two CPUs, whether on the machine or by container quota:
+polling would consume CPU time that the next requests need. A member of a multi-member cluster does
+not poll either, because its responses wait for its peers.
 """
 
 import asyncio
 from collections.abc import Callable
 from typing import Final
 
-# A local client's turnaround is 40 to 100 us; more when its processor has slept for long.
+# A local client's turnaround time is 40 to 100 us, or more after its CPU has been idle for long.
 QUICK_S: Final = 0.0002
 POLL_S: Final = 0.0005
 POLL_BUDGET: Final = 3
 SOON_S: Final = 0.001
-# So many requests that come soon, but not quickly, earn another try.
+# Polling is retried after this many requests that arrived within `SOON_S` but not `QUICK_S`.
 TRY_AFTER: Final = 30
 
 
 class BusyPolling:
-    """Decides when the loop polls, and keeps it from sleeping then. Belongs to the loop's thread.
+    """Decides when to busy-poll and keeps the loop from sleeping. Runs on the loop thread.
 
-    `alone` says whether the member's answers depend on nobody else.
+    `alone` returns whether the member can respond without waiting for other members.
     """
 
     def __init__(
@@ -46,20 +48,20 @@ class BusyPolling:
         self._loop = loop
         self._stopwatch_s = stopwatch_s
         self._alone = alone
-        self._answered_s = 0.0  # when the last lone answer was written; 0: bytes came since
-        self._polls_left = 0  # answers that are still followed by a poll
-        self._came_soon = 0  # requests since there is none
+        self._answered_s = 0.0  # time of the last unbatched response; 0 once data arrives
+        self._polls_left = 0  # how many more responses are followed by polling
+        self._came_soon = 0  # requests within `SOON_S` since the budget ran out
         self._polling = False
 
     def answered(self) -> None:
-        """A lone request's answer was written just now."""
+        """Record that the response to an unbatched request was just written."""
         self._answered_s = self._stopwatch_s()
         if self._polls_left and not self._polling and self._alone():
             self._polling = True
             self._loop.call_soon(self._poll)
 
     def received(self) -> None:
-        """A socket brought bytes."""
+        """Record that data arrived on a socket."""
         if not self._answered_s:
             return
         pause_s, self._answered_s = self._stopwatch_s() - self._answered_s, 0.0
@@ -71,7 +73,7 @@ class BusyPolling:
             self._came_soon += 1
 
     def _poll(self) -> None:
-        """One round of the loop: its next look at the sockets does not sleep."""
+        """Keep a callback pending, so that the next loop iteration does not sleep."""
         if self._answered_s and self._stopwatch_s() - self._answered_s < POLL_S:
             self._loop.call_soon(self._poll)
         else:
@@ -79,5 +81,5 @@ class BusyPolling:
 
 
 def has_spare_cpu(processors: float) -> bool:
-    """Whether polling takes the processor from nobody who must work meanwhile."""
+    """Whether there are enough CPUs to poll without slowing down the client."""
     return processors >= 2

@@ -1,4 +1,4 @@
-"""Everybody who hears of changes: the watches of v3, those of v2, and v2's listings."""
+"""Distributes key changes to v3 watches, v2 watches and the cache of v2 listings."""
 
 from petcd.api.v2.listings import SWEEP_INTERVAL_S, Listings
 from petcd.member.v2 import V2View
@@ -10,7 +10,7 @@ from petcd.server.sliced_work import SlicedWork
 
 
 class ChangeListeners:
-    """Hands changes to all of them, and reads history for the watchers of v2."""
+    """Notifies each consumer of changes, and runs the time-sliced work of the v2 consumers."""
 
     def __init__(self, loop: Loop, hub: WatchHub, view: V2View) -> None:
         self._hub = hub
@@ -24,13 +24,13 @@ class ChangeListeners:
         self._listing_work = SlicedWork(loop, self.listings.step)
 
     def notify(self, changes: list[Change]) -> None:
-        """Changes that were just applied: whole revisions, in order."""
+        """Deliver changes that were just applied. They must be complete revisions, in order."""
         self.listings.forget(changes)
         self._hub.notify(changes)
         self.v2.notify(changes)
 
     def skip_to(self, revision: int) -> None:
-        """The store went to this revision by an installed snapshot."""
+        """Report that installing a snapshot has moved the store to `revision`."""
         self.listings.forget_all(revision)
         self._hub.skip_to(revision)
         self.v2.skip_to(revision)

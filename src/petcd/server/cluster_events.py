@@ -1,7 +1,7 @@
-"""What happened to the cluster, told in the log in etcd's words: who leads, which alarms are on.
+"""Logs leader changes and alarm changes, with the same messages as etcd.
 
-Whoever reads the log after an incident looks for these lines first. Source: the lines of etcd's
-raft node and of its alarms.
+Operators search for these lines first after an incident. Source: the log lines of etcd's Raft node
+and alarm handling.
 """
 
 from petcd.cluster import format_id
@@ -13,7 +13,7 @@ ALARMS = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}
 
 
 class ClusterEvents:
-    """Of one member. `look` is to be called after every turn."""
+    """Logs the cluster events that one member sees. Call `look` after every cycle."""
 
     def __init__(self, member: Member, log: LogLines) -> None:
         self._member = member
@@ -23,7 +23,7 @@ class ClusterEvents:
         self._alarms = self._raised()
 
     def look(self) -> None:
-        """Tell what is new."""
+        """Log any change of leader or alarms since the last call."""
         leader_id = self._member.leader_id
         if leader_id != self._leader_id:
             self._tell_of_leader(leader_id)

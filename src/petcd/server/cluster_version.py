@@ -1,11 +1,11 @@
-"""The version of the cluster: what its oldest member can do.
+"""Maintains the cluster version: the lowest major.minor version of any member.
 
-    leader, when its term begins and every few seconds: asks every member for its version
-        -> the lowest one, as major.minor.0, goes into the log
+    leader, at the start of its term and every few seconds: request each member's version
+        -> propose the lowest, as major.minor.0
 
-As long as some member does not answer, a cluster without a version gets the lowest there is, and
-one with a version keeps it. It rises with its members; it falls by at most one minor version, when
-an older member was let in. Source: etcd 3.5.
+While any member is unreachable, the cluster keeps its version, or gets the minimum version if it
+has none yet. The version rises when all members have been upgraded. It falls by at most one minor
+version, after an older member has joined. Source: etcd 3.5.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -21,22 +21,22 @@ from petcd.version import ETCD_VERSION
 from petcd.wire.hot import internal_request
 from petcd.wire.membership import ClusterVersionSetRequest
 
-# How often the leader asks; etcd's.
+# How often the leader requests the versions. etcd's value.
 INTERVAL_S = 5.0
 
-# Asks members for their versions: told them by member id, None for who did not say.
+# Requests members' versions. The callback gets them by member ID, with None for no response.
 AskVersions = Callable[[Sequence[MemberInfo], Callable[[Mapping[int, str | None]], None]], None]
 
 
 def all_alike(
     members: Sequence[MemberInfo], done: Callable[[Mapping[int, str | None]], None]
 ) -> None:
-    """Where nobody can be asked: everybody runs what we run."""
+    """An `AskVersions` for members without a peer port: assumes that all run this version."""
     done({member.id: ETCD_VERSION for member in members})
 
 
 class ClusterVersion:
-    """Decides and proposes the version while this member leads."""
+    """Determines and proposes the cluster version while this member is the leader."""
 
     def __init__(self, runtime: Runtime, loop: Loop, ask: AskVersions, log: LogLines) -> None:
         self._runtime = runtime
@@ -49,7 +49,7 @@ class ClusterVersion:
         self._due_s = 0.0
 
     def tend(self) -> None:
-        """Look whether it is time to decide; cheap when it is not."""
+        """Call `decide` if it is due. Cheap otherwise."""
         member = self._member
         if not member.is_leader or member.applied_term != member.term:
             return
@@ -60,7 +60,10 @@ class ClusterVersion:
             self.decide()
 
     def decide(self, done: Callable[[], None] = lambda: None) -> None:
-        """Ask the others and propose what follows; `done` when it is applied or not needed."""
+        """Request the other members' versions and propose a new cluster version if needed.
+
+        `done` is called when the proposal has finished, or when no change is needed.
+        """
         others = [m for m in self._membership.members() if m.id != self._member.id]
 
         def told(found: Mapping[int, str | None]) -> None:
@@ -83,7 +86,10 @@ class ClusterVersion:
 
 
 def decided(current: str | None, found: Iterable[str | None]) -> str | None:
-    """The version to set, None when it stays as it is. `found`: all members', None for unknown."""
+    """Return the new cluster version, or None to keep `current`.
+
+    `found` holds the version of every member, with None for an unknown version.
+    """
     versions = [major_minor(version) if version is not None else None for version in found]
     known = [version for version in versions if version is not None]
     lowest = min(known) if len(known) == len(versions) else None

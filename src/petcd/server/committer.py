@@ -1,12 +1,14 @@
-"""Backend commits off the request path.
+"""Commits the backend in the background, off the request path.
 
-Writes wait in the backend's buffer, where reads see them. Every 100 ms, or after 10,000 of them
-or 4 MiB, the buffer becomes one LMDB transaction, written and synced by a worker thread. The log is
-durable already, so nothing is lost if the process dies first: the entries are applied again.
+Writes collect in the backend's buffer, where reads can see them. Every 100 ms, 10,000 writes or 4
+MiB, a worker thread writes and syncs the buffer as one LMDB transaction. A crash before the commit
+loses nothing, because the entries are durable in the WAL and are applied again.
 
-Law: `synced_index` is the applied index that the disk certainly holds; log segments may only be
-released up to there. One commit runs at a time. What is written meanwhile is in the next one, also
-when it belongs to the same applied index: who waits for the disk waits for a commit, by number.
+Invariant: `synced_index` is the applied index that is known to be on disk, and WAL segments may be
+released only up to that index.
+
+One commit runs at a time. Writes made during a commit go into the next commit, even if they belong
+to the same applied index. Callers therefore wait for a commit number, not for an index.
 """
 
 from collections import deque
@@ -16,12 +18,12 @@ from concurrent.futures import Future
 from petcd.server.loop_and_clocks import Environment
 from petcd.storage.backend import Backend, Batch
 
-# A commit holds its rows twice, in the buffer and in LMDB's pages.
+# Limits memory: a commit holds its rows twice, in the buffer and in LMDB's pages.
 COMMIT_BYTES = 4 << 20
 
 
 class Committer:
-    """Decides when to commit and carries it out. Used from the loop thread only."""
+    """Schedules and runs backend commits. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -47,12 +49,12 @@ class Committer:
         self._held = False
         self._holding: deque[Callable[[], None]] = deque()
         self._last_s = loop.time()
-        self._begun = 0  # commits
-        # By the number of the commit that must be through.
+        self._begun = 0  # number of commits started
+        # Callbacks, each with the number of the commit that it waits for.
         self._waiting: list[tuple[int, Callable[[], None]]] = []
 
     def maybe_commit(self) -> None:
-        """Commit when enough operations, bytes or time have gathered."""
+        """Start a commit if the buffer has reached its operation, size or age limit."""
         pending = self._backend.pending
         if not pending or self._running or self._held:
             return
@@ -64,7 +66,7 @@ class Committer:
             self._start()
 
     def when_synced(self, done: Callable[[], None]) -> None:
-        """Call back once everything written until now is on disk."""
+        """Call `done` once everything written so far is on disk."""
         if self._backend.pending:
             self._waiting.append((self._begun + 1, done))
         elif self._running:
@@ -76,9 +78,9 @@ class Committer:
             self._start()
 
     def hold(self, idle: Callable[[], None]) -> None:
-        """Start no further commit and call back when none runs; `resume` ends it.
+        """Suspend commits until `resume`, and call `idle` once no commit is running.
 
-        One holds at a time: who comes meanwhile is called after the `resume` of those before.
+        Holds are exclusive. A caller that arrives during a hold is queued until that hold ends.
         """
         if self._held:
             self._holding.append(idle)
@@ -90,7 +92,7 @@ class Committer:
             idle()
 
     def resume(self) -> None:
-        """Commits go on, unless somebody else waited to hold them."""
+        """End the current hold. Commits continue unless another hold is queued."""
         self._held = False
         if self._holding:
             self.hold(self._holding.popleft())
@@ -99,16 +101,16 @@ class Committer:
             self._start()
 
     def installed(self, index: int) -> None:
-        """The backend was replaced by one that holds everything up to `index` on the disk.
+        """Record that a snapshot, durable up to `index`, has replaced the backend.
 
-        Commits are held, and none runs.
+        Commits must be held, and none may be running.
         """
         assert self._held and not self._running, (self._held, self._running)
-        self._begun += 1  # whoever waits for the next commit need not any more
+        self._begun += 1  # counts as a commit, which releases its waiters
         self._finish(index)
 
     def commit_now(self) -> None:
-        """Commit on this thread, for a clean stop. No commit may be running."""
+        """Commit synchronously, for a clean shutdown. No commit may be running."""
         assert not self._running
         batch = self._backend.begin_commit()
         if batch is not None:

@@ -1,15 +1,16 @@
-"""`--compact-hash-check-enabled`: the leader compares what members computed at compactions.
+"""`--compact-hash-check-enabled`: the leader compares the hashes computed during compactions.
 
-    every --compact-hash-check-time, for each compaction since the last one that all agreed on:
-    own hash + those of the others  -->  verdict  -->  alarm CORRUPT for each that differs
+    every --compact-hash-check-time, for each compaction since the last one that matched everywhere:
+    own hash + the peers' hashes  -->  verdict  -->  CORRUPT alarm for each member that differs
 
-A compaction reads every row anyway, and its hash is kept (`mvcc.compaction`), so to compare them
-costs next to nothing. The hash that most members have is the right one, not the leader's: the
-leader itself may be damaged. Without such a majority the alarm names member 0, that is all.
+A compaction reads every row anyway and stores the hash (`mvcc.compaction`), so the comparison is
+almost free. The majority's hash counts as correct, not the leader's, because the leader may be
+corrupt. If no hash has a majority, the alarm names member 0, which means the whole cluster.
 
-etcd before 3.5.5 keeps no hashes of compactions: its members say nothing, and the others are
-compared without them. They count as members all the same, so with two petcd's beside one etcd
-3.5.1 nobody can say which of the two is damaged.
+etcd before 3.5.5 stores no compaction hashes. Such members are excluded from the comparison but
+still count toward the quorum size. With two petcd members and one etcd 3.5.1 member, for example, a
+mismatch cannot be attributed to either petcd member.
+
 Source: etcd's corrupt.go (3.5.33).
 """
 
@@ -24,23 +25,23 @@ from petcd.transport.http1.client import HttpClient
 
 
 class CompactionCheck:
-    """Compares while this member leads. Made inside a running loop."""
+    """Compares compaction hashes while this member is the leader. Needs a running event loop."""
 
     def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
-        """`timeout_s` is for the answer of each peer URL."""
+        """`timeout_s` applies to the request to each peer URL."""
         self._host = host
         self._members = ClusterMembers(client, host.member.membership.cluster_id)
         self._log = log
         self._timeout_s = timeout_s
-        self._agreed_revision = 0  # the last compaction at which all members were equal
+        self._agreed_revision = 0  # the last compaction whose hash matched on all members
         self._task: asyncio.Task[None] | None = None
 
     def start(self, interval_s: float) -> None:
-        """Compare every so often until `stop`."""
+        """Run `check` every `interval_s` seconds until `stop` is called."""
         self._task = asyncio.get_running_loop().create_task(self._run(interval_s))
 
     def stop(self) -> None:
-        """No more comparisons."""
+        """Stop the periodic check."""
         if self._task is not None:
             self._task.cancel()
 
@@ -51,7 +52,7 @@ class CompactionCheck:
                 await self.check()
 
     async def check(self) -> None:
-        """Compare at the newest compaction at which that says anything."""
+        """Compare hashes, newest compaction first, until a comparison is conclusive."""
         member = self._host.member
         others = [other for other in member.membership.members() if other.id != member.id]
         for own in reversed(member.store.compaction_hashes):

@@ -1,12 +1,13 @@
-"""What a running member does when the alarm CORRUPT is raised about it: it ends, if that is true.
+"""Handles a CORRUPT alarm that names this member: the member exits if it really is corrupt.
 
-    alarm applied --> compared with the others --> most agree, and differ from us --> the end
+    alarm applied --> compare hashes with peers --> the majority has another hash --> exit
 
-So it serves nothing false any more, and the next start repairs its database (`start.repair`). The
-alarm alone does not count: `--corrupt-check-time` takes the leader's data for right, and where the
-leader is the damaged one, all others are blamed. A repaired member that most others agree with
-takes the alarm back, so that the cluster can write again. While too few members can be compared,
-it asks again.
+Exiting stops the member from serving wrong data, and the next start repairs its database
+(`start.repair`). The alarm alone is not proof: `--corrupt-check-time` assumes that the leader's
+data is correct, so a corrupt leader raises alarms for all other members.
+
+A repaired member whose hash matches the majority's clears its alarm, so that the cluster accepts
+writes again. If too few members can be compared, the comparison is retried.
 """
 
 import asyncio
@@ -21,14 +22,17 @@ from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import is_blamed
 from petcd.storage.errors import BackendDamaged, StorageError
 
-# Between two comparisons, each of which reads the whole history: twice as long every time.
+# Exponential backoff between comparisons, each of which reads the whole history.
 PAUSE_S: Final = 1.0
 PAUSE_S_MAX: Final = 60.0
 
 
 class CorruptAlarmHandler:
-    """Looks after each turn, which costs a comparison of two numbers. To be made once the member
-    has caught up with the log: then it has seen every alarm about the data that was repaired."""
+    """Watches for a CORRUPT alarm about this member. The check per cycle is one integer comparison.
+
+    Create it after the member has caught up with the log, so that the member has already applied
+    every alarm about the data that was repaired.
+    """
 
     def __init__(
         self,
@@ -47,11 +51,11 @@ class CorruptAlarmHandler:
         self._die = die
         self._log = log
         self._takes_back = is_repaired and is_blamed(host.member)
-        self._seen_changes = -1  # the alarm may have been raised while this member was away
+        self._seen_changes = -1  # the alarm may have been raised while this member was down
         self._task: asyncio.Task[None] | None = None
 
     def look(self) -> None:
-        """A turn has ended."""
+        """Start a comparison if a new alarm names this member. Call after every cycle."""
         changes = self._member.alarms.changes
         if changes != self._seen_changes:
             self._seen_changes = changes
@@ -59,12 +63,12 @@ class CorruptAlarmHandler:
                 self._task = asyncio.get_running_loop().create_task(self._settle())
 
     def stop(self) -> None:
-        """The member ends anyway."""
+        """Cancel the running comparison at shutdown."""
         if self._task is not None:
             self._task.cancel()
 
     async def _settle(self) -> None:
-        """Compare until it is known whether the alarm is true, or it is gone."""
+        """Compare hashes until the alarm is confirmed, disproved or cleared."""
         pause_s = PAUSE_S
         while is_blamed(self._member):
             is_sound = await self._is_sound()
@@ -72,7 +76,7 @@ class CorruptAlarmHandler:
                 self._end()
                 break
             if is_sound and not self._takes_back:
-                break  # who raised it is damaged, and not this member
+                break  # the member that raised the alarm is the corrupt one
             if is_sound:
                 clear_corrupt_alarm(self._host, self._member.id)
             await asyncio.sleep(pause_s)
@@ -90,5 +94,5 @@ class CorruptAlarmHandler:
 
     def _end(self) -> None:
         why = "the database is damaged: most members have other data; the next start repairs it"
-        # The alarm has to be in the database then.
+        # Commit first: the next start must find the alarm in the database.
         self._committer.when_synced(lambda: self._die(DataUnusable(why)))

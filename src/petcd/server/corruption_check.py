@@ -1,15 +1,17 @@
-"""Members compare the hashes of their histories, so that a damaged one is found.
+"""Detects corrupt members by comparing the hashes of their key histories.
 
-    --initial-corrupt-check   before serving: who differs from a peer does not start
-    --corrupt-check-time      now and then the leader compares: who differs gets the alarm CORRUPT,
-                              and nobody writes any more
+    --initial-corrupt-check   at startup: a member that differs from a peer does not start
+    --corrupt-check-time      periodically, on the leader: a member that differs gets a CORRUPT
+                              alarm, which blocks all writes
     --compact-hash-check...   see `compaction_check`
 
-A hash stands for all revisions up to one that both have, since the same compaction. The leader
-looks at itself twice, before and after it asked, for its own memory may be what is damaged.
+A hash covers all revisions from the last compaction up to a given revision, so two hashes are
+comparable only if both bounds match. The leader hashes its own history twice, before and after
+querying its peers, because its own memory may be corrupt.
 
-It runs beside the member and only in a process: the simulator asks on its own, and `compare`
-decides there as well.
+`CorruptionCheck` runs only in a real process. The simulator collects the hashes itself and uses the
+same `compare` function.
+
 Source: etcd's corrupt.go.
 """
 
@@ -35,7 +37,7 @@ from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 
 
 class Host(Protocol):
-    """What of the runtime is needed here; see `petcd.api.service_host.Host`."""
+    """The subset of `petcd.api.service_host.Host` that the corruption checks need."""
 
     member: Member
 
@@ -49,18 +51,22 @@ class Host(Protocol):
 
 
 WHOLE_CLUSTER: Final = 0
-"""The member that an alarm names when nobody knows who is damaged."""
+"""The member ID in an alarm when the corrupt member cannot be identified."""
 
 
 class Verdict(NamedTuple):
-    """`corrupt`: whom the alarm names. `is_complete`: all members have the same hash."""
+    """The result of a comparison.
+
+    `corrupt` lists the members to raise an alarm for. `is_complete` is True if all members were
+    compared and have the same hash.
+    """
 
     corrupt: tuple[int, ...]
     is_complete: bool
 
 
 def judge(own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | None]) -> Verdict:
-    """What hashes up to one revision tell; those since another compaction tell nothing."""
+    """Compare hashes by majority. Hashes with a different compaction revision are ignored."""
     by_hash = {own.hash: [own_id]}
     compared = 0
     for member_id, other in said.items():
@@ -77,7 +83,7 @@ def judge(own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | Non
 
 
 class Comparison(NamedTuple):
-    """The leader's hash before and after it asked, and what the others said."""
+    """The leader's own hash before and after querying its peers, and the peers' hashes."""
 
     before: PeerHash
     after: PeerHash
@@ -85,7 +91,7 @@ class Comparison(NamedTuple):
 
 
 def corrupt_members(own_id: int, found: Comparison) -> list[int]:
-    """Who must be damaged. Members that did not answer, or are behind, prove nothing."""
+    """Return the corrupt members. Members that did not respond or that lag are not included."""
     before, after = found.before, found.after
     guilty = []
     same = (before.revision, before.compact_revision) == (after.revision, after.compact_revision)
@@ -102,7 +108,7 @@ def corrupt_members(own_id: int, found: Comparison) -> list[int]:
 
 
 def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
-    """With whom nothing can be compared, and who has another history up to `own.revision`."""
+    """Return the members that cannot be compared, and those whose hash differs from `own`."""
     unknown, differing = [], []
     for member_id, other in said.items():
         if other is None or other.compact_revision != own.compact_revision:
@@ -115,8 +121,11 @@ def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[in
 def agrees_with_majority(
     own: PeerHash, said: Mapping[int, PeerHash | None], *, is_voter: bool
 ) -> bool | None:
-    """Whether our history is that of most voters; None when there is no such majority, or too few
-    can be compared. `said`: what the other voters answered."""
+    """Whether this member's hash equals the hash of a majority of the voters.
+
+    `said` holds the other voters' hashes. Returns None if no hash has a majority, which includes
+    the case that too few members can be compared.
+    """
     found = Counter(
         other.hash
         for other in said.values()
@@ -128,15 +137,15 @@ def agrees_with_majority(
 
 
 def unreadable(error: DecodeError) -> StorageError:
-    """What a row is that no key-value can be made of."""
+    """Return the corruption error for a row that cannot be decoded as a key-value pair."""
     return BackendDamaged("backend", f"an invalid row: {error}")
 
 
 class CorruptionCheck:
-    """Compares this member with the others. Made inside a running loop."""
+    """Compares this member's hash with its peers' hashes. Needs a running event loop."""
 
     def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
-        """`timeout_s` is for the answer of each peer URL."""
+        """`timeout_s` applies to the request to each peer URL."""
         self._host = host
         self._members = ClusterMembers(client, host.member.membership.cluster_id)
         self._log = log
@@ -144,10 +153,11 @@ class CorruptionCheck:
         self._task: asyncio.Task[None] | None = None
 
     async def before_serving(self) -> None:
-        """Compare with all others; those that cannot be compared are logged.
+        """Run the initial corruption check, and log the peers that cannot be compared.
 
-        Raises DataUnusable when one with the same compaction has another history, and StorageError
-        when our own cannot be read."""
+        Raises DataUnusable if a peer with the same compaction revision has a different hash, and
+        StorageError if the local history cannot be read.
+        """
         own = await self._hash()
         unknown, differing = compare(own, await self._ask(own))
         for member_id in unknown:
@@ -159,9 +169,10 @@ class CorruptionCheck:
             raise DataUnusable(f"{own_id} found data inconsistency with peers")
 
     async def is_sound(self) -> bool | None:
-        """Whether most voters have our history; None when nobody can tell. Takes its time.
+        """Whether a majority of voters has this member's hash; None if inconclusive. May be slow.
 
-        Raises StorageError, MvccError when our own cannot be read."""
+        Raises StorageError or MvccError if the local history cannot be read.
+        """
         own_id, own = self._host.member.id, await self._hash()
         voters = [one for one in self._host.member.membership.members() if not one.is_learner]
         others = [one for one in voters if one.id != own_id]
@@ -169,16 +180,16 @@ class CorruptionCheck:
         return agrees_with_majority(own, said, is_voter=len(others) < len(voters))
 
     def start(self, interval_s: float) -> None:
-        """Compare now and then, while this member leads. 0 is never.
+        """Run `check` every `interval_s` seconds while this member is the leader; 0 disables it.
 
-        A comparison may fail, of a revision that was compacted meanwhile or for a page that cannot
-        be read: the log says so, and there is a next time.
+        A check can fail because its revision was compacted meanwhile or a page is unreadable. The
+        failure is logged, and the next check runs as scheduled.
         """
         if interval_s > 0:
             self._task = asyncio.get_running_loop().create_task(self._run(interval_s))
 
     def stop(self) -> None:
-        """No more comparisons."""
+        """Stop the periodic check."""
         if self._task is not None:
             self._task.cancel()
 
@@ -192,7 +203,7 @@ class CorruptionCheck:
                     self._log.warn("failed hash check", error=repr(error))
 
     async def check(self) -> None:
-        """Compare with everybody, and raise the alarm for those who are damaged."""
+        """Compare hashes with all peers and raise a CORRUPT alarm for each corrupt member."""
         before = await self._hash()
         others = await self._ask(before)
         if not await self._is_confirmed():
@@ -210,7 +221,7 @@ class CorruptionCheck:
         return await self._members.hashes_beside(self._others(), own, self._timeout_s)
 
     async def _hash(self) -> PeerHash:
-        """Our own hash at the current revision. Raises StorageError, MvccError."""
+        """Hash the local history up to the current revision. Raises StorageError or MvccError."""
         done: asyncio.Future[object] = asyncio.get_running_loop().create_future()
         steps = self._host.member.store.hash_kv_steps(0)
         self._host.drive(steps, lambda _, outcome: _settle(done, outcome), None)
@@ -224,19 +235,22 @@ class CorruptionCheck:
         return PeerHash(revision, found.hash, found.compact_revision)
 
     async def _is_confirmed(self) -> bool:
-        """Whether this member still led, and has applied what was committed."""
+        """Wait for a linearizable read, so that all committed entries are applied.
+
+        Returns False if the read failed.
+        """
         done: asyncio.Future[bool] = asyncio.get_running_loop().create_future()
         self._host.read(lambda _, refusal: _settle(done, refusal is None), None)
         return await done
 
 
 def raise_corrupt_alarm(host: Host, member_id: int) -> None:
-    """Tell the whole cluster, through the log, that this member is damaged: nobody writes then."""
+    """Propose a CORRUPT alarm for `member_id`. The alarm blocks writes in the whole cluster."""
     _propose_alarm(host, AlarmAction.ACTIVATE, member_id)
 
 
 def clear_corrupt_alarm(host: Host, member_id: int) -> None:
-    """Tell the whole cluster that this member is no longer damaged."""
+    """Propose clearing the CORRUPT alarm for `member_id`."""
     _propose_alarm(host, AlarmAction.DEACTIVATE, member_id)
 
 
@@ -248,6 +262,6 @@ def _propose_alarm(host: Host, action: int, member_id: int) -> None:
 
 
 def _settle(future: asyncio.Future[Any], result: object) -> None:
-    """Give the result to whoever waits; when the member stops, nobody does any more."""
+    """Set the future's result, unless the future was cancelled because the member is stopping."""
     if not future.done():
         future.set_result(result)

@@ -1,13 +1,13 @@
-"""How many processors this process may use: those that it may run on, and what a quota leaves.
+"""How many CPUs this process may use, given its CPU affinity and its cgroup quota.
 
-A container that may use half a processor sees all of the machine's. What it may use stands in the
-files of its control group, and of the groups around it:
+A container limited to half a CPU still sees all of the machine's CPUs. The limit is in the files of
+its cgroup and of that cgroup's ancestors:
 
     version 2   <group>/cpu.max                                     `50000 100000`, `max 100000`
     version 1   <group>/cpu.cfs_quota_us, <group>/cpu.cfs_period_us  `50000` and `100000`, `-1`
 
-A container may see its own group as the root of the tree, while `/proc/self/cgroup` names it by its
-place on the machine; so groups that are not there are passed over. Source: the kernel's cgroup
+A container may see its own cgroup as the root of the tree, while `/proc/self/cgroup` gives the path
+on the host. Directories that do not exist are therefore skipped. Source: the kernel's cgroup
 documentation.
 """
 
@@ -20,7 +20,7 @@ OWN_GROUPS = Path("/proc/self/cgroup")
 
 
 def processors() -> float:
-    """Processors that this process may keep busy."""
+    """Return the number of CPUs that this process may use, which can be fractional."""
     if hasattr(os, "sched_getaffinity"):
         count = len(os.sched_getaffinity(0))
     else:
@@ -29,7 +29,7 @@ def processors() -> float:
 
 
 def _quotas(root: Path, own_groups: Path) -> Iterator[float]:
-    """The quotas of all groups that this process is in, in processors."""
+    """Yield the quota, in CPUs, of each cgroup that contains this process."""
     try:
         lines = own_groups.read_text().splitlines()
     except (OSError, ValueError):
@@ -55,7 +55,7 @@ def _with_parents(tree: Path, group: str) -> Iterator[Path]:
 
 
 def _numbers(file: Path) -> list[int]:
-    """What a file says; nothing when it is not there, or says `max`."""
+    """Return the integers in a file, or an empty list if it is missing or contains `max`."""
     try:
         return [int(word) for word in file.read_text().split()]
     except (OSError, ValueError):
@@ -63,6 +63,6 @@ def _numbers(file: Path) -> list[int]:
 
 
 def _quota(numbers: list[int]) -> Iterator[float]:
-    """Microseconds in a period of so many, when that is a quota."""
+    """Yield quota / period if `numbers` is a valid pair of the two, in microseconds."""
     if len(numbers) == 2 and numbers[0] > 0 and numbers[1] > 0:
         yield numbers[0] / numbers[1]

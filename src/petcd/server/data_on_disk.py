@@ -1,8 +1,8 @@
-"""A member's data in its directory: found or made, opened, locked, and let go of.
+"""Opens, locks and releases a member's data directory. What happens depends on its contents:
 
-etcd's data        taken over first, when that is asked for
-a log is there     the member goes on; one that a restore made may not have run before
-none               discovery, or the other members, say who this member is
+etcd's data   is converted first, if the configuration asks for that
+a WAL         the member restarts; after a snapshot restore this may be its first run
+nothing       the member gets its identity from discovery or from the other members
 """
 
 from collections.abc import Callable, Sequence
@@ -27,7 +27,7 @@ from petcd.transport.http1.client import HttpClient
 
 
 class DataOnDisk:
-    """See `petcd.server.host_process.Data`."""
+    """The `petcd.server.host_process.Data` implementation that uses a data directory."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self._config = config
@@ -36,14 +36,17 @@ class DataOnDisk:
 
     @property
     def snap_path(self) -> str:
-        """See `Data`."""
+        """The directory for incoming snapshots. Available after `open`."""
         assert self._data_dir is not None
         return self._data_dir.snap_path
 
     async def open(
         self, tls: PeerTls, progress: Callable[[int], None]
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
-        """See `Data`. Raises ConfigError, OSError and the storage room's errors."""
+        """Open or create the data directory, as specified by `Data.open`.
+
+        Raises ConfigError, OSError and the errors of `petcd.storage`.
+        """
         log = self._log
         self._maybe_take_over()
         config = self._config = await discovered(self._config, log)
@@ -65,9 +68,9 @@ class DataOnDisk:
     async def _restart(
         self, data_dir: DataDir, tls: PeerTls, progress: Callable[[int], None]
     ) -> Opened:
-        """Go on with what is there; where the database is damaged, with a copy of the leader's.
+        """Open the existing data, replacing a corrupt database with a copy of the leader's.
 
-        Raises BackendDamaged when there is none to be had, and what `restart` raises.
+        Raises BackendDamaged if no copy is available, and any error of `restart`.
         """
         config, log = self._config, self._log
         heeds_alarm = not config.force_new_cluster
@@ -113,7 +116,7 @@ class DataOnDisk:
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
     async def _check_restored(self, opened: Opened, tls: PeerTls) -> None:
-        """A member that was restored may not go into a cluster in which it ran."""
+        """Raise ConfigError if a restored member would rejoin a cluster that it has run in."""
         if self._config.force_new_cluster:
             return
         client = HttpClient(peer_dial_timeout_s(self._config), tls.dialling)
@@ -127,7 +130,7 @@ class DataOnDisk:
             await client.close()
 
     async def _first_start(self, tls: PeerTls) -> FirstStart:
-        """Ask the others who this member is."""
+        """Determine this member's identity for its first start, contacting its peers if needed."""
         client = HttpClient(peer_dial_timeout_s(self._config), tls.dialling)
         try:
             return await first_start(self._config, client, self._log)
@@ -135,6 +138,6 @@ class DataOnDisk:
             await client.close()
 
     def close(self) -> None:
-        """See `Data`."""
+        """Unlock the data directory."""
         if self._data_dir is not None:
             self._data_dir.close()

@@ -1,15 +1,15 @@
-"""What raft is ready to do, done: write, sync, messages, apply, outcomes.
+"""Carries out a Raft `Ready`: writes and syncs the WAL, sends messages, applies entries.
 
-    Ready --> one write and one sync of the WAL --> messages --> apply --> outcomes, reads
+    Ready --> one WAL write and one fsync --> messages --> apply --> outcomes, reads
 
-The sync runs on the loop while the disk is quick, since handing it to a thread costs more than it
-takes; on a slow disk it runs in a thread, so that heartbeats and reads go on. Meanwhile nothing
-else of raft's is done (`is_syncing`).
+On a fast disk the fsync runs inline on the loop, because a thread handoff would cost more than the
+fsync. On a slow disk it runs in a thread, so that heartbeats and reads continue. No further `Ready`
+is processed until that fsync has finished (`is_syncing`).
 
-Order (the member's contract): an outcome is delivered only after the entry is synced and applied;
-a failed write or sync ends the process and is never retried, since what the disk holds is unknown.
+Invariant: an outcome is delivered only after its entry is synced and applied. A failed write or
+fsync is fatal and never retried, because the state of the disk is then unknown.
 
-It does not decide when a turn is taken, nor what is proposed.
+`runtime` decides when a cycle runs and what is proposed.
 """
 
 from collections.abc import Callable
@@ -26,14 +26,14 @@ from petcd.server.pending_requests import PendingRequests
 from petcd.server.slow_requests import SlowRequests
 from petcd.server.start.opening import WriteAheadLog
 
-# Above this average time a sync leaves the loop for a thread.
+# When the average fsync takes longer than this, fsyncs move to a thread.
 INLINE_SYNC_S: Final = 0.005
-# So few requests of a turn are lone ones: their answers leave at once.
+# A cycle with at most this many requests counts as unbatched: its responses are flushed at once.
 UNBATCHED_REQUESTS_MAX: Final = 2
 
 
 class Effects:
-    """Those of one member. All methods run on the loop thread."""
+    """Carries out the effects of one member. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -54,10 +54,10 @@ class Effects:
         called once a background fsync and its effects are complete, and `die` if they fail."""
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self.write_durations_s: Callable[[float], None] = lambda duration_s: None
-        # Sends the answers that are ready; for a lone one the end of the turn would be late.
+        # Sends queued responses, so that an unbatched request need not wait for the cycle to end.
         self.flush: Callable[[], None] = lambda: None
-        self.now_s = environment.loop.time()  # of the turn that is taken, or was last
-        # Whether a worker is at the WAL, so that nobody else may touch it.
+        self.now_s = environment.loop.time()  # start time of the current or last cycle
+        # Whether a background fsync is running. No other code may use the WAL meanwhile.
         self.is_syncing = False
         self._loop = environment.loop
         self._wal_worker = environment.wal_worker
@@ -74,33 +74,35 @@ class Effects:
         self._applied = applied
         self._run_cycle = run_cycle
         self._die = die
-        # A commit index that is not in the WAL yet. It is no promise to anybody, so it travels with
-        # the next batch instead of costing a write of its own; a restart finds out again.
+        # A commit index that is not in the WAL yet. It need not be durable, because Raft learns it
+        # again after a restart, so it is written with the next batch instead of separately.
         self._hard_state: HardState | None = None
         self._kept_changes = member.membership.changes
         self._stopped = False
         self._sync_started_s = 0.0
         self._sync_average_s = self._last_write_s = self._last_sync_s = 0.0
-        self._cycle_sync_s = 0.0  # how long the loop was held up by syncs since `now_s`
+        self._cycle_sync_s = 0.0  # time spent in inline fsyncs since `now_s`
 
     def start_cycle(self) -> None:
-        """Time goes on."""
+        """Record the start time of a cycle."""
         self.now_s = self._loop.time()
         self._cycle_sync_s = 0.0
 
     @property
     def now_after_sync_s(self) -> float:
-        """The time of the turn and of the syncs in it, during which the loop's stood still."""
+        """The start time of the cycle plus the time that it has spent in inline fsyncs."""
         return self.now_s + self._cycle_sync_s
 
     def hangs_for_s(self, now_s: float) -> float:
-        """How long a worker has been at the WAL; 0 when none is."""
+        """Return how long the background fsync has been running, or 0 if there is none."""
         return now_s - self._sync_started_s if self.is_syncing else 0.0
 
     def lead_while_syncing(self) -> None:
-        """While a sync is under way the peers go on hearing from their leader, but not longer
-        than they would wait for another one: a disk that hangs must not keep the cluster. Reads go
-        on as well: what a leader promises by them must not be older than its confirmation."""
+        """Keep sending heartbeats and confirming reads during a background fsync.
+
+        This stops after one election timeout, so that a leader with a hung disk is replaced. Reads
+        continue because a lease renewal is valid only shortly after leadership was confirmed.
+        """
         if self.now_s - self._sync_started_s < self._election_timeout_s:
             for state in self._member.take_read_states():
                 self._reads.confirmed(state.context, state.index)
@@ -108,11 +110,11 @@ class Effects:
             self._mailbox.send_while_syncing()
 
     def perform(self) -> None:
-        """Carry out effects until there are none, or until a sync went to the thread.
+        """Process each `Ready` until none is left or an fsync moves to the background.
 
         Raises StorageFailed.
         """
-        has_synced = False  # told late, for the next Ready may bring the answers
+        has_synced = False  # durations are reported later, as the next Ready may hold responses
         while True:
             ready = self._member.take_ready()
             if ready is None:
@@ -137,8 +139,10 @@ class Effects:
         self._reads.pump(self.now_s)
 
     def _write(self, ready: Ready) -> bool:
-        """Put it into the WAL and make that durable; False when a thread does the latter, and
-        `_complete` comes later."""
+        """Write `ready` to the WAL and fsync it.
+
+        Returns False if the fsync runs in the background. `_synced` then calls `_complete`.
+        """
         writing_s = self._stopwatch_s()
         self._wal.save(self._hard_state, ready.entries)
         self._hard_state = None
@@ -171,13 +175,13 @@ class Effects:
         self.start_cycle()
         try:
             self._complete(ready)
-        except Exception as broken:  # a broken invariant or a failed write: stop before worse
+        except Exception as broken:  # a broken invariant or a failed write is fatal
             self._die(broken)
             return
         self._run_cycle()
 
     def expect_syncs(self, duration_s: float) -> None:
-        """The disk is known to take so long from now on."""
+        """Reset the moving average of the fsync duration to a known value."""
         self._sync_average_s = duration_s
 
     def _note_sync(self, duration_s: float) -> None:
@@ -185,12 +189,12 @@ class Effects:
         self._last_sync_s = duration_s
 
     def _report_durations(self) -> None:
-        """Of the last write and its sync; no answer has to wait for this."""
+        """Report the durations of the last write and fsync. Kept off the response path."""
         self.write_durations_s(self._last_write_s)
         self.sync_durations_s(self._last_sync_s)
 
     def _complete(self, ready: Ready) -> None:
-        """All that comes behind the sync."""
+        """Finish a synced `Ready`: send messages, apply entries and deliver outcomes."""
         if ready.messages:
             self._mailbox.send_after_sync(ready)
         if ready.committed_entries:
@@ -209,9 +213,9 @@ class Effects:
             self._applied()
 
     def _apply(self, ready: Ready) -> list[tuple[int, object]]:
-        """Complete a batch with committed entries, and say so when it takes long."""
+        """Apply the committed entries of `ready`, and log a warning if that is slow."""
         started_s = self._stopwatch_s()
-        # Leases count from here.
+        # The TTLs of new leases start at this time.
         outcomes = self._member.complete(ready, self.now_after_sync_s)
         took_s = self._stopwatch_s() - started_s
         if took_s > self._slow_apply_s:
@@ -225,8 +229,11 @@ class Effects:
         return outcomes
 
     def _keep_changes(self) -> None:
-        """That a change of members is committed must be known after a restart, for the last of two
-        would wait for the vote of the one that was removed."""
+        """Make the commit index durable after a membership change.
+
+        Otherwise, after a restart, the remaining member of a two-member cluster would wait forever
+        for the vote of the removed member.
+        """
         changes = self._member.membership.changes
         if changes != self._kept_changes:
             self._kept_changes = changes
@@ -235,11 +242,11 @@ class Effects:
                 self._wal.sync()
 
     def save_hard_state(self) -> None:
-        """Put the commit index into the WAL now; for who is about to rely on it."""
+        """Write the pending commit index to the WAL now, for callers that depend on it."""
         if self._hard_state is not None:
             self._wal.save(self._hard_state, [])
             self._hard_state = None
 
     def stop(self) -> None:
-        """What a worker is syncing now is left to the next start."""
+        """Stop processing. Entries in a running background fsync are applied at the next start."""
         self._stopped = True

@@ -1,15 +1,15 @@
-"""One member's machinery put together: what a process and the simulator run alike.
+"""Assembles the components of one member. The real process and the simulator share this code.
 
     opened data, network, environment, settings  ->  Engine
-                                         runtime                 turns
-                                         committer               the backend reaches the disk
-                                         wal_truncation          the write-ahead log is cut
-                                         maintenance             long work
-                                         timers                  what goes by the clock
+                                         runtime                 Raft cycles
+                                         committer               backend commits
+                                         wal_truncation          WAL truncation
+                                         maintenance             long-running operations
+                                         timers                  periodic work
                                          hub, change_listeners   watches
-                                         publication             the member names itself
+                                         publication             publishes the member's attributes
 
-It opens nothing and listens to nothing; `server` and the simulator do, each in its way.
+The engine opens no files and no sockets. `server` and the simulator each provide their own.
 """
 
 from collections.abc import Callable, Sequence
@@ -52,16 +52,16 @@ from petcd.server.wal_truncation import WalTruncation
 from petcd.storage.snapshot_store import snapshots_of
 from petcd.wire.hot import header_bytes, header_prefix
 
-# gRPC's receive limit is the request limit and this much for its envelope, as in etcd.
+# As in etcd, the gRPC receive limit is the request size limit plus this overhead.
 GRPC_OVERHEAD_BYTES = 512 * 1024
 
-# How long, and how often, a starting member looks for its peers; etcd's.
+# How long and how often a starting member checks whether its peers are connected. etcd's values.
 PEERS_AWAITED_S = 5.0
 PEERS_LOOK_S = 0.05
 
 
 class Engine:
-    """A member that runs once it is started. All methods belong to the loop's thread."""
+    """One member with all of its components. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -76,7 +76,7 @@ class Engine:
         ask_versions: AskVersions = all_alike,
         signed_tokens: Tokens | None = None,
     ) -> None:
-        """`die` is called when the member cannot go on: it must take no further turn."""
+        """`die` is called on a fatal error, and must ensure that no further cycle runs."""
         self.opened = opened
         self.member: Member = opened.member
         self.quota = opened.quota
@@ -107,9 +107,9 @@ class Engine:
             heartbeat_s=config.heartbeat_ms / 1000,
         )
         self._jobs = LongJobs(environment)
-        # Reading and dropping what was made: that waits for nothing that is being made.
+        # Reads and deletions of finished snapshot files do not queue behind long jobs.
         self._short_jobs = LongJobs(environment)
-        # A new password waits for one that is compared at most, and no commit for either.
+        # Hashing a new password waits for at most one password check, and neither delays a commit.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
@@ -211,7 +211,7 @@ class Engine:
         self.runtime.wal_is_free = self.wal_truncation.maybe_finish
 
     def _status(self) -> bytes:
-        """For the consoles of other members."""
+        """Return this member's encoded StatusResponse, for the web console of another member."""
         return status_message(self.runtime).encode()
 
     def _assemble_users(self, die: Callable[[BaseException], None]) -> None:
@@ -259,17 +259,17 @@ class Engine:
 
     @property
     def is_receiving_snapshot(self) -> bool:
-        """Whether a snapshot of the leader's is being made ready or installed."""
+        """Whether a snapshot from the leader is being prepared or installed."""
         return self._receiver.is_busy
 
     def _report_removal(self) -> None:
-        """Say so; turns go on until somebody stops them, so that the others learn of it."""
+        """Call `removed` once. Cycles continue until `stop`, so that peers learn of the commit."""
         if self.member.is_removed and not self._removal_reported:
             self._removal_reported = True
             self.removed()
 
     def _installed(self, index: int) -> None:
-        """A snapshot of `index` took the place of log and state machines."""
+        """Update the components after a snapshot at `index` has replaced the log and the state."""
         self.wal_truncation.installed(index)
         self.change_listeners.skip_to(self.member.store.revision)
         self._publication.look_again()
@@ -295,9 +295,9 @@ class Engine:
         )
 
     def start(self, published: Callable[[], None], hosts: Sequence[MemberInfo] = ()) -> None:
-        """Begin to take turns; `published` is called once this member's name is in the log.
+        """Start running cycles. `published` is called once the member's attributes are applied.
 
-        `hosts`: the members of the cluster that this member joins.
+        `hosts` lists the members of the existing cluster, if this member is joining one.
         """
         self.peers.assume(hosts)
         config, runtime = self._config, self.runtime
@@ -307,7 +307,7 @@ class Engine:
             next_request_id=runtime.next_request_id,
             name=config.name,
             client_urls=config.advertise_client_urls,
-            # A member alone decides its version at once, others when somebody leads them.
+            # A sole voter sets the cluster version immediately. Otherwise the leader sets it.
             done=lambda: (
                 self.cluster_version.decide(published) if self.member.decides_alone else published()
             ),
@@ -315,7 +315,7 @@ class Engine:
         self.timers.start()
         if config.initial_election_tick_advance:
             self._look_for_peers(self._environment.loop.time() + PEERS_AWAITED_S)
-        runtime.run_cycle()  # the founding entries must be applied before an election
+        runtime.run_cycle()  # the bootstrap entries must be applied before an election
         if self.member.decides_alone:
             self.member.node.campaign()
         runtime.schedule_cycle()
@@ -331,9 +331,9 @@ class Engine:
         ).start()
 
     def _look_for_peers(self, until_s: float) -> None:
-        """Once the peers are reached, an election need not wait for its whole time-out.
+        """Fast-forward the election timer once a peer is connected.
 
-        Those that are connected would have been heard of a leader, or soon will.
+        This is safe because, if a leader exists, a connected member has heard from it or soon will.
         """
         member, loop = self.member, self._environment.loop
         if member.leader_id or loop.time() > until_s:
@@ -346,7 +346,7 @@ class Engine:
         loop.call_later(PEERS_LOOK_S, self._look_for_peers, until_s)
 
     def stop(self) -> None:
-        """Refuse what waits and take no more turns; `finish` when the workers are idle."""
+        """Fail pending requests and stop all work. Call `finish` once the workers are idle."""
         self.timers.stop()
         self.runtime.stop()
         self._jobs.stop()
@@ -355,6 +355,6 @@ class Engine:
         self.logins.stop()
 
     def finish(self) -> None:
-        """Everything is durable afterwards. No work may be under way at the workers."""
+        """Make all state durable. The workers must be idle."""
         self.runtime.effects.save_hard_state()
         self.committer.commit_now()

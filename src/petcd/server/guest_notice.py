@@ -1,7 +1,7 @@
-"""One line in the log when API 2 begins to serve clients without credentials although users are on.
+"""Logs a warning when the v2 API serves anonymous clients although authentication is enabled.
 
-That is what the role `guest` is for there. But whoever knows only API 3, where such clients are
-refused, may have given a role that name with something else in mind.
+In the v2 API, the role `guest` grants its permissions to clients without credentials. The v3 API
+rejects such clients, so an operator who knows only v3 may have used the name for another purpose.
 """
 
 from petcd.auth import AuthStore
@@ -10,7 +10,7 @@ from petcd.server.log import LogLines
 
 
 class GuestNotice:
-    """`look` is to be called after every turn."""
+    """Watches the `guest` role. Call `look` after every cycle."""
 
     def __init__(self, users: AuthStore, log: LogLines) -> None:
         self._users = users
@@ -19,7 +19,7 @@ class GuestNotice:
         self._is_open = False
 
     def look(self) -> None:
-        """Say so once, until nobody is served any more."""
+        """Log the warning each time that anonymous access goes from denied to allowed."""
         users = self._users
         state = users.enabled, users.revision
         if state == self._known:

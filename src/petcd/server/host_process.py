@@ -1,8 +1,8 @@
-"""What is around a member, and who decides over it.
+"""The interface between a member and the process that hosts it. There are two implementations:
 
-OwnProcess             the `etcd` command: a process, its clocks and a directory
-petcd.embedded.guest   somebody else's program: its settings stay as they are, its tests turn
-                       the clock, and a member that cannot go on does not take it along
+OwnProcess             the `etcd` command: a dedicated process, real clocks, a data directory
+petcd.embedded.guest   another application: its process settings stay unchanged, its tests can
+                       advance the clock, and a member's fatal error does not terminate it
 """
 
 import gc
@@ -24,79 +24,87 @@ from petcd.server.peer_port import PeerPort
 from petcd.server.runtime import die
 from petcd.server.start.opening import Opened
 
-# What a request leaves behind is freed by reference counts; the collector is for the rare cycle.
-# Its default of 700 young objects would run it every few requests of a batch.
+# Reference counting frees the garbage of a request, so the collector is only needed for rare
+# reference cycles. With the default threshold of 700 objects it would run every few requests.
 GC_THRESHOLDS = (50_000, 20, 50)
-# How long one thread may keep another waiting for the interpreter. Python's default of 5 ms is many
-# times what a sync takes whose end the loop waits for.
+# How long one thread may hold the GIL while another waits. Python's default of 5 ms is many times
+# the duration of an fsync that the loop may be waiting for.
 SWITCH_INTERVAL_S = 0.0005
 
 
 class Data(Protocol):
-    """What a member keeps."""
+    """A member's persistent state."""
 
     @property
     def snap_path(self) -> str:
-        """The directory in which snapshots arrive, once the data is open."""
+        """The directory for incoming snapshots. Available once the data is open."""
         ...
 
     async def open(
         self, tls: PeerTls, progress: Callable[[int], None]
     ) -> tuple[ServerConfig, Opened, Sequence[MemberInfo]]:
-        """Go on with what is there, or begin; also the configuration with what was found out about
-        the cluster, and the members of the one that this member joins. `tls` is for asking them;
-        `progress` is told the rows that were read."""
+        """Open the existing data, or create it on first start.
+
+        Returns the configuration (updated with the results of discovery), the opened data, and the
+        members of the existing cluster if this member is joining one. `tls` is used for requests to
+        peers. `progress` is called with the number of rows read.
+        """
         ...
 
     def close(self) -> None:
-        """Let others have it."""
+        """Release the data, so that another member can open it."""
         ...
 
 
 class HostProcess(Protocol):
-    """`processors`: how many the member may keep busy. `outlive`: the process goes on when the
-    member has ended, so nothing of it may be left."""
+    """What a member needs from the process that hosts it.
+
+    `processors` is the number of CPUs that the member may use. `outlive` is True if the process
+    continues after the member stops, in which case the member must release all its resources.
+    """
 
     processors: float
     outlive: bool
 
     @property
     def data(self) -> Data:
-        """What the member keeps."""
+        """The member's persistent state."""
         ...
 
     def connections_max(self) -> int:
-        """How many clients may be connected at a time. Raises ConfigError when that is nobody."""
+        """Return the limit on client connections. Raises ConfigError if it would be zero."""
         ...
 
     def wall_ns(self) -> int:
-        """Nanoseconds since 1970."""
+        """Return the wall-clock time in nanoseconds since the Unix epoch."""
         ...
 
     def loop(self, loop: Loop) -> EndingLoop:
-        """The loop as the member sees it."""
+        """Wrap the process's event loop for use by the member."""
         ...
 
     def backend_worker(self, threads: Worker) -> Worker:
-        """What commits, copies and hashes the backend: these threads, unless it is not made for
-        several."""
+        """Return the worker that commits, copies and hashes the backend.
+
+        This is `threads`, unless the backend does not support multiple threads.
+        """
         ...
 
     def network(self, port: PeerPort) -> tuple[Network, PeerCalls]:
-        """The way to the other members."""
+        """Return the transports for Raft messages and for requests to other members."""
         ...
 
     def loaded(self) -> None:
-        """The data is in memory, and the member is about to serve."""
+        """Called when the data is loaded and the member is about to serve."""
         ...
 
     def die(self, error: BaseException) -> None:
-        """The member cannot go on, and may take no further turn."""
+        """Handle a fatal error. The member must not run another cycle."""
         ...
 
 
 class OwnProcess:
-    """See `HostProcess`: everything here is the member's."""
+    """A `HostProcess` that is dedicated to the member, which may change process-wide settings."""
 
     outlive = False
 
@@ -106,33 +114,33 @@ class OwnProcess:
         self._log = log
 
     def connections_max(self) -> int:
-        """See `HostProcess`. Raises the process's own limit of open files as far as it may."""
+        """Raise the file descriptor limit as far as possible and return the connection limit."""
         return connections_max()
 
     def wall_ns(self) -> int:
-        """See `HostProcess`."""
+        """Return the system time in nanoseconds since the Unix epoch."""
         return time.time_ns()
 
     def loop(self, loop: Loop) -> EndingLoop:
-        """See `HostProcess`."""
+        """Wrap `loop` so that the member's callbacks are dropped once it stops."""
         return EndingLoop(loop)
 
     def backend_worker(self, threads: Worker) -> Worker:
-        """See `HostProcess`."""
+        """Return `threads` unchanged."""
         return threads
 
     def network(self, port: PeerPort) -> tuple[Network, PeerCalls]:
-        """See `HostProcess`."""
+        """Use the peer port for both Raft messages and requests."""
         return port.network, port
 
     def loaded(self) -> None:
-        """See `HostProcess`. What was loaded stays: the collector need not look at it again."""
+        """Tune the interpreter, and exempt the long-lived loaded data from garbage collection."""
         gc.collect()
         gc.freeze()
         gc.set_threshold(*GC_THRESHOLDS)
         sys.setswitchinterval(SWITCH_INTERVAL_S)
 
     def die(self, error: BaseException) -> None:
-        """See `HostProcess`. Nothing may run on after a failed write."""
+        """Log the error and exit immediately: no code may run after a failed write."""
         self._log.fatal("stopping at once", error=reason(error))
         die(f"cannot go on: {reason(error)}")

@@ -1,12 +1,12 @@
-"""Proposals that other members forward while the lead is handed over.
+"""Buffers proposals that followers forward during a leadership transfer.
 
-    follower --proposals--> old leader: takes none any more --kept, passed on--> new leader
+    follower --proposals--> old leader (accepts none) --buffered, then forwarded--> new leader
 
-Raft drops what reaches a leader that hands over, or a member that just voted for the next leader.
-It is in no log then, so to pass it on once somebody leads is nothing but a slow network. Whoever
-forwarded it must not give it up meanwhile: see `may_still_come`.
+Raft drops a proposal that reaches a leader during a transfer, or a member that has just voted for
+the next leader. A dropped proposal is in no log, so forwarding it once there is a leader is as safe
+as a network delay. The follower must keep waiting for it meanwhile: see `may_still_come`.
 
-It does not start or watch a transfer. Source: Raft dissertation, section 3.10.
+This module does not start or supervise transfers. Source: Raft dissertation, section 3.10.
 """
 
 from typing import Final
@@ -17,23 +17,24 @@ from petcd.raft.kinds import NONE, MessageType
 from petcd.raft.sizes import payloads_size
 from petcd.raft.types import Message
 
-# A transfer takes a few messages, or fails within an election timeout. What one sends is bounded,
-# and how many do so is not.
+# Limits on the buffer. A transfer completes after a few messages or fails within an election
+# timeout. Each follower forwards a bounded amount in that time, but the number of followers is
+# unbounded.
 KEPT_MAX: Final = 1_000
 KEPT_BYTES_MAX: Final = 64 << 20
 
 
 class LeadershipTransfer:
-    """Knows whether the lead is being handed over, and keeps the proposals that came too late."""
+    """Tracks whether a leadership transfer is in progress, and buffers the proposals it blocks."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._term = -1  # the last one that began with a transfer, if any did
+        self._term = -1  # the latest term that a transfer started; -1 if none
         self._kept: list[Message] = []
         self._kept_bytes = 0
 
     def hear(self, message: Message) -> None:
-        """A message by which a transfer shows: the call to take over, or the vote it leads to."""
+        """Record a transfer from its TimeoutNow message or from the resulting vote request."""
         if message.type == MessageType.TIMEOUT_NOW:
             self._term = message.term + 1
         elif message.context == TRANSFER:
@@ -41,13 +42,15 @@ class LeadershipTransfer:
 
     @property
     def is_under_way(self) -> bool:
-        """Whether somebody is about to lead in this member's place, or instead of its leader."""
+        """Whether leadership is being transferred away from this member or from its leader."""
         raft = self._member.node.raft
         return raft.lead_transferee != NONE or (raft.lead == NONE and raft.term == self._term)
 
     def keep(self, proposals: Message) -> bool:
-        """Keep what raft has dropped for the next leader; False when none is about to lead, or when
-        it is too much."""
+        """Buffer proposals that Raft dropped, for the next leader.
+
+        Returns False if no transfer is in progress or the buffer is full.
+        """
         size = payloads_size(proposals.entries)
         is_full = len(self._kept) >= KEPT_MAX or self._kept_bytes + size > KEPT_BYTES_MAX
         if is_full or not self.is_under_way:
@@ -57,13 +60,13 @@ class LeadershipTransfer:
         return True
 
     def take(self) -> list[Message]:
-        """What was kept, once somebody leads or the transfer has failed."""
+        """Remove and return the buffered proposals once the transfer has completed or failed."""
         if not self._kept or self.is_under_way:
             return []
         kept, self._kept, self._kept_bytes = self._kept, [], 0
         return kept
 
     def may_still_come(self, now_s: float, timeout_s: float) -> bool:
-        """Whether what the last leader got may be on its way to the present one."""
+        """Whether the previous leader may still be forwarding proposals to the current leader."""
         member = self._member
         return member.term == self._term and now_s - member.leader_since_s < timeout_s

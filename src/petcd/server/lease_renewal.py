@@ -1,12 +1,13 @@
-"""Renewing leases and telling what is left of them: the leader's business, asked for anywhere.
+"""Lease renewal and time-to-live requests. Any member accepts them, and the leader answers them.
 
-    client -> any member -> leader (peer port: /leases, /leases/internal) -> answer
+    client -> any member -> leader (peer port: /leases, /leases/internal) -> response
 
-Only the leader knows when a lease ends, and it must be sure that it still leads before it promises
-a client more time: it confirms that as for a linearizable read, and the confirmation is good only
-as long as nobody else can have been elected. A member that is no leader, or not sure, asks whom it
-takes for the leader, again and again until the request's time is over.
-Source: etcd 3.5's lease server; the bodies on the peer port are its messages.
+Only the leader knows when a lease expires, and it must confirm its leadership before it extends a
+lease. It does so with a linearizable read. That confirmation is valid only for as long as no other
+leader can have been elected. A member that is not the leader, or cannot confirm it, forwards the
+request to the leader it knows of, and retries until the request times out.
+
+Source: etcd 3.5's lease server, whose messages are used on the peer port.
 """
 
 from collections.abc import Callable
@@ -35,23 +36,24 @@ from petcd.wire.lease import (
 
 RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
-# Between two questions to the leader while it does not answer; etcd's.
+# Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
-# Of an election time-out: so long after it was confirmed a leader has no successor. Followers count
-# whole ticks, the first of which may be short, and their clocks may run a little faster.
+# How long a leadership confirmation is valid, as a fraction of the election timeout. It is below 1
+# because followers count whole ticks, their first tick may be short, and their clocks may run fast.
 CONFIRMED_FOR = 0.8
 NOT_FOUND = b"lease not found\n"
-"""What a leader says of a lease that is gone, with status 404."""
+"""The body of the leader's 404 response for a lease that does not exist."""
 
-# Asks the leader once; told the status and body of its answer.
+# Sends one request to the leader: (leader ID, timeout, callback for the HTTP status and body).
 Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
 
 
 class _Question(NamedTuple):
-    """What only the leader can answer.
+    """A request that only the leader can answer.
 
-    `here` answers when we lead, `ask` asks another member and `read` reads its answer (None: ask
-    again), until `until_s`; the outcome is for `finish`.
+    `here` answers it locally if this member is the leader. Otherwise `ask` forwards it, and `read`
+    parses the response, returning None to retry. Retries end at `until_s`. `finish` gets the
+    outcome.
     """
 
     here: Callable[[Finish], None]
@@ -63,7 +65,7 @@ class _Question(NamedTuple):
 
 
 class _Renewal(NamedTuple):
-    """One at the leader. It led at `led_s`, or later."""
+    """A renewal in progress on the leader, whose leadership was confirmed at `led_s` or later."""
 
     lease_id: int
     finish: Finish
@@ -72,7 +74,7 @@ class _Renewal(NamedTuple):
 
 
 class Leases:
-    """See `petcd.api.service_host.Leases`."""
+    """Serves lease renewals and TTL queries. Implements `petcd.api.service_host.Leases`."""
 
     def __init__(
         self,
@@ -90,12 +92,12 @@ class Leases:
         self._calls = calls
         self._timeout_s = request_timeout_s
         self._confirmed_for_s = CONFIRMED_FOR * election_timeout_s
-        self._unanswered: list[_Question] = []  # to be asked again in a moment
+        self._unanswered: list[_Question] = []  # waiting for a retry
 
     # -- renewal ------------------------------------------------------------------------------
 
     def renew(self, lease_id: int, finish: Finish, context: Any) -> None:
-        """Start the lease's time again; outcome: its time to live, 0 when it is gone."""
+        """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
 
         def here(done: Finish) -> None:
             self.renew_as_leader(lease_id, done, None)
@@ -108,11 +110,11 @@ class Leases:
         self._put(_Question(here, ask, read_renewal, until_s, finish, context))
 
     def renew_as_leader(self, lease_id: int, finish: Finish, context: Any) -> None:
-        """The same at the leader; NotPrimary anywhere else."""
+        """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
         self._runtime.read(self._confirmed, (lease_id, finish, context))
 
     def _confirmed(self, asked: tuple[int, Finish, Any], refusal: object) -> None:
-        """This member led a moment ago, and the lease is as all others know it."""
+        """Continue a renewal once leadership is confirmed and the lease state is up to date."""
         lease_id, finish, context = asked
         if isinstance(refusal, Exception):
             finish(context, refusal)
@@ -120,11 +122,11 @@ class Leases:
             self._renew(_Renewal(lease_id, finish, context, self._runtime.led_s))
 
     def _renew(self, renewal: _Renewal) -> None:
-        """Renew now, or after the log entry that the answer must wait for."""
+        """Renew the lease now, or first propose the entry that the response must wait for."""
         lessor, lease_id = self._lessor, renewal.lease_id
         try:
             if lessor.expiring(lease_id, self._runtime.now_s):
-                # Told before its keys are gone, the client could still find them.
+                # Revoke first, or the client could see the keys of a lease reported as expired.
                 body = LeaseRevokeRequest(ID=lease_id).encode()
                 self._propose(LEASE_REVOKE, body, self._expired, renewal)
             elif lessor.is_checkpointed(lease_id):
@@ -135,31 +137,35 @@ class Leases:
             renewal.finish(renewal.context, error)
 
     def _promise(self, renewal: _Renewal) -> None:
-        """Start the lease's time again."""
+        """Restart the lease's TTL and respond."""
         now_s = self._now_s_of_leader(renewal.led_s)
         renewal.finish(renewal.context, self._lessor.renew(renewal.lease_id, now_s))
 
     def _now_s_of_leader(self, led_s: float) -> float:
-        """The time by which leases end. Raises NotPrimary when another member may keep it by
-        now."""
+        """Return the current time on the lease clock.
+
+        Raises NotPrimary if another member may have become the leader since `led_s`.
+        """
         now_s = self._runtime.now_s
         if now_s - led_s > self._confirmed_for_s or self._runtime.is_transferring_leadership:
             raise NotPrimary
         return now_s
 
     def _propose(self, field_number: int, body: bytes, applied: Finish, renewal: _Renewal) -> None:
-        """As the leader that we were: a successor would take it for a decision about its own
-        clock."""
+        """Propose without forwarding: the decision is valid only by this leader's clock."""
         request_id = self._runtime.next_request_id()
         who = self._member.applier.users.as_root()
         data = internal_request(request_id, field_number, body, *who)
         self._runtime.decide_as_leader(request_id, data, applied, renewal)
 
     def _take_checkpoint_back(self, applied: Finish, renewal: _Renewal) -> None:
-        """The next leader would end the lease by it, before the time that is promised here."""
+        """Propose clearing the lease's checkpoint.
+
+        Otherwise the next leader would use the checkpoint and expire the renewed lease too early.
+        """
         checkpoints = [LeaseCheckpoint(ID=renewal.lease_id, remaining_TTL=0)]
         body = LeaseCheckpointRequest(checkpoints=checkpoints).encode()
-        # Once it is applied, and we lead still, we led when it was proposed.
+        # If the entry is applied while this member is leader, it was leader when it proposed.
         self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._runtime.now_s))
 
     def _expired(self, renewal: _Renewal, outcome: object) -> None:
@@ -167,8 +173,11 @@ class Leases:
         renewal.finish(renewal.context, _or_ask_again(outcome) if is_refused else 0)
 
     def _taken_back(self, renewal: _Renewal, outcome: object) -> None:
-        """Once more when another one may have got into the log behind this request, before it was
-        applied. One that gets there now finds the lease renewed."""
+        """Clear the checkpoint a second time if necessary, then renew.
+
+        A new checkpoint may have been proposed while the first request was in flight. A checkpoint
+        computed from now on already sees the lease as renewed.
+        """
         is_refused = isinstance(outcome, Exception)
         if not is_refused and self._lessor.is_checkpointed(renewal.lease_id):
             self._take_checkpoint_back(self._unmarked, renewal)
@@ -184,10 +193,10 @@ class Leases:
         except LeaseError as error:
             renewal.finish(renewal.context, error)
 
-    # -- what is left -------------------------------------------------------------------------
+    # -- time to live ------------------------------------------------------------------------------
 
     def time_to_live(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
-        """What is left of a lease; outcome: (TimeToLive, its keys) or LeaseNotFound."""
+        """Query a lease. The outcome is (TimeToLive, attached keys) or LeaseNotFound."""
 
         def here(done: Finish) -> None:
             self.time_to_live_as_leader(lease_id, keys, done, None)
@@ -206,7 +215,7 @@ class Leases:
     def time_to_live_as_leader(
         self, lease_id: int, keys: bool, finish: Finish, context: Any
     ) -> None:
-        """The same at the leader; NotPrimary anywhere else."""
+        """Query a lease without forwarding. The outcome is NotPrimary on a follower."""
 
         def confirmed(context: Any, refusal: object) -> None:
             if isinstance(refusal, Exception):
@@ -224,10 +233,10 @@ class Leases:
 
         self._runtime.read(confirmed, context)
 
-    # -- here or elsewhere --------------------------------------------------------------------
+    # -- forwarding to the leader ------------------------------------------------------------------
 
     def _put(self, question: _Question) -> None:
-        """Answer it here when we lead, else ask the leader, until its time is over."""
+        """Answer locally on the leader, or forward to the leader. Retries until the deadline."""
 
         def answered(status: int, body: bytes) -> None:
             done(None, question.read(status, body))
@@ -257,8 +266,10 @@ class Leases:
             self._loop.call_later(RETRY_S, self._put_again)
 
     def _put_again(self) -> None:
-        """All at once when there is a leader. While there is none they may be many, and wait at no
-        cost but for those whose time is over."""
+        """Retry all waiting requests if there is a leader.
+
+        Without a leader many requests can accumulate, so only the timed-out requests are processed.
+        """
         questions, self._unanswered = self._unanswered, []
         if not self._member.leader_id and not self._runtime.is_stopped:
             now_s = self._loop.time()
@@ -271,17 +282,17 @@ class Leases:
 
 
 def _or_ask_again(refusal: object) -> object:
-    """What to say of a proposal that was refused: that we lead no more, when that is why."""
+    """Convert a proposal error caused by lost leadership to NotPrimary, which triggers a retry."""
     is_deposed = isinstance(refusal, (NoLeader, TimedOutByLeaderFailure))
     return NotPrimary() if is_deposed else refusal
 
 
-# -- answers over the peer port ---------------------------------------------------------------
+# -- responses on the peer port --------------------------------------------------------------------
 
 
 def read_renewal(status: int, body: bytes) -> object | None:
-    """The time to live that the leader gave, 0 when the lease is gone, None to ask again."""
-    if (status, body) == (404, NOT_FOUND):  # a proxy between the members says 404, too
+    """Parse the leader's renewal response: the TTL, 0 for an unknown lease, or None to retry."""
+    if (status, body) == (404, NOT_FOUND):  # check the body: a proxy may also respond with 404
         return 0
     try:
         return LeaseKeepAliveResponse.decode(body).TTL if status == 200 else None
@@ -290,7 +301,7 @@ def read_renewal(status: int, body: bytes) -> object | None:
 
 
 def say_renewal(lease_id: int, outcome: object) -> tuple[int, bytes]:
-    """(status, body) for the member that asked for a renewal."""
+    """Return the HTTP status and body of the response to a forwarded renewal."""
     if outcome == 0:
         return 404, NOT_FOUND
     if isinstance(outcome, Exception):
@@ -300,7 +311,7 @@ def say_renewal(lease_id: int, outcome: object) -> tuple[int, bytes]:
 
 
 def read_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
-    """What the leader said is left of a lease, LeaseNotFound, or None to ask again."""
+    """Parse the leader's TTL response: (TimeToLive, keys), LeaseNotFound, or None to retry."""
     if (status, body) == (404, NOT_FOUND):
         return LeaseNotFound(lease_id)
     try:
@@ -313,7 +324,7 @@ def read_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
 
 
 def say_time_to_live(lease_id: int, outcome: object) -> tuple[int, bytes]:
-    """(status, body) for the member that asked what is left of a lease."""
+    """Return the HTTP status and body of the response to a forwarded TTL query."""
     if isinstance(outcome, LeaseNotFound):
         return 404, NOT_FOUND
     if isinstance(outcome, Exception):

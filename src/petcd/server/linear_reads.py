@@ -1,10 +1,11 @@
-"""Linearizable reads: many reads wait for one confirmation.
+"""Linearizable reads with ReadIndex. All reads of a round share one leadership confirmation.
 
-Reads that arrive while a confirmation is under way wait for the next one, because the index that
-is being confirmed may be older than a write they must see. Each round, and each retry of a round,
-has an id of its own, so that a late answer to an earlier one confirms nothing. When the leader
-changes, the new one is asked at once: its answer is as good, and clients need not hear of it.
-Source: Raft dissertation, section 6.4; the rounds are etcd's.
+Reads that arrive during a round wait for the next round, because the index being confirmed may be
+older than a write that they must see. Each ReadIndex request, including each retry, has its own ID,
+so that a late response cannot confirm a later round. When the leader changes, the request is resent
+to the new leader immediately, and clients see no error.
+
+Source: Raft dissertation, section 6.4. The batching into rounds follows etcd.
 """
 
 from collections.abc import Callable
@@ -15,14 +16,15 @@ from petcd.member.errors import TimedOut
 from petcd.server.slow_requests import SlowRequests
 
 RETRY_S = 0.5
-# While entries are on their way the leader is confirmed anew this often: see `LinearReads.led_s`.
+# While a round waits for entries to be applied, the leader reconfirms its leadership at this
+# interval, to keep `LinearReads.led_s` recent.
 CONFIRM_AGAIN_S = 0.1
 
 Serve = Callable[[Any, object], None]
 
 
 class LinearReads:
-    """Reads of one member that wait for the read index."""
+    """The reads on one member that are waiting for a read index."""
 
     def __init__(
         self,
@@ -31,10 +33,10 @@ class LinearReads:
         request_timeout_s: float,
         slow_requests: SlowRequests,
     ) -> None:
-        self.failed_total = 0  # rounds that nobody confirmed in time
-        self.slow_total = 0  # those, and answers that came too late for their round
-        # When the confirmation was asked for that is served, or was last: at that time, or after
-        # it, the one who gave it was the leader.
+        self.failed_total = 0  # rounds that timed out without a read index
+        self.slow_total = 0  # failed rounds, plus responses that arrived too late
+        # Send time of the latest confirmed ReadIndex request. The member that confirmed the request
+        # was the leader at this time or later.
         self.led_s = 0.0
         self._member = member
         self._next_id = next_id
@@ -42,7 +44,7 @@ class LinearReads:
         self._slow_requests = slow_requests
         self._waiting: list[tuple[Serve, Any]] = []
         self._round: list[tuple[Serve, Any]] = []
-        self._round_ids: dict[bytes, float] = {}  # when each was asked
+        self._round_ids: dict[bytes, float] = {}  # the send time of each request ID
         self._round_started_s = 0.0
         self._asked_s = 0.0
         self._asked_id = 0
@@ -50,16 +52,16 @@ class LinearReads:
         self._index: int | None = None
 
     def add(self, serve: Serve, context: Any) -> None:
-        """Queue a read; `pump` takes it from there."""
+        """Queue a read for the next round, which `pump` starts."""
         self._waiting.append((serve, context))
 
     @property
     def is_idle(self) -> bool:
-        """Whether no read waits."""
+        """Whether no read is waiting."""
         return not self._waiting and not self._round
 
     def pump(self, now_s: float) -> None:
-        """Start a round, ask again, serve or give up: whatever is due now."""
+        """Serve, retry or time out the current round, and start the next round if possible."""
         if self._round:
             self._continue_round(now_s)
         if not self._round and self._waiting:
@@ -70,17 +72,20 @@ class LinearReads:
             self._ask(now_s)
 
     def confirmed(self, context: bytes, index: int) -> None:
-        """Raft confirmed a read index; answers to earlier rounds are dropped."""
+        """Record a read index that Raft confirmed. Responses to earlier rounds are ignored."""
         asked_s = self._round_ids.get(context)
         if asked_s is not None:
-            if self._index is None:  # a later one is more than these reads need
+            if self._index is None:  # the first index suffices for this round
                 self._index = index
             self.led_s = max(self.led_s, asked_s)
         elif self._round:
             self.slow_total += 1
 
     def refuse_all(self) -> None:
-        """The disk hangs for longer than a request may take. Whoever asked may go elsewhere."""
+        """Fail all reads because the disk has hung past the request timeout.
+
+        The clients can then fail over to another member.
+        """
         waiting, self._waiting = self._waiting, []
         refusal = TimedOut()
         self._end(refusal)
@@ -111,7 +116,7 @@ class LinearReads:
             self._tell_of_wait(took_s, refusal)
             self._end(refusal)
         elif self._index is not None:
-            # The entries up to there are on their way, on a slow disk for a while.
+            # Entries up to the read index are not applied yet. On a slow disk that takes a while.
             if member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
                 self._ask(now_s)
         elif now_s - self._asked_s >= RETRY_S or self._has_new_leader():
@@ -126,7 +131,7 @@ class LinearReads:
         )
 
     def _has_new_leader(self) -> bool:
-        """Whether somebody leads whom this round did not ask; the one it asked has forgotten."""
+        """Whether the leader has changed since the request was sent, so that it is lost."""
         return self._member.leader_id not in (0, self._leader_id)
 
     def _end(self, refusal: Exception | None) -> None:

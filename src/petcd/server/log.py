@@ -1,9 +1,9 @@
-"""Structured log lines, as operators and test suites of etcd expect them.
+"""Structured logging in the format that etcd's operators and test suites expect.
 
-    {"level":"info","ts":"2026-01-02T03:04:05.123456Z","caller":"server/server.py:71","msg":"...",...}
+{"level":"info","ts":"2026-01-02T03:04:05.123456Z","caller":"server/server.py:71","msg":"...",...}
 
-Standard error by default, files or standard output when asked. Lines of one message are sampled
-(the first 100 a second, then each 100th), as in etcd, so that a storm does not fill the disk.
+Lines go to standard error by default, or to files or standard output. As in etcd, each message is
+sampled (the first 100 per second, then every 100th), so that a burst cannot fill the disk.
 """
 
 import json
@@ -23,7 +23,7 @@ SAMPLE_EVERY = 100
 
 
 class LogLines(Protocol):
-    """Where lines go; see `Logger`."""
+    """The logging interface that components use. `Logger` implements it."""
 
     def debug(self, message: str, **fields: object) -> None: ...
 
@@ -37,7 +37,10 @@ class LogLines(Protocol):
 
 
 class Logger:
-    """Writes lines at or above a level. Fields are given as keyword arguments; `_` becomes `-`."""
+    """Writes log lines at or above a level.
+
+    Fields are passed as keyword arguments, and `_` in their names becomes `-`.
+    """
 
     def __init__(
         self,
@@ -47,8 +50,11 @@ class Logger:
         outputs: tuple[str, ...],
         rotation: Rotation | None = None,
     ) -> None:
-        """`level` is one of LEVELS, `style` "json" or "console", `rotation` for files; raises
-        OSError on a bad file and ValueError on an unknown level."""
+        """`level` is a key of LEVELS, `style` is "json" or "console", and `rotation` applies to
+        files.
+
+        Raises OSError if an output cannot be opened, and ValueError for an unknown level.
+        """
         if level not in LEVELS:
             raise ValueError(f'unrecognized level: "{level}"')
         self._level = LEVELS[level]
@@ -58,27 +64,27 @@ class Logger:
         self._counts: dict[str, int] = {}
 
     def debug(self, message: str, **fields: object) -> None:
-        """For developers."""
+        """Log a detail for developers."""
         self._write("debug", message, fields)
 
     def info(self, message: str, **fields: object) -> None:
-        """For operators: what happened as it should."""
+        """Log a normal event."""
         self._write("info", message, fields)
 
     def warn(self, message: str, **fields: object) -> None:
-        """For operators: worth a look."""
+        """Log an event that may need an operator's attention."""
         self._write("warn", message, fields)
 
     def error(self, message: str, **fields: object) -> None:
-        """For operators: something failed."""
+        """Log a failure."""
         self._write("error", message, fields)
 
     def fatal(self, message: str, **fields: object) -> None:
-        """The last line before the process ends."""
+        """Log the reason why the process is about to exit. The caller must exit."""
         self._write("fatal", message, fields)
 
     def close(self) -> None:
-        """Close the files that were opened here."""
+        """Close the log files, but not the standard streams."""
         for file in self._files:
             if file not in (sys.stdout, sys.stderr):
                 file.close()
@@ -101,7 +107,7 @@ class Logger:
                 file.write(line)
                 file.flush()
             except (OSError, ValueError):
-                continue  # a full or closed log must not stop the store
+                continue  # a full or closed log must not stop the server
 
     def _sampled(self, message: str) -> bool:
         second = int(time.time())
@@ -114,7 +120,7 @@ class Logger:
 
 
 def rejections(log: LogLines) -> Callable[[str, str, int], None]:
-    """A `Listener.on_rejected` that writes etcd's line."""
+    """Return a `Listener.on_rejected` callback that logs etcd's "rejected connection" line."""
 
     def tell(why: str, peer: str, count: int) -> None:
         log.warn("rejected connection", remote_addr=peer, error=why, count=count)
@@ -123,7 +129,7 @@ def rejections(log: LogLines) -> Callable[[str, str, int], None]:
 
 
 def reason(error: BaseException) -> str:
-    """What an exception says; some, such as that of a lack of memory, say nothing themselves."""
+    """Return an exception's message, or a description if it has none, as MemoryError does."""
     if isinstance(error, MemoryError):
         return "out of memory"
     return str(error) or type(error).__name__
@@ -140,7 +146,7 @@ def _open(output: str, rotation: Rotation | None) -> TextIO | RotatedFile:
 
 
 def timestamp(unix_s: float) -> str:
-    """As Go's clients of the log read it, in UTC."""
+    """Format a Unix time as RFC 3339 in UTC with microseconds, which Go log readers parse."""
     whole = int(unix_s)
     return f"{_second_text(whole)}.{int((unix_s - whole) * 1_000_000):06d}Z"
 

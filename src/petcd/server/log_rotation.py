@@ -1,10 +1,10 @@
-"""A log file that makes room for itself: `--enable-log-rotation`.
+"""Log file rotation, for `--enable-log-rotation`.
 
-    etcd.log  --full-->  etcd-2026-01-02T03-04-05.123.log --compress--> .log.gz --too old--> gone
+    etcd.log  --full-->  etcd-2026-01-02T03-04-05.123.log --compress--> .log.gz --too old--> deleted
 
-Names, settings and their defaults are those of etcd, so a directory of logs goes on with either.
-Old files are looked after in threads, one rotation after the other. The process does not wait for
-them when it ends: what is left of the work is done after the next start.
+File names, settings and defaults match etcd's, so either server can continue in the same log
+directory. Background threads compress and delete old files, one rotation at a time. The process
+does not wait for these threads at exit; the next start finishes their work.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from petcd.server.config.log_flags import Rotation
 
 DAY_S: Final = 86_400
 _PART: Final = ".part"
-"""Ends the name of a file that is being compressed."""
+"""The suffix of a file whose compression is incomplete."""
 
 
 class RotatedFile:
-    """What `Logger` needs of a file. Lines are written through at once."""
+    """An unbuffered, self-rotating log file with the file methods that `Logger` uses."""
 
     def __init__(self, path: str, rotation: Rotation) -> None:
-        """Makes the folder, too, as etcd does. Raises OSError."""
+        """Open the file, creating its directory if needed, as etcd does. Raises OSError."""
         os.makedirs(os.path.dirname(path) or ".", exist_ok=True)
         self._path = path
         self._rotation = rotation
@@ -50,7 +50,10 @@ class RotatedFile:
         self._begin_to_tidy()
 
     def write(self, line: str) -> None:
-        """Add a line, to a new file if this one is full and there can be one. Raises OSError."""
+        """Append a line, first rotating the file if it is full. Raises OSError.
+
+        If rotation fails, the line is appended to the current file.
+        """
         data = line.encode("utf-8", "backslashreplace")
         with self._lock:
             if self._size and self._size + len(data) > self._rotation.bytes_max:
@@ -59,14 +62,14 @@ class RotatedFile:
             if self._is_torn:
                 data = b"\n" + data
             written = self._file.write(data)
-            self._is_torn = written != len(data)  # the disk is full: the next line begins anew
+            self._is_torn = written != len(data)  # disk full: end this line before the next
             self._size += written
 
     def flush(self) -> None:
-        """Nothing is held back."""
+        """Do nothing: writes are unbuffered."""
 
     def close(self) -> None:
-        """No more lines come."""
+        """Close the file."""
         self._file.close()
 
     def _rotate(self) -> None:
@@ -86,7 +89,7 @@ class RotatedFile:
         thread = Thread(
             target=self._tidy_after, args=(self._tidying,), name="log rotation", daemon=True
         )
-        with suppress(RuntimeError):  # no thread can be had now; the next one does it all
+        with suppress(RuntimeError):  # cannot start a thread; the next rotation catches up
             thread.start()
             self._tidying = thread
 
@@ -97,24 +100,24 @@ class RotatedFile:
             self._tidy()
 
     def _tidy(self) -> None:
-        """Remove old files that are too many or too old, and compress the others."""
+        """Delete rotated files beyond the count or age limit, and compress the rest."""
         folder = os.path.dirname(self._path) or "."
         names = sorted(filter(self._old_names.fullmatch, os.listdir(folder)), reverse=True)
         kept = self._rotation.backups_max or len(names)
         oldest = time.time() - self._rotation.days_max * DAY_S
         for place, name in enumerate(names):
             path = os.path.join(folder, name)
-            with suppress(OSError):  # a full disk must not stop the store; the next time may do it
+            with suppress(OSError):  # for example a full disk; the next rotation retries
                 is_old = self._rotation.days_max and os.path.getmtime(path) < oldest
                 if place >= kept or is_old:
                     os.unlink(path)
-                    os.unlink(path + _PART)  # there is one if the process ended meanwhile
+                    os.unlink(path + _PART)  # left over if the process exited mid-compression
                 elif self._rotation.compress and not name.endswith(".gz"):
                     _compress(path)
 
 
 def _compress(path: str) -> None:
-    """Raises OSError; the file stays as it is then."""
+    """Replace `path` with a gzip file. On OSError, the original file is left unchanged."""
     part = path + _PART
     try:
         with (
@@ -133,7 +136,7 @@ def _compress(path: str) -> None:
 
 
 def _opener_like(other: os.stat_result) -> Callable[[str, int], int]:
-    """For `open`: a new file may be read by those who may read the `other`, and nobody else."""
+    """Return an opener for `open` that gives a new file the owner and mode of `other`."""
 
     def opener(path: str, flags: int) -> int:
         fd = os.open(path, flags, 0o600)

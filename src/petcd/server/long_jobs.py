@@ -1,7 +1,7 @@
-"""Long work beside the loop, one piece at a time.
+"""Runs long jobs in a worker thread, one job at a time.
 
-A snapshot or a hash of a large store takes seconds of a worker. Commits of the backend use the same
-workers, and must always find one that is free. Passwords are hashed by workers of their own.
+A snapshot or hash of a large store occupies a worker for seconds. Backend commits use the same
+thread pool, and must always find a free thread. Password hashing has separate workers.
 """
 
 from collections import deque
@@ -16,10 +16,10 @@ Done = Callable[["Future[Any]"], None]
 
 
 class LongJobs:
-    """A queue in front of a worker. All methods belong to the loop thread."""
+    """A serial job queue for a worker. All methods run on the loop thread."""
 
     def __init__(self, environment: Environment, worker: Worker | None = None) -> None:
-        """`worker`: another one than the backend's."""
+        """`worker` defaults to the backend worker."""
         self._loop = environment.loop
         self._worker = worker or environment.backend_worker
         self._waiting: deque[tuple[Prepare, Done]] = deque()
@@ -27,8 +27,11 @@ class LongJobs:
         self._stopped = False
 
     def run(self, prepare: Prepare, done: Done) -> None:
-        """Once it is its turn: `prepare` on the loop, what it returns in a worker, `done` on the
-        loop with the outcome."""
+        """Queue a job.
+
+        When the job starts, `prepare` runs on the loop and returns a function, which runs in the
+        worker. `done` is then called on the loop with the future that holds the result.
+        """
         if self._stopped:
             return
         self._waiting.append((prepare, done))
@@ -36,11 +39,11 @@ class LongJobs:
             self._start()
 
     def clean_up(self, work: Callable[[], Any]) -> None:
-        """Do in a worker what nobody waits for."""
+        """Queue `work` and ignore its result."""
         self.run(lambda: work, lambda future: None)
 
     def stop(self) -> None:
-        """Begin nothing more."""
+        """Discard the queued jobs and accept no new jobs."""
         self._stopped = True
         self._waiting.clear()
 
@@ -50,7 +53,7 @@ class LongJobs:
         future: Future[Any]
         try:
             future = self._worker.submit(prepare())
-        except Exception as error:  # whoever asked is told, and the others go on
+        except Exception as error:  # report it to the caller and continue with the next job
             future = Future()
             future.set_exception(error)
         future.add_done_callback(

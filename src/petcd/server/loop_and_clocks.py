@@ -1,8 +1,8 @@
-"""What surrounds a member, as it sees it: a loop, workers beside the loop, clocks and chance.
+"""A member's interface to the event loop, worker threads, clocks and randomness.
 
-A process gives it the event loop, threads and the system's clocks; the simulator gives it its own
-of each. Nothing below `engine` reads a clock, draws a number or starts a thread in another way,
-so that a seed decides everything a simulated member does.
+A real process supplies the real implementations, and the simulator supplies its own. No code below
+`engine` reads a clock, draws a random number or starts a thread in any other way, so a seed fully
+determines the behaviour of a simulated member.
 """
 
 from collections.abc import Callable, Sequence
@@ -14,48 +14,46 @@ ResultT = TypeVar("ResultT")
 
 
 class Handle(Protocol):
-    """A call that is due."""
+    """A scheduled callback."""
 
     def cancel(self) -> None:
-        """It will not be made."""
+        """Cancel the callback."""
 
 
 class Loop(Protocol):
     """The part of asyncio's event loop that a member uses."""
 
     def time(self) -> float:
-        """Monotonic seconds. See `petcd.transport.event_loop` for the precision."""
+        """Return monotonic time in seconds. See `petcd.transport.event_loop` for the precision."""
         ...
 
     def call_soon(self, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """Call in the next round."""
+        """Schedule `callback` for the next loop iteration."""
         ...
 
     def call_later(self, delay_s: float, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """Call after this time."""
+        """Schedule `callback` to run after `delay_s` seconds."""
         ...
 
     def call_at(self, time_s: float, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """Call at this time of the loop."""
+        """Schedule `callback` for the loop time `time_s`."""
         ...
 
     def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """Call in the next round; from any thread."""
+        """Schedule `callback` for the next loop iteration, from any thread."""
         ...
 
 
 class _Never:
-    """A call that will not be made."""
+    """The handle of a callback that will never run."""
 
     def cancel(self) -> None: ...
 
 
 class EndingLoop:
-    """The process's loop as one member uses it: what is still due when that member ends is never
-    called.
+    """Wraps the event loop for one member, and drops the member's callbacks once it has stopped.
 
-    So no work in slices, no timer and no answer of a worker meets a store that is closed, whoever
-    asked for it.
+    This ensures that no time-sliced work, timer or worker result runs against a closed store.
     """
 
     __slots__ = ("_ended", "_loop", "time")
@@ -66,23 +64,23 @@ class EndingLoop:
         self.time = loop.time
 
     def end(self) -> None:
-        """Nothing more is called."""
+        """Drop all pending and future callbacks."""
         self._ended = True
 
     def call_soon(self, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """See `Loop`."""
+        """Schedule `callback` for the next loop iteration."""
         return self._loop.call_soon(self._call, callback, args)
 
     def call_later(self, delay_s: float, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """See `Loop`."""
+        """Schedule `callback` to run after `delay_s` seconds."""
         return self._loop.call_later(delay_s, self._call, callback, args)
 
     def call_at(self, time_s: float, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """See `Loop`."""
+        """Schedule `callback` for the loop time `time_s`."""
         return self._loop.call_at(time_s, self._call, callback, args)
 
     def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """See `Loop`. A worker may be done when the process's loop is closed."""
+        """Schedule `callback` from any thread. After `end`, a closed loop is not an error."""
         try:
             return self._loop.call_soon_threadsafe(self._call, callback, args)
         except RuntimeError:
@@ -96,23 +94,26 @@ class EndingLoop:
 
 
 class Worker(Protocol):
-    """Runs calls beside the loop, such as a thread. Used in the manner of an Executor."""
+    """Runs functions off the loop, typically in a thread. A subset of `Executor`."""
 
     def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
-        """Begin the call; the future has its result."""
+        """Start `work(*args)` and return a future for its result."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """All of it.
+    """The loop, workers, clocks and random source of one member.
 
-    wal_worker: for syncs of the write-ahead log; it does one call at a time.
-    backend_worker: for commits, copies and hashes of the backend.
-    password_workers: for comparing and hashing passwords; each does one call at a time.
-    stopwatch_s: a precise monotonic clock, for how long things take.
-    wall_ns: nanoseconds since 1970, for what users call the time; no decision hangs on it.
-    randrange: randrange(n) is a number in [0, n). Nobody may foresee it: tokens are made with it.
+    Attributes:
+        wal_worker: Runs WAL fsyncs, one at a time.
+        backend_worker: Runs commits, copies and hashes of the backend.
+        password_workers: Verify and hash passwords. Each runs one call at a time.
+        stopwatch_s: A precise monotonic clock for measuring durations.
+        wall_ns: Nanoseconds since the Unix epoch, for user-visible times. Raft and lease timing
+            do not depend on it.
+        randrange: `randrange(n)` returns a number in [0, n). It must be unpredictable, because
+            auth tokens are generated from it.
     """
 
     loop: Loop

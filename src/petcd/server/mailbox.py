@@ -1,14 +1,15 @@
-"""Raft messages between the turns: what came in waits here, what goes out leaves in due order.
+"""Queues incoming Raft messages between cycles, and sends outgoing messages in a safe order.
 
-    Network --received--> inbox --turn: step each--> raft
-    raft --Ready.messages--> before the sync: what a leader sends and promises nothing with
-                             after the sync:  everything else
+    Network --received--> inbox --next cycle: step each--> Raft
+    Raft --Ready.messages--> before the fsync: a leader's messages that do not imply durability
+                             after the fsync:  all other messages
 
-A message arrives at most once, except that a network may deliver a copy late. Raft does not mind,
-but for forwarded proposals, which would be applied twice: those are known by their first request.
+The network may deliver a late duplicate of a message. Raft tolerates duplicates, except that a
+forwarded proposal would be applied twice. Forwarded proposals are therefore deduplicated by the ID
+of their first request.
 
-It does not decide when a turn is taken, and has no sockets.
-Source: Raft dissertation, sections 3.8 (what must be durable) and 10.2.1 (a leader need not wait).
+This module does not schedule cycles and has no sockets. Source: Raft dissertation, sections 3.8
+(what must be durable) and 10.2.1 (a leader may replicate in parallel with its own write).
 """
 
 from collections import OrderedDict
@@ -31,9 +32,9 @@ from petcd.server.snapshots.sender import SnapshotSender
 from petcd.server.v2_entries import Withholding
 from petcd.wire.codec import DecodeError
 
-# More messages than this wait only when this member stands still; raft sends the rest again.
+# The inbox fills only if this member stalls. Further messages are dropped, and Raft resends them.
 INBOX_MAX: Final = 10_000
-# Forwarded batches of proposals that are remembered, so that a copy is known.
+# How many forwarded proposal batches are remembered for deduplication.
 FORWARDED_MAX: Final = 4_096
 _PROMISES: Final = frozenset(
     (MessageType.APP_RESP, MessageType.VOTE_RESP, MessageType.PRE_VOTE_RESP)
@@ -46,7 +47,7 @@ _OF_TRANSFERS: Final = (MessageType.TIMEOUT_NOW, MessageType.VOTE)
 
 
 class Mailbox:
-    """Incoming and outgoing messages of one member; it is what the network reports to."""
+    """The incoming and outgoing Raft messages of one member. Implements `PeerEvents`."""
 
     def __init__(
         self,
@@ -57,8 +58,8 @@ class Mailbox:
         log: LogLines,
         heartbeat_sent: Callable[[int, int], None],
     ) -> None:
-        """`heartbeat_sent` is told of the peer and the term."""
-        # Both are set before the first turn: they report to this mailbox.
+        """`heartbeat_sent` is called with the peer ID and the term for each outgoing heartbeat."""
+        # Set before the first cycle. They cannot be arguments because they refer to this mailbox.
         self.snapshot_sender: SnapshotSender
         self.snapshot_receiver: SnapshotReceiver
         self._member = member
@@ -73,15 +74,15 @@ class Mailbox:
         self._reports: list[tuple[int, int | None]] = []
         self._forwarded: OrderedDict[tuple[int, int], None] = OrderedDict()
 
-    # -- what the network tells (petcd.peer.events) --------------------------------------------
+    # -- network events (petcd.peer.events) --------------------------------------------------------
 
     def received(self, message: Message) -> None:
-        """See PeerEvents. A snapshot without its body is none."""
+        """Queue a message for the next cycle. A snapshot message without a body is ignored."""
         if message.type != _SNAP:
             self._receive(message)
 
     def snapshot_ready(self, message: Message) -> None:
-        """What this message brought can be installed at once."""
+        """Queue a snapshot message whose data is ready to be installed."""
         self._receive(message)
 
     def _receive(self, message: Message) -> None:
@@ -90,33 +91,33 @@ class Mailbox:
             self._schedule_cycle()
 
     def unreachable(self, member_id: int) -> None:
-        """See PeerEvents."""
+        """Report to Raft in the next cycle that a message to this peer could not be sent."""
         self._reports.append((member_id, None))
         self._schedule_cycle()
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
-        """See PeerEvents."""
+        """Record that sending a snapshot to this peer succeeded or failed."""
         self.snapshot_sender.ended(member_id, ok)
         self._reports.append((member_id, SnapshotStatus.FINISH if ok else SnapshotStatus.FAILURE))
         self._schedule_cycle()
 
     def snapshot_failed(self, member_id: int) -> None:
-        """This peer did not get the snapshot that raft asked for last."""
+        """Report to Raft that the snapshot it last requested for this peer was not sent."""
         self._reports.append((member_id, SnapshotStatus.FAILURE))
         self._schedule_cycle()
 
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
-        """See PeerEvents."""
+        """Pass an incoming snapshot message and its body to the snapshot receiver."""
         self.snapshot_receiver.received(message, snapshot)
 
     def is_removed(self, member_id: int) -> bool:
-        """See PeerEvents."""
+        """Whether `member_id` has been removed from the cluster."""
         return self._member.membership.is_removed(member_id)
 
-    # -- turns --------------------------------------------------------------------------------
+    # -- Raft cycles -------------------------------------------------------------------------------
 
     def step_received(self) -> None:
-        """Give everything that came in since the last turn to raft."""
+        """Pass all reports and messages received since the last cycle to Raft."""
         if self._reports:
             reports, self._reports = self._reports, []
             node = self._member.node
@@ -139,19 +140,19 @@ class Mailbox:
         if kind == _PROP and not self._member.membership.is_all_petcd:
             self.withholding.hear(message)
         if kind == _APP and self.snapshot_receiver.is_coming(message.index):
-            return  # to refuse what follows upon it would only make the leader send another
+            return  # rejecting this append would make the leader send another snapshot
         if kind in _OF_TRANSFERS:
             self.transfer.hear(message)
         self._give(message)
 
     def _give(self, message: Message) -> None:
-        """Hand a message to raft, which may drop it."""
+        """Step Raft with a message, which Raft may drop."""
         try:
             self._member.step(message)
         except (ProposalDropped, ConfChangeDamaged, StepPeerNotFound, StepLocalMessage) as error:
             if message.type == _PROP and self.transfer.keep(message):
                 return
-            # Whoever proposed asks again or gives up; a stranger is none of our business.
+            # A dropped proposal is retried or times out. Messages from unknown peers are ignored.
             self._log.debug(
                 "dropped a raft message",
                 type=MESSAGE_TYPE_NAMES[message.type],
@@ -160,7 +161,7 @@ class Mailbox:
             )
 
     def _is_copy(self, message: Message) -> bool:
-        """Whether these forwarded proposals came before."""
+        """Whether this batch of forwarded proposals is a duplicate."""
         request_id = _request_id(message)
         name = (message.from_, request_id)
         if not request_id:
@@ -175,10 +176,11 @@ class Mailbox:
     # -- sending ------------------------------------------------------------------------------
 
     def send_before_sync(self, ready: Ready) -> None:
-        """Send what need not wait for the disk; what must wait stays in `ready.messages`.
+        """Send the messages that need not wait for the fsync; leave the rest in `ready.messages`.
 
-        Where nothing is to be written, nobody waits for the messages either: they tell what is
-        committed. They leave with the next ones, or at the end of the turn behind the answers.
+        If there is nothing to write, the messages only announce the commit index and are not
+        urgent. They are held until the next send, or until the end of the cycle, after the client
+        responses.
         """
         if not self._member.is_leader:
             return
@@ -189,26 +191,31 @@ class Mailbox:
             self.send_held()
 
     def send_held(self) -> None:
-        """Send what was held back, to those who were members then: one whom this turn has removed
-        learns so that it is decided."""
+        """Send the held messages, including those to a member that this cycle has removed.
+
+        The removed member thereby learns that its removal is committed.
+        """
         if self._held:
             messages, self._held = self._held, []
             self._send(messages)
 
     def send_after_sync(self, ready: Ready) -> None:
-        """Send the rest."""
+        """Send the messages that had to wait for the fsync."""
         self.send_held()
         self._send(self._for_members(latest_acknowledgements(ready.messages)))
 
     def send_while_syncing(self) -> None:
-        """A sync takes long: let the peers hear from their leader meanwhile."""
+        """Send the leader's urgent messages, such as heartbeats, during a background fsync."""
         self.send_held()
         messages = self._member.take_urgent()
         if messages:
             self._send(self._for_members(messages))
 
     def _for_members(self, messages: list[Message]) -> list[Message]:
-        """Without those to somebody who was removed; whom a snapshot goes to is looked at later."""
+        """Drop messages to removed members, and withhold v2 entries from possible etcd members.
+
+        The snapshot sender checks the recipients of snapshots itself.
+        """
         membership = self._member.membership
         removed = membership.is_removed
         messages = [m for m in messages if m.type == _SNAP or not removed(m.to)]
@@ -232,7 +239,7 @@ class Mailbox:
 
 
 def latest_acknowledgements(messages: list[Message]) -> list[Message]:
-    """Without those acknowledgements that a later one to the same peer makes superfluous."""
+    """Drop append acknowledgements that a later one to the same peer supersedes."""
     kept: list[Message] = []
     told: dict[int, Message] = {}
     for message in reversed(messages):
@@ -247,7 +254,7 @@ def latest_acknowledgements(messages: list[Message]) -> list[Message]:
 
 
 def _request_id(message: Message) -> int:
-    """What names a batch of proposals: the id of its first one."""
+    """Return the ID of the first proposal in a batch, which identifies the batch; 0 if unknown."""
     first = message.entries[0]
     try:
         if first.type == EntryType.NORMAL:

@@ -1,9 +1,10 @@
-"""Long work of one member: compaction in slices; beside the loop what reads or copies it all.
+"""Long-running maintenance: time-sliced compaction, and background defragmentation, hashing and
+snapshots.
 
-A slice of compaction only reads the backend and fills its buffer, so a full disk does not stop it;
-what fails there is a database that cannot be read, or our own mistake, and rows that the index
-knows no more would stay behind. It ends the process, as a failed commit does; the next start finds
-by the marks that a compaction is not finished, and goes on with it.
+A compaction slice only reads the backend and fills its write buffer, so a full disk cannot make it
+fail. A failure therefore means an unreadable database or a bug, and would leave rows that the index
+no longer knows. Like a failed commit, it is fatal. The next start detects the unfinished compaction
+from the stored markers and resumes it.
 """
 
 from collections.abc import Callable
@@ -24,17 +25,17 @@ from petcd.server.snapshots.downloads import Download, Downloads
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.snapshot_store import Export, SnapshotStore
 
-# Between two slices of compaction the loop serves others at least this long.
+# Minimum pause between two compaction slices, in which the loop serves requests.
 COMPACTION_PAUSE_S = 0.001
-# How long to wait before asking again while another defragmentation runs.
+# Polling interval while waiting for another defragmentation to finish.
 BUSY_RETRY_S = 0.01
-# Each takes the disk space of a whole database until its client has it, or lets the database grow.
-# etcd has no bound.
+# Limit on concurrent snapshot downloads. Each download either occupies as much disk space as the
+# database or makes the database grow until the client has finished. etcd has no limit.
 DOWNLOADS_MAX = 16
 
 
 class Maintenance:
-    """What runs for longer than a turn. All methods belong to the loop thread."""
+    """Operations that take longer than one cycle. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -49,14 +50,14 @@ class Maintenance:
         die: Callable[[BaseException], None],
         log: LogLines,
     ) -> None:
-        # Who wants to know how long things take.
+        # Duration callbacks for the metrics.
         self.defrag_durations_s: Callable[[float], None] = _ignore
         self.export_durations_s: Callable[[float], None] = _ignore
         self.hash_durations_s: Callable[[float], None] = _ignore
         self.hash_kv_durations_s: Callable[[float], None] = _ignore
         self.compaction_pauses_ms: Callable[[float], None] = _ignore
         self.compaction_durations_ms: Callable[[float], None] = _ignore
-        self.compacted_unix_s = 0  # when the last compaction ended; 0: none since the start
+        self.compacted_unix_s = 0  # when the last compaction finished; 0 if none has yet
         self._compaction_started_s = 0.0
         self._wall_ns = environment.wall_ns
         self._loop = environment.loop
@@ -92,14 +93,14 @@ class Maintenance:
     # -- compaction ---------------------------------------------------------------------------
 
     def maybe_compact(self) -> None:
-        """Start removing rows when an applied compaction left some."""
+        """Start deleting compacted rows if an applied compaction has left any."""
         if not self._compaction_runs and self._store.compacting:
             self._compaction_runs = True
             self._compaction_started_s = self._stopwatch_s()
             self._loop.call_soon(self._compaction_slice)
 
     def when_compacted(self, revision: int, done: Callable[[], None]) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Call `done` once compaction up to `revision` has finished and is on disk."""
         self._compacted_waiters.append((revision, done))
         self.maybe_compact()
         if not self._compaction_runs:
@@ -141,7 +142,7 @@ class Maintenance:
     # -- defragmentation ----------------------------------------------------------------------
 
     def defragment(self, finish: Finish, context: Any) -> None:
-        """Copy the pages in use to a new file while serving goes on, then swap the files."""
+        """Copy the pages in use to a new file while serving requests, then swap the files."""
         if self._defragmenting:
             self._loop.call_later(BUSY_RETRY_S, self.defragment, finish, context)
             return
@@ -178,7 +179,7 @@ class Maintenance:
         def swap() -> None:
             try:
                 self._backend.end_defragment()
-            except Exception as error:  # there is no database any more
+            except Exception as error:  # the member no longer has an open database
                 self._die(error)
             else:
                 end(None)
@@ -190,10 +191,10 @@ class Maintenance:
 
         self._committer.when_synced(lambda: self._committer.hold(copy))
 
-    # -- hash of everything -------------------------------------------------------------------
+    # -- hash of the whole database ----------------------------------------------------------------
 
     def hash_all(self, finish: Finish, context: Any) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Hash all buckets in a worker. The outcome is (hash, current revision)."""
 
         started_s = self._stopwatch_s()
 
@@ -206,7 +207,7 @@ class Maintenance:
     # -- snapshot for a client ----------------------------------------------------------------
 
     def export(self, finish: Finish, context: Any) -> None:
-        """See `petcd.api.service_host.Maintenance`."""
+        """Create a snapshot file in a worker. The outcome is a Download for `read_export`."""
         if self._downloads_making + self._downloads.held >= DOWNLOADS_MAX:
             finish(context, TooManyRequests())
             return
@@ -224,20 +225,20 @@ class Maintenance:
         self._with_view(self._snapshots.export, made)
 
     def read_export(self, export: Download, size: int, finish: Finish, context: Any) -> None:
-        """See `petcd.api.service_host.Maintenance`."""
+        """Read the next 1 to `size` bytes of a snapshot in a worker. One read may run at a time."""
         self._downloads.read(export, size, finish, context)
 
     def end_export(self, export: Download) -> None:
-        """See `petcd.api.service_host.Maintenance`."""
+        """Release a snapshot file."""
         self._downloads.end(export)
 
     def _with_view(
         self, work: Callable[[View], object], finish: Callable[[object, int], None]
     ) -> None:
-        """Do work in a worker on a view of everything applied until now, or of later.
+        """Run `work` in a worker, on a view that includes at least everything applied so far.
 
-        The work closes the view unless it fails. `finish` gets its result or the error, and the
-        store's revision as of when it began.
+        `work` must close the view unless it raises. `finish` gets the result or the exception, and
+        the store's revision at the time when the view was opened.
         """
         view: View | None = None
         revision = 0
@@ -257,11 +258,11 @@ class Maintenance:
 
 
 def _ignore(duration: float) -> None:
-    """Nobody wants to know."""
+    """Discard a duration. The default when no metric is attached."""
 
 
 def _hash_view(view: View) -> int:
-    """CRC-32C over the names, keys and values of all buckets, buckets by name."""
+    """Return the CRC-32C of the names, keys and values of all buckets, in order of name."""
     crc = 0
     for bucket in sorted(BUCKETS):
         crc = google_crc32c.extend(crc, bucket)

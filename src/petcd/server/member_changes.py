@@ -1,11 +1,12 @@
-"""Changes of the cluster's members, and of its leader, as clients ask for them.
+"""Membership changes and leadership transfers that clients request.
 
-    client -> strict check -> ConfChange in the log -> applied by every member -> the new list
+    client -> strict check -> ConfChange in the log -> applied by every member -> new member list
 
-The check before the proposal protects the quorum, as far as this member can tell; whether a change
-is valid at all is decided when it is applied, alike on every member. Only the leader knows how far
-a learner is, so a promotion travels to the leader over the peer port.
-Source: etcd 3.5's server, with its texts in `api.errors`.
+The strict reconfiguration check protects the quorum, based on this member's local view. Whether a
+change is valid is decided deterministically on every member when it is applied. Only the leader
+knows a learner's progress, so promotions are forwarded to the leader over the peer port.
+
+Source: etcd 3.5's server. Its error strings are in `api.errors`.
 """
 
 import json
@@ -46,9 +47,9 @@ from petcd.server.loop_and_clocks import Environment
 from petcd.server.network import PeerCalls
 from petcd.server.runtime import Runtime
 
-# How long a peer must have been connected to count as healthy; etcd's.
+# How long a peer must have been connected to count as healthy. etcd's value.
 HEALTH_INTERVAL_S = 5.0
-# A learner is in sync when it holds this part of the leader's log; etcd's.
+# A learner is in sync once it has this fraction of the leader's log. etcd's value.
 READY_SHARE = 0.9
 RETRY_S = 0.05
 PROMOTE_PATH = "/members/promote/"
@@ -58,7 +59,10 @@ NOT_A_LEARNER = "membership: can only promote a learner member"
 
 
 class MemberChanges:
-    """See `petcd.api.service_host.MemberChanges`."""
+    """Adds, removes, updates and promotes members, and transfers leadership.
+
+    Implements `petcd.api.service_host.MemberChanges`.
+    """
 
     def __init__(
         self,
@@ -90,7 +94,7 @@ class MemberChanges:
     # -- changes ------------------------------------------------------------------------------
 
     def add(self, peer_urls: Sequence[str], is_learner: bool, finish: Finish, context: Any) -> None:
-        """Add a member that is to start afterwards; outcome: (the member, all members)."""
+        """Add a member, which is started afterwards. The outcome is (new member, all members)."""
         added = MemberInfo(
             id=member_id(peer_urls, "", self._wall_ns() // 10**9),
             peer_urls=tuple(peer_urls),
@@ -117,7 +121,7 @@ class MemberChanges:
         return None
 
     def remove(self, member_id: int, finish: Finish, context: Any) -> None:
-        """Remove a member; outcome: the members left."""
+        """Remove a member. The outcome is the list of remaining members."""
 
         def why_not() -> Exception | None:
             return self._why_not_remove(member_id) if self._strict else None
@@ -129,7 +133,7 @@ class MemberChanges:
         if to is None or why_not() is not None:
             propose()
         else:
-            # Nobody listens to a removed leader any more, so that it could not hand over then.
+            # Transfer leadership first: peers ignore a removed leader, so it could not do so later.
             self.transfer_leadership(to, self._election_timeout_s, propose)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
@@ -139,7 +143,7 @@ class MemberChanges:
         members = self._membership.members()
         if not may_remove_voter(members, member_id):
             return NotEnoughStarted()
-        # One who is down takes no part in deciding, and may go.
+        # Removing a member that is down does not reduce the number of available voters.
         if not self._connections.is_connected(member_id, self._loop.time()):
             return None
         voters = voters_of(members)
@@ -154,7 +158,7 @@ class MemberChanges:
     def update(
         self, member_id: int, peer_urls: Sequence[str], finish: Finish, context: Any
     ) -> None:
-        """Change a member's peer URLs; outcome: all members."""
+        """Change a member's peer URLs. The outcome is the list of all members."""
         body = MemberInfo(id=member_id, peer_urls=tuple(peer_urls)).to_json()
         self._propose(ConfChangeType.UPDATE_NODE, member_id, body, finish, context, None)
 
@@ -167,14 +171,16 @@ class MemberChanges:
         context: Any,
         why_not: Callable[[], Exception | None] | None,
     ) -> None:
-        """Propose a change, unless `why_not`, the check of the quorum, has something against it.
+        """Propose a membership change, unless the quorum check `why_not` returns an error.
 
-        A leader that has not applied all that its predecessor left, or has another change under
-        way, or other voters than the check, drops a change and tells nobody. So it is proposed
-        until its outcome is known, each time after a new check; without one only once. One that
-        gets into the log twice is refused the second time; only URLs could go back to what they
-        were. Behind the answer nothing more is proposed: who heard of a time-out may remove
-        another member instead.
+        The leader silently drops a change if it has not applied all of its predecessor's entries,
+        if another change is pending, or if its voters differ from those that the check saw. The
+        change is therefore rechecked and proposed again until its outcome is known. A duplicate is
+        rejected when it is applied. URL updates, which have no check, are proposed only once,
+        because a duplicate could undo a later update.
+
+        Nothing is proposed after the response: a client that got a timeout may go on to remove a
+        different member instead.
         """
         refusal = None if why_not is None else why_not()
         if refusal is not None:
@@ -210,7 +216,7 @@ class MemberChanges:
     # -- promotion ----------------------------------------------------------------------------
 
     def promote(self, member_id: int, finish: Finish, context: Any) -> None:
-        """Make a learner a voter, here or at the leader; outcome: all members."""
+        """Promote a learner to a voter, via the leader. The outcome is the list of all members."""
 
         def counted(context: Any, outcome: object) -> None:
             if isinstance(outcome, Exception):
@@ -227,7 +233,7 @@ class MemberChanges:
             self._promote_elsewhere(member_id, until_s, counted, context)
 
     def promote_as_leader(self, member_id: int, finish: Finish, context: Any) -> None:
-        """The same at the leader; NotLeader anywhere else."""
+        """Promote a learner without forwarding. The outcome is NotLeader on a follower."""
 
         def why_not() -> Exception | None:
             return self._why_not_promote(member_id)
@@ -251,7 +257,7 @@ class MemberChanges:
     def _promote_elsewhere(
         self, member_id: int, until_s: float, finish: Finish, context: Any
     ) -> None:
-        """Ask the leader, again and again while there is none or it does not answer."""
+        """Forward a promotion to the leader, retrying until the deadline `until_s`."""
         left_s = until_s - self._loop.time()
         if left_s <= 0:
             finish(context, TimedOut() if self._member.leader_id else NoLeader())
@@ -278,10 +284,10 @@ class MemberChanges:
         else:
             again()
 
-    # -- the leader ---------------------------------------------------------------------------
+    # -- leadership transfer -----------------------------------------------------------------------
 
     def move_leader(self, to: int, finish: Finish, context: Any) -> None:
-        """Hand the lead to this member; outcome None once it leads."""
+        """Serve a MoveLeader request. The outcome is None once the member `to` is the leader."""
         if not self._member.is_leader:
             finish(context, NotLeader())
             return
@@ -294,7 +300,10 @@ class MemberChanges:
     def transfer_leadership(
         self, to: int, timeout_s: float, done: Callable[[Exception | None], None]
     ) -> None:
-        """Transfer the lead to a voter and wait until it leads; the leader need not be here."""
+        """Transfer leadership to the voter `to`. This also works on a follower.
+
+        `done` is called with None once `to` is the leader, or with TransferTimedOut.
+        """
         started_s = self._loop.time()
         fields = {
             "local_member_id": format_id(self._member.id),
@@ -317,12 +326,16 @@ class MemberChanges:
         look()
 
     def _has_given_up(self, to: int) -> bool:
-        """Whether raft has: it does after an election timeout, and leads on."""
+        """Whether Raft has aborted the transfer, which it does after one election timeout."""
         return self._member.is_leader and self._member.node.raft.lead_transferee != to
 
     def _successor(self, failed: int = NONE) -> int | None:
-        """Who is to lead instead of the leader: we, if we may, else a voter we know well, and
-        rather not the one that has just failed to."""
+        """Choose the next leader: this member if it is a voting follower, or else the
+        longest-connected voter.
+
+        The member `failed`, whose transfer has just failed, is chosen only if there is no other
+        voter.
+        """
         voters = [m.id for m in voters_of(self._membership.members())]
         if not self._member.is_leader and self._member.id in voters:
             return self._member.id
@@ -331,11 +344,11 @@ class MemberChanges:
         return self._connections.longest_connected(fresh or others)
 
     def leave(self, done: Callable[[], None]) -> None:
-        """Before a clean stop: somebody else leads, if there is somebody.
+        """Transfer leadership before a graceful shutdown, if another voter is connected.
 
-        Raft gives a transfer up after one election timeout, as when its one message is lost; then
-        another member gets its chance. Waiting longer, when all members of a cluster are stopped at
-        once, would only hold up the last one.
+        Raft aborts a transfer after one election timeout, for example if the TimeoutNow message is
+        lost. A second member is then tried. Trying for longer would only delay the last member when
+        the whole cluster is being stopped.
         """
         patience_s = min(self._timeout_s, 2 * self._election_timeout_s)
         self._leave(self._successor(), self._loop.time() + patience_s, done)
@@ -359,9 +372,9 @@ class MemberChanges:
 
 
 def read_promotion(member_id: int, status: int, body: bytes) -> object | None:
-    """What the leader said of a promotion: the members, a refusal, or None to ask again."""
+    """Parse the leader's response to a promotion: the members, an exception, or None to retry."""
     text = body.decode("utf-8", "replace")
-    if status == 404 and NO_MEMBER in text:  # a proxy between the members says 404, too
+    if status == 404 and NO_MEMBER in text:  # check the body: a proxy may also respond with 404
         return MemberUnknown(member_id, "not a member")
     if status == 412 and NOT_READY in text:
         return LearnerNotReady()
@@ -376,7 +389,7 @@ def read_promotion(member_id: int, status: int, body: bytes) -> object | None:
 
 
 def say_promotion(outcome: object) -> tuple[int, bytes]:
-    """The leader's answer to a promotion that was asked over the peer port: (status, body)."""
+    """Return the HTTP status and body of the response to a forwarded promotion."""
     if isinstance(outcome, list):
         return 200, b"[" + b",".join([member.to_json() for member in outcome]) + b"]\n"
     if isinstance(outcome, MemberUnknown):

@@ -1,10 +1,10 @@
-"""The seam between a member and the others: messages out, messages and news of the peers in.
+"""The network interface between a member and its peers.
 
-    runtime --send, add, update, remove--> Network        petcd.peer, or the simulator's
+    runtime --send, add, update, remove--> Network        petcd.peer, or the simulated network
     runtime <--received, unreachable, ...--- Network      through `peer.events`
 
-The network may lose, delay and reorder messages. It never blocks: what does not fit into a queue is
-dropped, and the peer reported unreachable. All calls are made on the loop's thread.
+The network may lose, delay and reorder messages. It never blocks: if a send queue is full, the
+message is dropped and the peer is reported unreachable. All calls run on the loop thread.
 """
 
 from collections.abc import Callable, Sequence
@@ -17,27 +17,27 @@ class Network(Protocol):
     """Connections to the other members."""
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send raft messages, but no snapshots. Never blocks, promises nothing."""
+        """Send Raft messages other than snapshots. Never blocks and does not guarantee delivery."""
         ...
 
     def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
-        """Stream a snapshot; `peer.events.PeerEvents.snapshot_sent` tells how it went."""
+        """Stream a snapshot. `peer.events.PeerEvents.snapshot_sent` reports the result."""
         ...
 
     def add(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """From now on this member is a peer."""
+        """Add a peer."""
         ...
 
     def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """A peer is reached under other URLs."""
+        """Change a peer's URLs."""
         ...
 
     def remove(self, member_id: int) -> None:
-        """This member is no peer any more. One that is none already is no error."""
+        """Remove a peer. An unknown peer is ignored."""
         ...
 
     def active_since_s(self, member_id: int) -> float | None:
-        """Since when (loop time) the peer is connected; None when it is not."""
+        """Return the loop time at which the peer connected, or None if it is not connected."""
         ...
 
 
@@ -52,15 +52,15 @@ class PeerCalls(Protocol):
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """POST to the member; done(HTTP status, body of the answer), on the loop.
+        """Send a POST request to a member and call `done(HTTP status, body)` on the loop.
 
-        Status 0 says that there was no answer: the request may have been carried out or not.
+        Status 0 means that no response arrived. The request may or may not have been executed.
         """
         ...
 
 
 class NoCalls:
-    """For members that ask nobody."""
+    """A `PeerCalls` for a member that cannot contact other members."""
 
     def ask(
         self,
@@ -70,5 +70,5 @@ class NoCalls:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """Nobody answers."""
+        """Report that no response arrived."""
         done(0, b"")

@@ -1,18 +1,18 @@
-"""Members that must not be in a cluster while users are on: they would apply what others refuse.
+"""Keeps members with incomplete permission checks out of a cluster with authentication enabled.
 
-Before 3.4.44, 3.5.30 and 3.6.11 etcd did not ask for rights inside nested transactions, nor for
-previous values and leases in transactions; petcd before level 2 of `cluster.kinds` never did. Their
-data would come to differ. So:
+etcd before 3.4.44, 3.5.30 and 3.6.11 did not check permissions inside nested transactions, or for
+previous values and leases in transactions. Neither did petcd before level 2 of `cluster.kinds`.
+These old members would apply requests that other members reject, and their data would diverge.
 
-    auth enable here                     refused, naming such a member, or one that does not answer
-    users are on after a start, with a   this member ends when the cluster has an old member of
-    snapshot, by a member of etcd        etcd; members of petcd that are old end by themselves
-    an old member of etcd joins later    it is removed again
-    a member of etcd starts again, as    this member ends
-    an old one
+* `auth enable` on this member is rejected if any member is old or does not respond. The error names
+  that member.
+* If authentication turns out to be enabled at startup, by a snapshot, or through an etcd member,
+  and the cluster has an old etcd member, this member exits. Old petcd members exit by themselves.
+* If an old etcd member joins later, it is removed.
+* If an existing etcd member restarts with an old version, this member exits.
 
-Who starts publishes its name through the log, which counts as a change of the members' list. So all
-are asked again then.
+Every starting member publishes its attributes through the log. That counts as a change to the
+member list, and triggers a new check of all members.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -27,14 +27,14 @@ from petcd.server.cluster_version import AskVersions
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Loop
 
-# (major, minor) of etcd -> the first patch that checks everything; later minors always do.
+# For each etcd (major, minor): the first patch release with all checks. Later minors have them all.
 PATCH_MIN = {(3, 4): 44, (3, 5): 30, (3, 6): 11}
 PETCD_LEVEL_MIN = 2
 ASK_AGAIN_S = 5.0
 
 
 def checks_rights(version: str) -> bool:
-    """Whether this version of etcd asks for all rights when it applies an entry."""
+    """Whether this etcd version performs all permission checks when it applies an entry."""
     numbers = version.partition("-")[0].split(".")
     if len(numbers) != 3 or not all(number.isdecimal() for number in numbers):
         return False
@@ -44,7 +44,7 @@ def checks_rights(version: str) -> bool:
 
 
 class OldMembers:
-    """Looks for them. `die` ends this member, `remove` takes another one out of the cluster."""
+    """Detects old members. `die` stops this member, and `remove` removes another member."""
 
     def __init__(
         self,
@@ -63,12 +63,12 @@ class OldMembers:
         self._die = die
         self._remove = remove
         self._log = log
-        self._seen = (False, 0)  # whether users were on, and the changes of the members' list
-        self._joined: dict[int, bool] = {}  # by member: whether it came when users were on already
-        self._round = 0  # of questions; each is for all, so an earlier one is given up
+        self._seen = (False, 0)  # (authentication enabled, membership change count)
+        self._joined: dict[int, bool] = {}  # by member ID: whether it joined after auth was enabled
+        self._round = 0  # each round queries all members and supersedes earlier rounds
 
     def find(self, finish: Finish, context: Any) -> None:
-        """The outcome is None, or MemberTooOld for one that is or may be."""
+        """Check all members. The outcome is None, or MemberTooOld if one is old or unreachable."""
         members = self._others()
 
         def told(versions: Mapping[int, str | None]) -> None:
@@ -81,7 +81,7 @@ class OldMembers:
         return [m for m in self._member.membership.members() if m.id != self._member.id]
 
     def _kind(self, member: MemberInfo) -> str:
-        """What a member of petcd says it is; "" for others."""
+        """Return the kind that a petcd member has published, or "" for any other member."""
         return self._member.membership.kind_of(member.id) or ""
 
     def _why_not(self, member: MemberInfo, version: str | None) -> MemberTooOld | None:
@@ -93,10 +93,10 @@ class OldMembers:
             return MemberTooOld(name, "")
         return None if checks_rights(version) else MemberTooOld(name, f"etcd {version}")
 
-    # -- while users are on --------------------------------------------------------------------
+    # -- while authentication is enabled -----------------------------------------------------------
 
     def look(self) -> None:
-        """To be called after every turn."""
+        """Recheck all members if authentication or membership changed. Call after every cycle."""
         now = self._users.enabled, self._member.membership.changes
         if now == self._seen:
             return
@@ -111,7 +111,7 @@ class OldMembers:
         self._look_at(ids, self._round)
 
     def _look_at(self, ids: Collection[int], number: int) -> None:
-        """Ask these until they have all answered; members of petcd need not be asked."""
+        """Request these members' versions until all have responded. petcd members are skipped."""
         waiting = [m for m in self._others() if m.id in ids and not self._kind(m)]
         if waiting and self._users.enabled and number == self._round:
             self._ask(waiting, lambda versions: self._answered(waiting, versions, number))
@@ -137,7 +137,7 @@ class OldMembers:
             self._loop.call_later(ASK_AGAIN_S, self._look_at, again, number)
 
     def _send_away(self, member_id: int, why: MemberTooOld) -> None:
-        """The leader does; when that is a member of etcd, all others."""
+        """Propose the removal if this member is the leader, or if the leader is an etcd member."""
         member = self._member
         if member.is_leader or member.membership.kind_of(member.leader_id) == "":
             self._log.error("removing a member that joined", error=str(why))

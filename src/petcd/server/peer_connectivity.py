@@ -1,7 +1,8 @@
-"""What a client is told when its request was not applied in time, and how well we are connected.
+"""Tracks peer connectivity, and uses it to choose the error for a request that timed out.
 
-The outcome of such a request is not known. The words say what may have been the reason, as etcd's
-do: a leader was lost while it waited, or this member was cut off from those it depends on.
+The outcome of a timed-out request is unknown. As in etcd, the error names the likely cause: the
+leader changed while the request was waiting, or this member lost its connection to the leader or to
+the quorum.
 """
 
 from collections.abc import Iterable
@@ -12,7 +13,7 @@ from petcd.server.network import Network
 
 
 class Connections:
-    """Who was connected since when, seen from one member."""
+    """One member's view of which peers are connected, and since when."""
 
     def __init__(self, member: Member, network: Network, election_timeout_s: float) -> None:
         self._member = member
@@ -20,18 +21,18 @@ class Connections:
         self._election_timeout_s = election_timeout_s
 
     def is_connected(self, member_id: int, since_s: float) -> bool:
-        """Whether the member is ourselves or connected since then, without a break."""
+        """Whether `member_id` is this member or has been connected continuously since `since_s`."""
         if member_id == self._member.id:
             return True
         active_s = self._network.active_since_s(member_id)
         return active_s is not None and active_s < since_s
 
     def count_connected(self, member_ids: Iterable[int], since_s: float) -> int:
-        """How many of these members are connected since then, ourselves included."""
+        """Count the members that have been connected since `since_s`, including this member."""
         return sum(self.is_connected(member_id, since_s) for member_id in member_ids)
 
     def longest_connected(self, member_ids: Iterable[int]) -> int | None:
-        """The one among these peers that is connected for the longest time; None: none is."""
+        """Return the peer that has been connected the longest, or None if none is connected."""
         active = []
         for member_id in member_ids:
             since_s = self._network.active_since_s(member_id)
@@ -40,7 +41,7 @@ class Connections:
         return min(active)[1] if active else None
 
     def late(self, asked_s: float) -> TimedOut:
-        """The refusal of a request that waits since `asked_s`."""
+        """Return the timeout error for a request that has been waiting since `asked_s`."""
         member = self._member
         elected_s = member.leader_since_s
         if elected_s - 2 * self._election_timeout_s < asked_s < elected_s:

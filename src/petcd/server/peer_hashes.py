@@ -1,9 +1,9 @@
-"""`GET /members/hashkv` of the peer port: another member compares its history with ours.
+"""`GET /members/hashkv` on the peer port: returns this member's hash for a corruption check.
 
     {"revision":7}  ->  {"header":{"revision":9},"hash":2918347,"compact_revision":3}
 
-The request is JSON in a body, as etcd sends it; revision 0 is the current one. Fields that are 0
-are left out. Refusals are texts that etcd's members look for.
+As in etcd, the request has a JSON body, and revision 0 means the current revision. Zero-valued
+fields are omitted from the response. etcd members match the error strings, so they must not change.
 """
 
 import json
@@ -24,13 +24,13 @@ Done = Callable[[Any, object], None]
 
 
 class Driver(Protocol):
-    """Who runs long work in slices."""
+    """Runs time-sliced work on the event loop."""
 
     def drive(self, steps: Generator[object, None, Any], done: Done, context: Any) -> None: ...
 
 
 def hash_kv_handler(cluster_id: int, store: Store, driver: Driver) -> HttpHandler:
-    """Serves `/members/hashkv`."""
+    """Return the HTTP handler for `/members/hashkv`."""
     headers: list[Header] = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
@@ -62,7 +62,7 @@ def hash_kv_handler(cluster_id: int, store: Store, driver: Driver) -> HttpHandle
 
 
 def asked_revision(body: bytes) -> int | None:
-    """The revision in a request; None when it is none."""
+    """Return the revision in a request body, or None if the body is invalid."""
     try:
         fields = json.loads(body)
     except (ValueError, RecursionError):

@@ -1,13 +1,13 @@
-"""What other members ask of this one over the peer port, besides raft's own business.
+"""Handles requests from other members on the peer port, other than Raft messages.
 
-    POST /members/promote/<decimal id>   make a learner a voter, since we lead
-    POST /leases                         renew a lease, since we lead
-    POST /leases/internal                what is left of a lease
-    POST /petcd/status                   our StatusResponse, for the console of another member
+    POST /members/promote/<decimal id>   promote a learner (leader only)
+    POST /leases                         renew a lease (leader only)
+    POST /leases/internal                query a lease's remaining TTL (leader only)
+    POST /petcd/status                   return the StatusResponse, for another member's console
 
-Statuses, texts and bodies are etcd's, but for the last, which members of etcd do not have. HTTP
-itself is elsewhere: a request is a target and a body, an answer a status and a body, so that the
-simulator carries them its own way.
+Status codes, error strings and bodies match etcd's, except that etcd has no `/petcd/status`. This
+module does no HTTP I/O: a request is a target and a body, and a response is a status and a body, so
+that the simulator can use its own transport.
 """
 
 from collections.abc import Callable
@@ -32,7 +32,7 @@ _BAD_REQUEST = (400, b"error unmarshalling request\n")
 
 
 class PeerRequests:
-    """Answers requests of other members."""
+    """Dispatches requests from other members."""
 
     def __init__(
         self, member_changes: MemberChanges, leases: Leases, status: Callable[[], bytes]
@@ -42,7 +42,7 @@ class PeerRequests:
         self._leases = leases
 
     def handle(self, target: str, body: bytes, respond: Respond) -> None:
-        """Answer a POST; now or later."""
+        """Handle a POST request. `respond` may be called immediately or later."""
         if target == RENEW_PATH:
             self._renew(body, respond)
         elif target == TIME_TO_LIVE_PATH:

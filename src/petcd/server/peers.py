@@ -1,7 +1,8 @@
-"""Which peers the network knows: it follows the applied membership.
+"""Keeps the network's peer list in sync with the applied membership.
 
-A member that is about to join has no membership yet; it is told by whom it was added, and hears
-from them. So nobody is dropped before the log says that he was removed.
+A joining member has no membership yet. It gets its initial peers from the existing cluster, and
+receives the log from them. A peer is therefore dropped only when the log records its removal, not
+merely because it is missing from the membership.
 """
 
 from collections.abc import Callable, Iterable
@@ -11,12 +12,12 @@ from petcd.server.network import Network
 
 
 class Peers:
-    """Keeps the network's list of peers. Law: it holds no removed member and not ourselves."""
+    """Maintains the peer list. Invariant: it contains neither this member nor a removed member."""
 
     def __init__(
         self, membership: Membership, network: Network, farewell: Callable[[], None]
     ) -> None:
-        """`farewell` sends what is still to be sent; called before somebody is dropped."""
+        """`farewell` is called before a peer is dropped, to send any messages still held for it."""
         self._membership = membership
         self._network = network
         self._farewell = farewell
@@ -24,12 +25,12 @@ class Peers:
         self._seen_changes = -1
 
     def assume(self, members: Iterable[MemberInfo]) -> None:
-        """Members that somebody else named, until the log names them."""
+        """Add the initial peers of a joining member, before the log lists them."""
         for member in members:
             self._meet(member)
 
     def follow(self) -> None:
-        """Bring the network up to date with the membership; cheap when that did not change."""
+        """Update the network's peers from the membership. Cheap if nothing has changed."""
         membership = self._membership
         if membership.changes == self._seen_changes:
             return

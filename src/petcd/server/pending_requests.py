@@ -1,13 +1,13 @@
-"""Who waits for the outcome of a request, and for how long.
+"""Tracks proposals that are waiting for their outcome, and times them out.
 
-A request is known by its id wherever it is applied; the member at which the client asked finds it
-here and answers. What was not applied in time is refused, though it may still be applied later:
-a client that hears of a time-out does not know what became of its request.
+Every member applies each request. The member that received the request from the client finds the
+waiter here by request ID, and responds. A request that is not applied in time fails, but may still
+be applied later: after a timeout, the client does not know the outcome.
 
-What was handed to one leader and is not applied when the first entry of the next one is, got lost
-on its way but for rare chance: the new leader's log cannot hold it any more. It is refused then,
-with the words for a time-out, instead of waiting for nothing. After a leader that handed over it is
-given a moment to arrive (`LeadershipTransfer`).
+If a request was sent to a previous leader and is still not applied when the new leader's first
+entry is, then it is not in the new leader's log and has almost certainly been lost. It fails
+immediately with a timeout error. After a leadership transfer, the request first gets a grace period
+to be forwarded (`LeadershipTransfer`).
 """
 
 from collections.abc import Callable, Iterable
@@ -18,7 +18,7 @@ from petcd.member.errors import Stopped, TimedOutByLeaderFailure
 
 
 class PendingRequests:
-    """Requests by id, in order of arrival: (finish, context, when it was asked)."""
+    """Maps request IDs to (finish, context, arrival time), in order of arrival."""
 
     def __init__(
         self,
@@ -26,8 +26,10 @@ class PendingRequests:
         late: Callable[[float], Exception],
         gave_up: Callable[[float, Any], None],
     ) -> None:
-        """`late` gives the refusal of a request that was asked at this time; `gave_up` is told of
-        it: the time now, the context."""
+        """`late(arrival time)` returns the error for a request that has timed out.
+
+        `gave_up(current time, context)` is called for each such request.
+        """
         self.by_id: dict[int, tuple[Finish, Any, float]] = {}
         self.failed_total = 0
         self._orphans: set[int] = set()
@@ -36,7 +38,7 @@ class PendingRequests:
         self._gave_up = gave_up
 
     def expire(self, now_s: float) -> list[int]:
-        """Give up on requests that waited too long; returns their ids."""
+        """Fail the requests that have timed out, and return their IDs."""
         limit_s = now_s - self._timeout_s
         late = []
         for request_id, waiter in self.by_id.items():
@@ -45,7 +47,7 @@ class PendingRequests:
             late.append(request_id)
         for request_id in late:
             given_up = self.by_id.pop(request_id, None)
-            if given_up is None:  # forgotten by one before
+            if given_up is None:  # removed by an earlier callback
                 continue
             finish, context, asked_s = given_up
             self.failed_total += 1
@@ -54,16 +56,16 @@ class PendingRequests:
         return late
 
     def forget(self, ids: Iterable[int]) -> None:
-        """Nobody waits for these any more, if anybody did; also from a `finish`."""
+        """Drop these requests without calling back. Safe to call from a `finish` callback."""
         for request_id in self.by_id.keys() & set(ids):
             del self.by_id[request_id]
 
     def leader_changed(self, not_handed_over: Iterable[int]) -> None:
-        """Somebody else leads; everything but these requests was handed to a leader before."""
+        """Mark all requests except `not_handed_over` as sent to a previous leader."""
         self._orphans |= self.by_id.keys() - set(not_handed_over)
 
     def term_applied(self) -> None:
-        """An entry of the present leader's term is applied: refuse what got lost."""
+        """Fail the marked requests. Call once an entry of the new leader's term is applied."""
         orphans, self._orphans = self._orphans, set()
         for request_id in sorted(orphans & self.by_id.keys()):
             waiter = self.by_id.pop(request_id, None)
@@ -74,11 +76,11 @@ class PendingRequests:
 
     @property
     def has_orphans(self) -> bool:
-        """Whether some requests may have got lost."""
+        """Whether any requests are marked as sent to a previous leader."""
         return bool(self._orphans)
 
     def stop(self) -> None:
-        """Refuse everything."""
+        """Fail all requests with Stopped."""
         waiters = list(self.by_id.values())
         self.by_id.clear()
         for finish, context, _ in waiters:

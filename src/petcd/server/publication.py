@@ -1,8 +1,10 @@
-"""What a member says of itself after start: name, client URLs, and that it is petcd.
+"""Publishes a member's attributes at startup: its name, client URLs and petcd version.
 
-A log entry, so every member knows it, and a member that never published counts as not started.
-Publishing is repeated until it is in the log. Members of etcd read what they know of it. Those
-before 3.5 end at a request that they do not know, so where there are any it has their form.
+The attributes are a log entry, so every member learns them. A member that has never published
+counts as unstarted. The proposal is retried until it is applied.
+
+etcd members ignore the fields that they do not know. etcd before 3.5 crashes on an unknown request
+type, so the older request format is used if the cluster has such members.
 """
 
 from collections.abc import Callable
@@ -23,7 +25,7 @@ Propose = Callable[[int, bytes, Finish, None], None]
 
 
 class Publication:
-    """Publishes once; `done` is called when the entry is applied."""
+    """Publishes the attributes once, and calls `done` when the entry is applied."""
 
     def __init__(
         self,
@@ -66,7 +68,10 @@ class Publication:
             self._finish()
 
     def look_again(self) -> None:
-        """A snapshot was installed: if it has what we publish, nobody will tell us of the entry."""
+        """Finish if a newly installed snapshot contains the attributes.
+
+        The snapshot may have replaced the entry, in which case the proposal never gets an outcome.
+        """
         local = self._member.membership.local
         wanted = (self._name, self._client_urls)
         if not self._is_done and local is not None and (local.name, local.client_urls) == wanted:
@@ -77,6 +82,6 @@ class Publication:
         self._done()
 
     def _try_again(self, refusal: Exception) -> None:
-        """A member that stops refuses on the spot, however often it is asked."""
+        """Retry, unless the member is stopping and would reject every retry immediately."""
         if not isinstance(refusal, Stopped):
             self.start()

@@ -1,10 +1,10 @@
-"""How requests are told of in log lines: etcd's notation, which people search for.
+"""Formats requests for log lines in etcd's notation, which operators search for.
 
     header:<ID:7587869010 > put:<key:"a" value_size:3 >
     key:"a" range_end:"b" limit:10
 
-What users store is not for the log: of values only the size is shown. Source: the log lines of
-etcd 3.5 (protocol buffers' compact text form).
+Values are never logged, only their sizes. Source: the log lines of etcd 3.5, which use the protobuf
+compact text format.
 """
 
 from typing import Final
@@ -13,7 +13,7 @@ from petcd.wire.codec import BYTES, RAW_STRING, STRING, DecodeError, Field, Mess
 from petcd.wire.internal import InternalRaftRequest
 from petcd.wire.walking import text_bytes
 
-# A transaction may hold thousands of keys; a line that nobody reads to its end is cut off here.
+# Text is truncated to this length, because a transaction may contain thousands of keys.
 TEXT_MAX: Final = 1_000
 _HIDDEN: Final = frozenset(("value", "Val"))
 _SECRET: Final = frozenset(("password", "hashedPassword", "simple_token", "token"))
@@ -21,7 +21,7 @@ _ESCAPES: Final = {10: "\\n", 13: "\\r", 9: "\\t", 34: '\\"', 92: "\\\\"}
 
 
 def entry_text(data: bytes) -> str:
-    """The request in a log entry; empty when it is none of the v3 API's or of this version's."""
+    """Format the request in a log entry. Empty if it is not a v3 request known to this version."""
     try:
         request = InternalRaftRequest.decode(data)
     except DecodeError:
@@ -32,17 +32,17 @@ def entry_text(data: bytes) -> str:
 
 
 def request_text(request: Message) -> str:
-    """A client's request."""
+    """Format a client request, truncated to `TEXT_MAX` characters."""
     return _cut(_fields(request))
 
 
 def whole_request_text(request: Message) -> str:
-    """The same, however long it is."""
+    """Format a client request without truncation."""
     return _fields(request).rstrip()
 
 
 def key_text(key: bytes) -> str:
-    """A range of one key."""
+    """Format a range request for a single key."""
     return _cut(f"key:{_quoted(key)} ")
 
 
@@ -78,7 +78,7 @@ def _field(field: Field, value: object) -> str:
 
 
 def _quoted(data: bytes) -> str:
-    """As protocol buffers' text form has it: octal where it is not printable ASCII."""
+    """Quote bytes as the protobuf text format does, with octal escapes for unprintable bytes."""
     shown = [
         _ESCAPES.get(byte) or (chr(byte) if 32 <= byte < 127 else f"\\{byte:03o}") for byte in data
     ]

@@ -1,11 +1,12 @@
-"""The asyncio shell around the mind: it gathers events, decides when a turn is taken, and takes it.
+"""Event-loop driver for a member: batches incoming events and runs one Raft cycle per batch.
 
-One turn of the loop, for everything that came in since the last one:
+A cycle processes everything that has arrived since the previous cycle:
 
-    messages, proposals, reads -> raft -> effects (`effects`) -> hooks -> one flush
+    messages, proposals, reads -> Raft -> effects (`effects`) -> hooks -> one flush
 
-The turn is the batch: under load hundreds of proposals share a sync, alone a proposal waits for
-nothing. Whatever fails in a turn ends the process: a broken invariant, or a failed write.
+The cycle is the unit of batching. Under load, hundreds of proposals share one fsync; a single
+proposal does not wait for a batch to fill. Any exception in a cycle is fatal, because it means a
+broken invariant or a failed write.
 """
 
 import os
@@ -47,31 +48,33 @@ from petcd.wire.hot import header_prefix, internal_request, parse_internal
 from petcd.wire.kv import RangeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 
-# etcd refuses proposals 5,000 entries behind the applied index; here committed entries are applied
-# in the same turn, so what is bounded is the queue in front of the log.
+# etcd rejects proposals when the applied index lags the commit index by 5,000 entries. petcd
+# applies entries in the cycle that commits them, so it limits the proposal queue instead.
 PROPOSALS_MAX: Final = 100_000
 URGENT_MAX: Final = 2 * PROPOSALS_MAX
-# A proposal batch is cut here, so that one turn of the loop stays short, and one message to the
-# leader holds up no others.
+# Limits on a proposal batch. They keep each cycle short, and keep one large message to the leader
+# from delaying other messages.
 BATCH_PROPOSALS_MAX: Final = 1_000
 BATCH_BYTES_MAX: Final = 4 << 20
-# So many proposals are enough for a sync.
+# A batch of this many proposals is worth an fsync without waiting for more.
 GATHERED_PROPOSALS: Final = 64
-# Longer proposals, one after the other, fill memory before the next tick has the log cut.
+# Only proposals up to this size may skip the hooks. A series of larger proposals could fill memory
+# before the next tick triggers WAL truncation.
 SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
-# Who waits for the outcome of a proposal that was given up.
+# Placeholder waiter for a proposal that has been abandoned.
 _NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
-# How long a slice of background work may hold the loop between two looks at the sockets.
+# Pause between two time slices of background work. Even 0 lets the loop poll its sockets.
 SLICE_PAUSE_S: Final = 0.0
-# A turn that takes so long earns work in slices one more slice, up to so many: else an answer of
-# ten slices would wait for ten long turns.
+# Background work gets one extra time slice per `CYCLE_S_PER_EXTRA_SLICE` that the last cycle took,
+# up to `EXTRA_SLICES_MAX`. Otherwise a response that needs ten slices would wait for ten long
+# cycles.
 CYCLE_S_PER_EXTRA_SLICE: Final = 0.003
 EXTRA_SLICES_MAX: Final = 8
 
 
 class Watchers(Protocol):
-    """Who wants to hear of changes."""
+    """Receives the key changes that each cycle applies."""
 
     def notify(self, changes: list[Any]) -> None: ...
 
@@ -79,7 +82,7 @@ class Watchers(Protocol):
 class Runtime:
     """Drives one member. All methods run on the loop thread."""
 
-    # Handed in by whoever puts the parts together.
+    # Set by `Engine` after construction.
     member_changes: MemberChanges
     passwords: PasswordHashing
     leases: Leases
@@ -114,9 +117,10 @@ class Runtime:
         self.max_txn_ops = max_txn_ops
         self.headroom_bytes = headroom()
         self.quota_bytes = quota_bytes
-        self.after_cycle: list[Callable[[], None]] = []  # but see `_run_cycle`
-        # Called before a turn when no worker is at the WAL. On a slow disk one is at the end of
-        # every turn, as long as there is something to write.
+        self.after_cycle: list[Callable[[], None]] = []  # may be skipped: see `_run_cycle`
+        # Called at the start of a cycle if no background fsync is running. The `after_cycle` hooks
+        # cannot use the WAL: on a slow disk under write load, every cycle ends with an fsync
+        # running.
         self.wal_is_free: Callable[[], None] = lambda: None
         self.mailbox = Mailbox(
             member=member,
@@ -129,7 +133,7 @@ class Runtime:
         self.connections = Connections(member, network, election_timeout_s)
         self._loop = environment.loop
         self._stopwatch_s = environment.stopwatch_s
-        self._extra_slices = 0  # by the last turn, for all work in slices together
+        self._extra_slices = 0  # granted by the last cycle, shared by all sliced work
         self._watchers = watchers
         self._committer = committer
         self._headroom = headroom
@@ -139,7 +143,7 @@ class Runtime:
         self._request_timeout_s = request_timeout_s
         self._election_timeout_s = election_timeout_s
         self._queue: list[bytes] = []
-        self._held_back: list[bytes] = []  # writes of API 2, see `petcd.cluster.kinds`
+        self._held_back: list[bytes] = []  # v2 API writes that must wait, see `petcd.cluster.kinds`
         self._changes: list[ConfChange] = []
         self._pending = PendingRequests(
             request_timeout_s, self.connections.late, slow_requests.gave_up
@@ -147,13 +151,13 @@ class Runtime:
         self._waiters = self._pending.by_id
         self._reads = LinearReads(member, self.next_request_id, request_timeout_s, slow_requests)
         self.effects = self._make_effects(environment, wal, election_timeout_s)
-        self._proposed_to = 0  # the leader that the last proposals were handed to
+        self._proposed_to = 0  # the leader that received the most recent proposals
         self._alarm_due = self._cycle_scheduled = False
-        # When the loop was first told of what the next turn takes. The last turn may be long past,
-        # when the process was stopped in between.
+        # When the first event of the next cycle arrived. The time of the previous cycle is no
+        # substitute: the process may have been suspended since then.
         self._gathering_s = environment.loop.time()
         self._is_batching = self._stopped = self._cycle_is_redundant = False
-        self._others_seen = -1  # `Member.others_applied` when the hooks ran; -1: they are due
+        self._others_seen = -1  # `Member.others_applied` at the last hook run; -1 forces a run
         self._id_prefix = (member.id & 0xFFFF) << 48
         self._id_suffix = (environment.wall_ns() // 1_000_000 & 0xFF_FFFF_FFFF) << 8
 
@@ -177,13 +181,20 @@ class Runtime:
     # -- requests -----------------------------------------------------------------------------
 
     def next_request_id(self) -> int:
-        """Two bytes of the member id, five of the start time in ms, a counter: unique enough to
-        tell apart the requests of all members over restarts. The rule is etcd's."""
+        """Return a request ID that is unique across members and restarts.
+
+        As in etcd, the ID consists of two bytes of the member ID, five bytes of the start time in
+        milliseconds, and a counter.
+        """
         self._id_suffix += 1
         return self._id_prefix | self._id_suffix & _ID_MASK
 
     def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Queue an encoded internal request for the Raft log.
+
+        `finish(context, outcome)` is called with the result of applying the request, or with an
+        exception if the queue is full, the member has stopped, or the request times out.
+        """
         if self._stopped or (len(self._queue) >= PROPOSALS_MAX and not self._is_urgent(data)):
             finish(context, Stopped() if self._stopped else TooManyRequests())
             return
@@ -193,8 +204,8 @@ class Runtime:
         self._waiters[request_id] = (finish, context, self._gathering_s)
 
     def next_request_ids(self, count: int) -> int:
-        """See `petcd.api.service_host.Host`."""
-        if self._id_suffix & _ID_MASK >= _ID_MASK - count:  # the counter would begin again
+        """Reserve `count` consecutive request IDs and return the first."""
+        if self._id_suffix & _ID_MASK >= _ID_MASK - count:  # the range would wrap around
             self._id_suffix += count
         first_id = self.next_request_id()
         self._id_suffix += count - 1
@@ -203,7 +214,7 @@ class Runtime:
     def propose_each(
         self, first_id: int, payloads: list[bytes], finish: Finish, contexts: Iterable[Any]
     ) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Like `propose`, for several requests with consecutive IDs starting at `first_id`."""
         ids = range(first_id, first_id + len(payloads))
         if self._stopped or len(self._queue) + len(payloads) > PROPOSALS_MAX:
             for request_id, data, context in zip(ids, payloads, contexts, strict=True):
@@ -216,7 +227,7 @@ class Runtime:
         self._waiters.update(zip(ids, waiters, strict=True))
 
     def forget_each(self, first_id: int, count: int) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Drop the waiters of `count` consecutive requests without calling them."""
         list(map(self._waiters.pop, range(first_id, first_id + count), repeat(_NO_WAITER)))
 
     def _ask_for_gathering(self) -> None:
@@ -225,13 +236,13 @@ class Runtime:
         self._loop.call_soon(self._gather)
 
     def _is_urgent(self, data: bytes) -> bool:
-        """The end of a lease gets through longer than the writes that keep the member busy."""
+        """Whether `data` may exceed the queue limit: leases must still expire under overload."""
         return len(self._queue) < URGENT_MAX and parse_internal(data)[1] == LEASE_REVOKE
 
     def _gather(self) -> None:
-        """The turn for proposals; a few wait for one more look at the sockets.
+        """Run the cycle for the queued proposals, or defer a small batch by one loop iteration.
 
-        Whoever is served in halves, one half asking while the other waits, so shares a sync.
+        Waiting one more iteration lets two alternating groups of clients share one fsync.
         """
         if UNBATCHED_REQUESTS_MAX < len(self._queue) < GATHERED_PROPOSALS:
             self._loop.call_soon(self.run_cycle)
@@ -239,7 +250,7 @@ class Runtime:
             self._run_scheduled_cycle()
 
     def propose_change(self, change: ConfChange, finish: Finish, context: Any) -> None:
-        """Put a change of the cluster's members into the log; its id is a request id."""
+        """Queue a membership change for the Raft log. `change.id` must be a request ID."""
         if self._stopped:
             finish(context, Stopped())
             return
@@ -248,30 +259,36 @@ class Runtime:
         self.schedule_cycle()
 
     def withdraw_changes(self, ids: set[int]) -> None:
-        """What of these changes was not handed to a leader yet is not to get there, and nobody
-        waits for the others."""
+        """Abandon the membership changes with these IDs.
+
+        Changes that are still queued are never proposed. The outcomes of the others are ignored.
+        """
         self._changes = [change for change in self._changes if change.id not in ids]
         self._pending.forget(ids)
 
     def propose_as_leader(self, payloads: list[bytes]) -> None:
-        """Propose what only a leader may decide, now or never: nothing is sent to another one.
+        """Propose decisions that only the leader may make; drop them if this member is not leader.
 
-        To be called where leadership was just confirmed. Nobody waits for the outcomes.
+        The payloads are never queued or forwarded, and their outcomes are ignored. Call this right
+        after leadership has been confirmed.
         """
         if self._stopped or not self.member.is_leader:
             return
-        with suppress(NoLeader):  # the lead is being handed over
+        with suppress(NoLeader):  # a leadership transfer is in progress
             self.member.propose(payloads)
         self.schedule_cycle()
 
     def decide_as_leader(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
-        """The same for one payload whose outcome is waited for; NoLeader when we are none."""
+        """Like `propose_as_leader`, for one payload whose outcome is passed to `finish`.
+
+        The outcome is NoLeader if this member is not the leader.
+        """
         if self._stopped or not self.member.is_leader:
             finish(context, Stopped() if self._stopped else NoLeader())
             return
         try:
             self.member.propose([data])
-        except NoLeader as refusal:  # the lead is being handed over
+        except NoLeader as refusal:  # a leadership transfer is in progress
             finish(context, refusal)
             return
         self._waiters[request_id] = (finish, context, self._loop.time())
@@ -279,65 +296,71 @@ class Runtime:
 
     @property
     def led_s(self) -> float:
-        """For who is served a linearizable read: the leader led at this time of the loop, or later.
+        """Loop time at or after which leadership was confirmed for the read being served.
 
-        What is read is good for ever, but not what a leader promises: it may have been deposed
-        since, and not know it.
+        The data of a linearizable read stays valid, but a leader's promise, such as a lease
+        renewal, does not: the leader may have been deposed since then without knowing it.
         """
         member = self.member
         return self.now_s if member.is_leader and member.decides_alone else self._reads.led_s
 
     @property
     def now_s(self) -> float:
-        """The loop's time. The loop looks at the clock once a round, and a sync may take long."""
+        """The current loop time, including the inline fsyncs of this cycle.
+
+        The adjustment matters in the simulator, whose clock does not advance within an iteration.
+        """
         return max(self._loop.time(), self.effects.now_after_sync_s)
 
     def hash_password(self, password: str, finish: Finish, context: Any) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Hash a password in a worker thread and pass the hash to `finish`."""
         self.passwords.hash(password, finish, context)
 
     @property
     def is_transferring_leadership(self) -> bool:
-        """Whether this leader has told another member to take over at any moment."""
+        """Whether this member is the leader and is transferring leadership to another member."""
         return self.member.node.raft.lead_transferee != NONE
 
     @property
     def expects_leader(self) -> bool:
-        """See `petcd.api.service_host.Host`."""
+        """Whether a leadership transfer is in progress, so that a new leader is imminent."""
         return self._transfer.is_under_way
 
     @property
     def is_stopped(self) -> bool:
-        """Whether no more turns are taken."""
+        """Whether the runtime has stopped running cycles."""
         return self._stopped
 
     @property
     def is_syncing(self) -> bool:
-        """Whether a worker is at the WAL, so that nobody else may touch it."""
+        """Whether a background fsync is running. No other code may use the WAL meanwhile."""
         return self.effects.is_syncing
 
     @property
     def proposals_pending(self) -> int:
-        """Proposals that wait for their outcome."""
+        """Number of proposals that are waiting for their outcome."""
         return len(self._waiters)
 
     @property
     def reads_failed(self) -> int:
-        """Rounds of linearizable reads that nobody confirmed in time."""
+        """Number of ReadIndex rounds that timed out."""
         return self._reads.failed_total
 
     @property
     def reads_slow(self) -> int:
-        """Such rounds, and confirmations that came too late for theirs."""
+        """Number of ReadIndex rounds that timed out, plus responses that arrived too late."""
         return self._reads.slow_total
 
     @property
     def proposals_failed(self) -> int:
-        """Proposals that were given up."""
+        """Number of proposals that timed out or were lost in a leader change."""
         return self._pending.failed_total
 
     def read(self, serve: Callable[[Any, object], None], context: Any) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Call `serve(context, None)` as soon as a linearizable read may be served.
+
+        If the read fails, the second argument is the exception.
+        """
         if self.member.read_is_confirmed():
             serve(context, None)
         elif self._stopped:
@@ -347,20 +370,20 @@ class Runtime:
             self.schedule_cycle()
 
     def range_ended(self, started_s: float, request: RangeRequest, response_bytes: int) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Log a warning if a range request that began at `started_s` (loop time) was slow."""
         took_s = self._loop.time() - started_s
         if took_s > self._slow_apply_s:
             self._slow_requests.read(took_s, request, response_bytes)
 
     def raise_nospace(self) -> None:
-        """See `petcd.api.service_host.Host`."""
+        """Propose a NOSPACE alarm for this member, unless one is active or already proposed."""
         if self._alarm_due or self.member.alarms.nospace:
             return
         self._alarm_due = True
         self.propose_alarm(AlarmAction.ACTIVATE, AlarmType.NOSPACE)
 
     def propose_alarm(self, action: int, alarm_type: int) -> None:
-        """Raise or clear an alarm of this member through the log."""
+        """Propose raising or clearing an alarm for this member."""
         request = AlarmRequest(action=action, memberID=self.member.id, alarm=alarm_type)
         request_id = self.next_request_id()
         data = internal_request(request_id, ALARM, request.encode())
@@ -370,13 +393,13 @@ class Runtime:
         self._alarm_due = False
 
     def monotonic_s(self) -> float:
-        """The loop's clock."""
+        """Return the event loop's monotonic time, which leases are measured in."""
         return self._loop.time()
 
-    # -- turns --------------------------------------------------------------------------------
+    # -- Raft cycles -------------------------------------------------------------------------------
 
     def schedule_cycle(self) -> None:
-        """Have a turn soon."""
+        """Schedule a cycle for the next loop iteration, unless one is already scheduled."""
         self._cycle_is_redundant, self._others_seen = False, -1
         if not self._cycle_scheduled:
             self._cycle_scheduled = True
@@ -384,17 +407,17 @@ class Runtime:
             self._loop.call_soon(self._run_scheduled_cycle)
 
     def _run_scheduled_cycle(self) -> None:
-        """What the loop was asked for."""
+        """Run the scheduled cycle, unless `received` has already done its work."""
         if self._cycle_is_redundant and not self._queue:
             self._cycle_is_redundant = self._cycle_scheduled = self._is_batching = False
         else:
             self.run_cycle()
 
     def received(self) -> None:
-        """A socket's bytes are handled: a lone client's proposal need not wait for the loop.
+        """Run a cycle immediately for an unbatched proposal. Called after a socket has been read.
 
-        Only one turn is taken so in a round of the loop, and none after a turn with many: what
-        other sockets bring is gathered first, so that they share a sync.
+        This shortcut is taken at most once per loop iteration, and not after a cycle with a larger
+        batch. In those cases proposals from other sockets are collected first, to share an fsync.
         """
         if (
             self._cycle_scheduled
@@ -404,8 +427,8 @@ class Runtime:
             self._run_cycle(
                 is_small=len(self._queue) == 1 and len(self._queue[0]) <= SMALL_PROPOSAL_BYTES
             )
-            # The loop has still to call the turn that this was. There may be something left for it,
-            # such as the question of a read that came meanwhile.
+            # The loop will still call the cycle that was scheduled. That call is redundant unless
+            # work remains, such as the ReadIndex request of a read that arrived meanwhile.
             has_more = (
                 self._cycle_scheduled or self.effects.is_syncing or self.member.node.has_ready()
             )
@@ -414,7 +437,7 @@ class Runtime:
             self._gathering_s = self.effects.now_s
 
     def tick(self) -> None:
-        """A heartbeat interval has passed."""
+        """Advance Raft's clock by one heartbeat interval and fail requests that have timed out."""
         now_s = self._loop.time()
         try:
             self.member.tick()
@@ -424,13 +447,13 @@ class Runtime:
             if self.effects.hangs_for_s(now_s) > self._request_timeout_s:
                 self._reads.refuse_all()
             self._look_for_leader()
-        except Exception as error:  # as in a turn
+        except Exception as error:  # fatal, as in a cycle
             self._die(error)
             return
         self.schedule_cycle()
 
     def _look_for_leader(self) -> None:
-        """Whose leader is gone is told so once the next one's first entry is applied."""
+        """Fail proposals sent to a deposed leader once the new leader's first entry is applied."""
         member, pending = self.member, self._pending
         if member.leader_id not in (0, self._proposed_to):
             self._proposed_to = member.leader_id
@@ -444,18 +467,21 @@ class Runtime:
             pending.term_applied()
 
     def _forget(self, late: set[int]) -> None:
-        """Nobody waits for these any more: what is not in the log yet need not get there."""
+        """Remove timed-out requests from the queues, so that they never reach the Raft log."""
         self._queue = [data for data in self._queue if request_id_of(data) not in late]
         self._held_back = [d for d in self._held_back if request_id_of(d) not in late]
         self._changes = [change for change in self._changes if change.id not in late]
 
     def run_cycle(self) -> None:
-        """Take everything that is queued through the log and back; normally called by the loop."""
+        """Run one Raft cycle over all queued events. Normally called by the event loop."""
         self._run_cycle(is_small=False)
 
     def _run_cycle(self, is_small: bool) -> None:
-        """`is_small`: it is for one short proposal. If that is a plain put, it changes nothing but
-        a key, and the hooks would take a tenth of its time: they wait for the next tick."""
+        """Run one Raft cycle. `is_small` means that it handles a single small proposal.
+
+        If that proposal is a plain put, it changes only one key, and the `after_cycle` hooks would
+        add a tenth to its cost. The hooks are then deferred until the next tick.
+        """
         self._cycle_scheduled = False
         if self._stopped:
             return
@@ -476,13 +502,13 @@ class Runtime:
             self._reads.pump(effects.now_s)
             effects.perform()
             if self._queue and not had_leader and self.member.leader_id != NONE:
-                more = True  # what waited for this election
+                more = True  # proposals were waiting for this election
             if not is_small or self.member.others_applied != self._others_seen:
                 self._others_seen = self.member.others_applied
                 for hook in self.after_cycle:
                     hook()
             self.mailbox.send_held()
-        except Exception as error:  # a broken invariant or a failed write: stop before worse
+        except Exception as error:  # a broken invariant or a failed write is fatal
             self._die(error)
             return
         took_s = self._stopwatch_s() - started_s if started_s else 0.0
@@ -491,7 +517,7 @@ class Runtime:
             self.schedule_cycle()
 
     def _propose_queued(self) -> bool:
-        """Propose what waits; True when there is more that can be proposed right away."""
+        """Propose the next batch. Returns True if more can be proposed immediately."""
         if self.member.leader_id != self._proposed_to:
             self._look_for_leader()
         v2_writes = self.member.membership.v2_writes
@@ -508,14 +534,17 @@ class Runtime:
                 self.member.propose_conf_change(self._changes[0])
                 del self._changes[0]
         except NoLeader:
-            # As in etcd the request is not refused at once: the client's time runs, and a leader
-            # may be elected before it is over.
+            # As in etcd, the requests stay queued instead of failing: a leader may be elected
+            # before they time out.
             self._queue[:0] = batch
             return False
         return bool(self._queue)
 
     def _without_v2(self, batch: list[bytes], is_waiting: bool) -> list[bytes]:
-        """The other proposals; those of API 2 wait for a member to start, or are refused."""
+        """Return `batch` without its v2 API writes.
+
+        If `is_waiting`, the v2 writes are held until a new member has started. Otherwise they fail.
+        """
         theirs = [data for data in batch if is_v2_request(data)]
         if is_waiting:
             self._held_back += theirs
@@ -526,7 +555,7 @@ class Runtime:
         return [data for data in batch if not is_v2_request(data)] if theirs else batch
 
     def _take_batch(self) -> list[bytes]:
-        """What is proposed together: the first proposals of the queue, at least one."""
+        """Remove and return the next batch from the queue. One oversized proposal is allowed."""
         queue = self._queue
         batch = queue[:BATCH_PROPOSALS_MAX]
         size = sum(map(len, batch)) if len(batch) > 1 else 0
@@ -536,17 +565,20 @@ class Runtime:
         return batch
 
     def _applied(self) -> None:
-        """Entries were applied and their outcomes delivered."""
+        """After an apply: notify watchers, update the quota headroom, and commit if due."""
         changes = self.member.store.take_changes()
         if changes:
             self._watchers.notify(changes)
         self.headroom_bytes = self._headroom()
         self._committer.maybe_commit()
 
-    # -- sliced work --------------------------------------------------------------------------
+    # -- time-sliced work --------------------------------------------------------------------------
 
     def drive(self, steps: Generator[object, None, Any], done: Finish, context: Any) -> None:
-        """Run a generator of slices; done(context, its return value or the error it raised)."""
+        """Run the generator `steps` on the loop, one time slice per step, between other work.
+
+        Calls `done(context, outcome)` with the generator's return value or the exception it raised.
+        """
         try:
             next(steps)
             while self._extra_slices:
@@ -554,17 +586,18 @@ class Runtime:
                 next(steps)
         except StopIteration as end:
             done(context, end.value)
-        except Exception as error:  # a refusal travels to the caller as a value
+        except Exception as error:  # the caller receives the error as the outcome
             done(context, error)
         else:
             self._loop.call_later(SLICE_PAUSE_S, self.drive, steps, done, context)
 
-    # -- the end ------------------------------------------------------------------------------
+    # -- shutdown ----------------------------------------------------------------------------------
 
     def stop(self) -> None:
-        """Refuse what waits and take no more turns. The WAL is synced with every turn.
+        """Fail all pending requests and stop running cycles.
 
-        Once the worker's last sync is done, `Effects.save_hard_state` ends the WAL.
+        Every cycle syncs the WAL, so only the commit index may be unsaved. Call
+        `Effects.save_hard_state` to write it once the last background fsync has finished.
         """
         self._stopped = True
         self.effects.stop()
@@ -572,9 +605,9 @@ class Runtime:
 
 
 def die(message: str) -> None:
-    """End the process at once, with one line; nothing may run on after a failed write.
+    """Print one line to standard error and exit immediately: no code may run after a failed write.
 
-    The line may go to the very disk that is full: that must not keep the process.
+    The process exits even if the line cannot be written, for example because the disk is full.
     """
     try:
         os.write(2, f"etcd: {message}\n".encode())

@@ -1,4 +1,4 @@
-"""Work in small steps between other work of the loop."""
+"""Runs background work in short time slices, interleaved with the event loop's other work."""
 
 from collections.abc import Callable
 
@@ -6,16 +6,16 @@ from petcd.server.loop_and_clocks import Loop
 
 
 class SlicedWork:
-    """Calls a step again and again, one a turn of the loop, until it says that it is done."""
+    """Calls a step function once per loop iteration until it reports that it has finished."""
 
     def __init__(self, loop: Loop, step: Callable[[], bool]) -> None:
-        """`step` does a slice of a millisecond or two; True means there is more."""
+        """`step` should work for a millisecond or two, and return True if work remains."""
         self._loop = loop
         self._step = step
         self._running = False
 
     def start(self) -> None:
-        """There is work; a second call while running changes nothing."""
+        """Start calling the step function. Does nothing if it is already running."""
         if not self._running:
             self._running = True
             self._loop.call_soon(self._run)
@@ -24,10 +24,10 @@ class SlicedWork:
         try:
             has_more = self._step()
         except BaseException:
-            self._running = False  # the loop tells of it; whoever has work next starts anew
+            self._running = False  # the loop logs the error; `start` can restart the work
             raise
         if has_more:
-            # A timer, not call_soon: sockets are served between two steps.
+            # Use a timer instead of call_soon, so that sockets are polled between steps.
             self._loop.call_later(0, self._run)
         else:
             self._running = False

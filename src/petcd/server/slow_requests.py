@@ -1,18 +1,18 @@
-"""What takes too long, for operators: warnings in etcd's words, and counters for the metrics.
+"""Logs etcd's warnings about slow operations, and counts them for the metrics.
 
-    apply request took too long     to apply a batch, or to serve a read: --warning-apply-duration
-    request stats                   of a write that took long from the client's call to the answer:
+    apply request took too long     applying a batch or serving a read: --warning-apply-duration
+    request stats                   a write's latency from request to response:
                                     --warning-unary-request-duration
-    slow fdatasync                  one sync of the WAL took a second
+    slow fdatasync                  a WAL fsync took more than a second
     leader failed to send out heartbeat on time; ...
     waiting for ReadIndex response took too long, retrying
     timed out waiting for read index response (...)
 
-What is slow is mostly slow for everybody at once, and a log on the same disk would make it worse:
-of each message at most one line a second is written, and the next one says how many were not. What
-they tell of is described only then.
+Slowness usually affects many requests at once, and logging to the same disk would make it worse.
+Each message is therefore logged at most once per second, with a count of the skipped lines. Fields
+are formatted only for lines that are written.
 
-It measures nothing itself: who calls has looked at the clock anyway. Source: etcd 3.5's log lines.
+Callers pass in the durations, which they measure anyway. Source: etcd 3.5's log lines.
 """
 
 from collections.abc import Callable, Sequence
@@ -32,9 +32,9 @@ from petcd.wire.kv import RangeRequest, TxnRequest
 
 LINE_INTERVAL_S: Final = 1.0
 SLOW_SYNC_S: Final = 1.0
-# Heartbeats may be so many intervals apart, as in etcd.
+# As in etcd, a heartbeat is late if more than this many intervals have passed since the last one.
 HEARTBEATS_APART: Final = 2
-# How etcd begins what it says of reads.
+# etcd's values of the `prefix` field for reads.
 RANGE: Final = "read-only range "
 TXN: Final = "read-only txn "
 
@@ -42,7 +42,7 @@ Fields = dict[str, object]
 
 
 class SlowRequests:
-    """Writes the warnings and counts. All methods belong to the loop thread."""
+    """Logs and counts slow operations. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -53,7 +53,7 @@ class SlowRequests:
         call_s: float,
         heartbeat_s: float,
     ) -> None:
-        """`now_s` is the loop's clock; `apply_s` and `call_s` are what is still fast enough."""
+        """`now_s` is the loop's clock. `apply_s` and `call_s` are the warning thresholds."""
         self.apply_s = apply_s
         self.call_s = call_s
         self.slow_applies = 0
@@ -61,29 +61,28 @@ class SlowRequests:
         self._log = log
         self._now_s = now_s
         self._heartbeat_s = heartbeat_s
-        self._beats: dict[int, tuple[int, float]] = {}  # by peer: term and time of the last one
-        self._lines: dict[str, tuple[float, int]] = {}  # by message: when written, how many since
+        self._beats: dict[int, tuple[int, float]] = {}  # by peer: term and time of last heartbeat
+        self._lines: dict[str, tuple[float, int]] = {}  # by message: last logged, lines skipped
 
     # -- applying and serving ----------------------------------------------------------------
 
     def applied(self, took_s: float, entries: Sequence[Entry]) -> None:
-        """Applying these entries took longer than `apply_s`; the largest one is told of."""
+        """Report that applying `entries` took longer than `apply_s`. Logs the largest entry."""
         self._too_long(
             took_s, "", lambda: entry_request(max(entries, key=lambda e: len(e.data))), len(entries)
         )
 
     def read(self, took_s: float, request: RangeRequest, response_bytes: int) -> None:
-        """A range took longer than `apply_s`."""
+        """Report that a range request took longer than `apply_s`."""
         self._too_long(took_s, RANGE, lambda: request_text(request), 1, f"size:{response_bytes}")
 
     def read_index_late(
         self, took_s: float, contexts: Sequence[object], refusal: Exception | None
     ) -> None:
-        """Reads waited longer than `apply_s` until their index was confirmed and applied, or until
-        they were refused; the first one is told of.
+        """Report reads that waited longer than `apply_s` for their read index. Logs the first read.
 
-        `contexts` are what their services keep: (call, key or request) mostly. Others are reads of
-        the member's own.
+        `refusal` is the error if the reads failed. For client reads, each of `contexts` is (call,
+        key or request). Other contexts belong to internal reads and are ignored.
         """
         asked = [what for what in map(_asked, contexts) if what is not None]
         if not asked:
@@ -120,26 +119,26 @@ class SlowRequests:
 
         self._warn("apply request took too long", fields)
 
-    # -- from the call to the answer ---------------------------------------------------------
+    # -- request latency ---------------------------------------------------------------------------
 
     def answered(self, now_s: float, context: object, entries: Sequence[Entry]) -> None:
-        """The first write in these entries is applied now; it seemed to have taken long.
+        """Report that the first write in `entries`, which was just applied, may have been slow.
 
-        `context` is what its service keeps, the call mostly, which knows the time better. Nothing
-        happens when that was fast enough, or no call at all.
+        `context` is the proposal's context. It usually holds the gRPC call, which has the exact
+        start time. Nothing is logged if it holds no call, or if the call was within `call_s`.
         """
         entry = next((entry for entry in entries if entry.data), entries[0])
         self._tell_of_call(now_s, context, entry)
 
     def gave_up(self, now_s: float, context: object) -> None:
-        """A write is refused: it was not applied in time."""
+        """Report that a write timed out before it was applied."""
         self._tell_of_call(now_s, context, None)
 
     def _tell_of_call(self, now_s: float, context: object, entry: Entry | None) -> None:
         call = context[0] if isinstance(context, tuple) and context else context
         if isinstance(call, AuditedCall):
             call = call.call
-        if isinstance(call, TracedCall):  # the audit log is nearer to the services
+        if isinstance(call, TracedCall):  # the audit wrapper is outside the tracing wrapper
             call = call.call
         if not isinstance(call, (Call, Asked)) or now_s - call.started <= self.call_s:
             return
@@ -156,17 +155,17 @@ class SlowRequests:
 
         self._warn("request stats", fields)
 
-    # -- reads of the whole cluster's state ----------------------------------------------------
+    # -- linearizable reads ------------------------------------------------------------------------
 
     def read_index_retried(self, request_id: int, after_s: float) -> None:
-        """Nobody confirmed a read index; it is asked for again."""
+        """Report that a ReadIndex request got no response and is being retried."""
         self._warn(
             "waiting for ReadIndex response took too long, retrying",
             lambda: {"sent-request-id": request_id, "retry-timeout": duration(after_s)},
         )
 
     def read_index_failed(self, timeout_s: float) -> None:
-        """Nobody confirmed a read index in all the time there was."""
+        """Report that a ReadIndex round timed out."""
         self._warn(
             "timed out waiting for read index response (local node might have slow network)",
             lambda: {"timeout": duration(timeout_s)},
@@ -175,7 +174,7 @@ class SlowRequests:
     # -- disk and leader -----------------------------------------------------------------------
 
     def synced(self, took_s: float) -> None:
-        """The WAL was synced."""
+        """Log a warning if a WAL fsync took longer than `SLOW_SYNC_S`."""
         if took_s > SLOW_SYNC_S:
             self._warn(
                 "slow fdatasync",
@@ -183,7 +182,7 @@ class SlowRequests:
             )
 
     def heartbeat_sent(self, to: int, term: int) -> None:
-        """A heartbeat goes to this peer; it is late when the one before was sent long ago."""
+        """Record a heartbeat to the peer `to`, and log a warning if it is late."""
         now_s = self._now_s()
         before = self._beats.get(to)
         self._beats[to] = (term, now_s)
@@ -204,7 +203,7 @@ class SlowRequests:
                 },
             )
 
-    # -- lines ---------------------------------------------------------------------------------
+    # -- rate limiting -----------------------------------------------------------------------------
 
     def _warn(self, message: str, fields: Callable[[], Fields]) -> None:
         now_s = self._now_s()
@@ -218,7 +217,7 @@ class SlowRequests:
 
 
 def _asked(context: object) -> bytes | RangeRequest | TxnRequest | None:
-    """What was asked for, if that was a client's range or transaction."""
+    """Return the key or request in the context of a client's read, or None for other contexts."""
     asked = context[1] if isinstance(context, tuple) and len(context) > 1 else None
     return asked if isinstance(asked, bytes | RangeRequest | TxnRequest) else None
 
@@ -228,10 +227,10 @@ def _read_text(asked: bytes | RangeRequest | TxnRequest) -> str:
 
 
 def entry_request(entry: Entry) -> str:
-    """The request in an entry; empty for a change of the members."""
+    """Format the request in an entry. Empty for a membership change."""
     return entry_text(entry.data) if entry.type == EntryType.NORMAL else ""
 
 
 def duration(seconds: float) -> str:
-    """As Go prints it, to the microsecond: 1.5s, 123.456ms, 500µs."""
+    """Format a duration as Go does, to the microsecond: 1.5s, 123.456ms, 500µs."""
     return format_duration(round(seconds * 1e6) * MICROSECOND)

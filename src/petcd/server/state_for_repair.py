@@ -1,15 +1,15 @@
-"""`GET /members/state` of the peer port: the store as a file, for a member with a damaged database.
+"""`GET /members/state` on the peer port: sends the database to a member whose own is corrupt.
 
-    confirmed as the leader --> bbolt file, made as for `snapshot save` --> SHA-256 behind it
+    leadership confirmed --> bbolt file, as for `snapshot save` --> followed by its SHA-256
 
-Only members of the cluster get it, and not by way of a browser that was led here (DNS rebinding):
-who asks must name the cluster, itself, and this member's host as the cluster knows it.
+Only cluster members may download it. The request must name the cluster ID, the sender's member ID,
+and a host from this member's peer URLs. That also blocks browsers (DNS rebinding).
 
-Only the leader answers, once most members confirmed that it leads. So the state has all that was
-ever committed, whatever the other member may have acknowledged. One member is served at a time: if
-a mistake of ours damages databases, it must not be copied to all of them at once.
+Only the leader responds, after a quorum has confirmed its leadership. The file therefore contains
+every committed entry, whatever the requester may have acknowledged. One member is served at a time,
+so that corruption caused by a petcd bug is not copied to all members at once.
 
-It does not do: deciding whether the other member may use it (`server.start.repair`).
+`server.start.repair` decides whether the requesting member may use the file.
 """
 
 from urllib.parse import urlsplit
@@ -23,7 +23,7 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 
 class StateForRepair:
-    """Serves `STATE_PATH`. All methods belong to the loop thread."""
+    """Serves `STATE_PATH`. All methods run on the loop thread."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -35,7 +35,7 @@ class StateForRepair:
         self._sending: _Sending | None = None
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer one request."""
+        """Handle one request."""
         if request.method != "GET":
             send_method_not_allowed(respond, "GET")
         elif not self._is_for_member(request):
@@ -62,7 +62,7 @@ class StateForRepair:
 
 
 class _Sending:
-    """One answer; `ended` once it costs nothing any more."""
+    """One response in progress. `ended` becomes True once it holds no more resources."""
 
     def __init__(self, host: Host, respond: HttpResponder, headers: list[Header]) -> None:
         self._host = host
@@ -76,11 +76,11 @@ class _Sending:
         respond.on_drain = self._go
 
     def confirmed(self, context: None, refusal: object) -> None:
-        """Most members confirmed that this one leads, or did not."""
+        """Start the export if leadership was confirmed; otherwise respond with an error."""
         if refusal is not None:
             self._refuse(refusal)
         elif not self.ended:
-            # At once: to write a large state to the disk takes minutes.
+            # Send the headers now, because writing a large database to disk takes minutes.
             self._respond.start(200, self._headers)
             self._making = True
             self._host.maintenance.export(self._made, None)
@@ -91,7 +91,7 @@ class _Sending:
             self._end()
 
     def _left(self) -> None:
-        """The other member listens no more; a file that is being made costs as much as before."""
+        """Handle a disconnect. A running export cannot be cancelled, so it still blocks others."""
         self._has_left = True
         if not self._making:
             self._end()

@@ -1,10 +1,10 @@
-"""What a member does by the clock.
+"""A member's periodic work.
 
-every heartbeat     raft tick
-every 100 ms        backend commit if something waits
-every 500 ms        clear our NOSPACE alarm once there has been space for a while
-                    leader: revoke expired leases, checkpoint long ones, put the time into the log
-                    when a v2 node is due
+every heartbeat     Raft tick
+every 100 ms        backend commit, if writes are pending
+every 500 ms        clear this member's NOSPACE alarm once it has had headroom for a while
+                    leader: revoke expired leases, checkpoint long leases, and propose the
+                    current time when a v2 key is due to expire
 every interval      leader: automatic compaction
 """
 
@@ -28,20 +28,21 @@ from petcd.wire.v2request import Request
 
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
-# etcd revokes at most 1,000 leases a second, a frequent complaint; a batch of revocations costs
-# little here, and what bounds it is the length of a turn.
+# etcd revokes at most 1,000 leases per second, which is a frequent complaint. Revocations are cheap
+# in petcd, so this limit per batch only keeps cycles short.
 REVOKES_MAX = 2_000
 CHECKPOINTS_MAX = 1_000
-# An operator who compacts, defragments and disarms by hand, as etcd's manual says, finds the alarm.
+# Delay before a NOSPACE alarm clears itself, so that an operator who follows etcd's procedure
+# (compact, defragment, disarm) still finds the alarm.
 ALARM_PAUSE_S = 10.0
 
-# etcd's bounds: never more often than this, and up to a tenth later so that members differ.
+# As in etcd: the minimum interval, and up to 10% of jitter so that members do not synchronize.
 PROGRESS_INTERVAL_S_MIN = 0.1
 PROGRESS_JITTER = 0.1
 
 
 def progress_interval_s(wanted_s: float, randrange: Callable[[int], int]) -> float:
-    """The interval of progress notices, with this process's own jitter."""
+    """Return the interval of watch progress notifications, with random jitter added."""
     jitter = randrange(1_000) / 1_000 * PROGRESS_JITTER
     return max(wanted_s, PROGRESS_INTERVAL_S_MIN) * (1 + jitter)
 
@@ -101,11 +102,11 @@ class Timers:
         self._handles.clear()
 
     def skip(self, span_s: float) -> None:
-        """What ages has got so much older at once: leases, tokens, history.
+        """Age leases, auth tokens and history by `span_s` seconds, as if the clock had jumped.
 
-        Raft's time and that of requests go on as they are. The nodes of API 2 go by the wall clock.
+        Raft timing and request timeouts are unaffected. v2 keys expire by the wall clock.
         """
-        self._compact()  # which notes how far the history has got by now
+        self._compact()  # samples the current revision before the jump
         applier = self._runtime.member.applier
         applier.lessor.skip(span_s)
         applier.users.tokens.skip(span_s)
@@ -116,7 +117,7 @@ class Timers:
 
     @property
     def is_behind(self) -> bool:
-        """Whether this member leads, and a lease or node that is over is still there."""
+        """Whether this member is the leader and has yet to delete an expired lease or v2 key."""
         member = self._runtime.member
         next_ns = member.applier.v2.expiries.next_ns()
         return member.lessor.is_overdue(self._loop.time()) or (
@@ -124,7 +125,7 @@ class Timers:
         )
 
     def _every(self, name: str, interval_s: float, work: Callable[[], None]) -> None:
-        """Run at fixed times; what was missed while the process was stopped is not made up for."""
+        """Run `work` at a fixed rate. Runs missed while the process was suspended are skipped."""
         due_s = self._loop.time() + interval_s
 
         def run() -> None:
@@ -139,7 +140,7 @@ class Timers:
         self._handles[name] = self._loop.call_at(due_s, run)
 
     def _note_delay(self, delay_s: float) -> None:
-        """How late the loop is: what it did meanwhile has held up everybody."""
+        """Record how late a tick ran. Whatever blocked the loop delayed all requests as much."""
         delay_s = max(0.0, delay_s)
         self.latest_s = max(self.latest_s, delay_s)
         self.delays_s(delay_s)
@@ -150,7 +151,11 @@ class Timers:
         self._end_v2_nodes()
 
     def _end_v2_nodes(self) -> None:
-        """The leader does. One of etcd knows nothing of their time: then all others do."""
+        """Propose deleting expired v2 keys.
+
+        A petcd leader does this. An etcd leader does not know their TTLs, so under an etcd leader
+        every petcd member does it.
+        """
         member, wall_ns = self._runtime.member, self._wall_ns()
         next_ns = member.applier.v2.expiries.next_ns()
         if next_ns is None or next_ns > wall_ns:
@@ -165,20 +170,20 @@ class Timers:
                 self._propose(kind, request.encode())
 
     def _lead(self) -> None:
-        """The duties of a leader; the lessor answers nothing when this member is none."""
+        """On the leader, maintain the cluster version and start a lease expiry pass."""
         runtime = self._runtime
         self._cluster_version.tend()
         if not runtime.member.is_leader:
             return
         if not self._confirming:
-            # A leader that was paused may have been replaced and not know it.
+            # Confirm leadership first: a suspended leader may have been replaced without knowing.
             self._confirming = True
             runtime.read(self._tend_leases, None)
 
     def _tend_leases(self, context: None, refusal: object) -> None:
-        """This member was confirmed to lead: end what has expired, note what is left of others.
+        """Revoke expired leases and checkpoint the others, now that leadership is confirmed.
 
-        Bounded steps with other work between them; each is confirmed anew.
+        The work is split into bounded steps, and leadership is confirmed again before each step.
         """
         self._confirming = False
         if isinstance(refusal, Exception):
@@ -207,8 +212,10 @@ class Timers:
         return internal_request(runtime.next_request_id(), field_number, request.encode(), *who)
 
     def _clear_alarms(self) -> None:
-        """A member that has had space again for a while takes back its NOSPACE alarm; the leader
-        does it for members that are gone."""
+        """Clear this member's NOSPACE alarm once it has had quota headroom for `ALARM_PAUSE_S`.
+
+        The leader also clears the alarms of removed members.
+        """
         runtime, member = self._runtime, self._runtime.member
         alarms, now_s = member.alarms, self._loop.time()
         if not alarms.nospace or not self._quota.has_room_again(runtime.maintenance.in_use_bytes()):
@@ -247,4 +254,4 @@ class Timers:
 
 
 def _ignore(context: None, outcome: object) -> None:
-    """The outcome shows in the state: what was not done is due again at the next look."""
+    """Discard an outcome. If the proposal failed, the timer finds the work due again."""

@@ -1,11 +1,13 @@
-"""Entries of API 2 in the log, and who must not get them.
+"""Withholds petcd's v2 API log entries from members that may be etcd members.
 
-A member of etcd would take such an entry for one of its own API 2, whose data it keeps apart: its
-keys would differ from everybody else's for good. So a member gets them only once it has said that
-it is petcd's. It says so in the list of members, and before that in the publication that it hands
-to the leader, for which it needs no entry itself. Until then an append to it ends in front of the
-first of them, as if the rest was lost on the way; raft sends that again. A member that turns out to
-be one of etcd gets what API 2 wrote with a snapshot (`wal_truncation`).
+An etcd member would apply such an entry to its separate v2 store, and its keys would permanently
+diverge from the other members' keys. A member therefore receives v2 entries only after it has
+identified itself as petcd. The leader learns this from the member list, or earlier from the
+member's forwarded publication, which the member can send without having any entries.
+
+Until then, each append to that member is truncated before the first v2 entry. To Raft this looks
+like message loss, so it resends the rest. A member that turns out to be etcd receives the v2 writes
+in a snapshot instead (`wal_truncation`).
 """
 
 from __future__ import annotations
@@ -20,16 +22,16 @@ from petcd.wire.hot import parse_internal
 
 
 class Withholding:
-    """What a leader keeps from members that may be of etcd."""
+    """Filters the leader's appends to members that may be etcd members."""
 
     def __init__(self, membership: Membership) -> None:
-        # The last entry that was kept from a member of etcd; it waits for a snapshot.
+        # The last index withheld from a known etcd member, which needs a snapshot to get past it.
         self.last_index = 0
         self._membership = membership
         self._introduced: set[int] = set()
 
     def hear(self, message: Message) -> None:
-        """A proposal that another member handed on: it may be its own publication."""
+        """Inspect a forwarded proposal for a publication that identifies its sender as petcd."""
         for entry in message.entries:
             try:
                 _, field_number, body = parse_internal(entry.data)
@@ -41,7 +43,7 @@ class Withholding:
                 continue
 
     def shortened(self, message: Message) -> Message | None:
-        """An append as its receiver may have it; None when nothing is left."""
+        """Truncate an append to what its receiver may get. Returns None if nothing is left."""
         kind = self._membership.kind_of(message.to)
         if kind or message.to in self._introduced:
             return message
@@ -55,7 +57,7 @@ class Withholding:
 
 
 def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:
-    """Index of the last request of a v2 client up to there; 0 when the log holds none."""
+    """Return the index of the last v2 entry up to `applied_index`, or 0 if the log has none."""
     first = log.first_index()
     if applied_index < first:
         return 0
@@ -66,12 +68,12 @@ def last_v2_entry(log: MemoryStorage, applied_index: int) -> int:
 
 
 def is_v2(entry: Entry) -> bool:
-    """Whether an entry is a request of a v2 client, as petcd puts them into the log."""
+    """Whether `entry` is a v2 API request in petcd's log format."""
     return entry.type == EntryType.NORMAL and bool(entry.data) and is_v2_request(entry.data)
 
 
 def is_v2_request(data: bytes) -> bool:
-    """The same of an entry's data."""
+    """Whether the entry payload `data` is a v2 API request in petcd's log format."""
     try:
         return parse_internal(data)[1] == V2
     except DecodeError:

@@ -1,16 +1,17 @@
-"""Cutting the write-ahead log: what the backend certainly holds is not needed for a restart.
+"""Truncates the WAL: entries that are durable in the backend are not needed for a restart.
 
-    applied - last cut >= --snapshot-count, or SPAN_BYTES were written to the log since then
+    applied - last cut >= --snapshot-count, or SPAN_BYTES written to the WAL since the last cut
         -> commit the backend and wait until it is synced (index X)
-        -> snapshot record X in the WAL, synced
-        -> note X in the backend, release segments before the cut before this one, keep some
-           entries in memory for slow followers if there are any (KEPT_BYTES at most, but all
-           of them while one gets a snapshot and catches up), purge segments over --max-wals
+        -> write and sync a snapshot record for X in the WAL
+        -> record X in the backend as the start of the WAL
+        -> release the segments before the previous cut, and purge those beyond --max-wals
 
-The bytes bound what a member holds of its log in memory, and what it reads again when it starts.
+A "cut" is the index of one such truncation. In a multi-member cluster some entries stay in memory
+for slow followers: at most KEPT_BYTES, or all entries while a follower receives a snapshot and
+catches up. The byte limits bound both the log's memory use and the replay time at startup.
 
-The order is what makes it safe: a segment goes only when the backend on disk holds its entries and
-the note of a later start. The note of X is synced by the commit of the next cut at the latest.
+The order makes truncation safe. A segment is deleted only once the backend on disk contains both
+its entries and a later WAL start. The record of X is synced by the next cut's commit at the latest.
 """
 
 from collections.abc import Callable
@@ -25,14 +26,14 @@ from petcd.raft.types import ConfState, Entry
 from petcd.server.committer import Committer
 from petcd.server.v2_entries import Withholding, last_v2_entry
 
-# Short entries reach --snapshot-count long before.
+# Matters only for large entries: small entries reach --snapshot-count first.
 SPAN_BYTES: Final = 16 << 20
-# A follower that is further behind gets a snapshot.
+# A follower that lags by more than this gets a snapshot.
 KEPT_BYTES: Final = 64 << 20
 
 
 class CuttableWal(Protocol):
-    """The write-ahead log as truncation uses it."""
+    """The WAL operations that truncation needs."""
 
     @property
     def bytes_written(self) -> int: ...
@@ -45,7 +46,7 @@ class CuttableWal(Protocol):
 
 
 class WalTruncation:
-    """Decides when to cut and carries it out between two turns."""
+    """Decides when to truncate the WAL, and does so between two cycles."""
 
     def __init__(
         self,
@@ -63,8 +64,8 @@ class WalTruncation:
         withholding: Withholding,
         stopwatch_s: Callable[[], float],
     ) -> None:
-        """`is_wanted`: whether entries up to an index are to stay in memory for somebody."""
-        # Told how long a cut took, and its record in the WAL, synced, of that.
+        """`is_wanted(index)` returns whether a follower still needs the entries up to `index`."""
+        # Metric callbacks: the duration of a truncation, and of syncing its snapshot record.
         self.durations_s: Callable[[float], None] = lambda duration_s: None
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self._stopwatch_s = stopwatch_s
@@ -80,15 +81,16 @@ class WalTruncation:
         self._is_wanted = is_wanted
         self._withholding = withholding
         self._waiting = False
-        # Where `bytes_written` stood at the last cut; what a start found behind it counts as well.
+        # The value of `bytes_written` at the last cut. Entries replayed at startup count as written
+        # since then.
         self._bytes_at_cut = wal.bytes_written - payloads_size(_entries(member.raft_storage))
-        self._bytes_at_start = 0  # the same when the cut that is under way was begun
+        self._bytes_at_start = 0  # `bytes_written` when the current truncation began
         self._cut_at = 0
         self._seen_changes = -1
         self._v2_until = 0
 
     def maybe_start(self) -> None:
-        """Ask for a synced backend when enough entries were applied since the last cut."""
+        """Start a truncation by requesting a backend commit, if one is due."""
         if self._waiting:
             return
         gathered = self._member.applied_index - self._last_cut
@@ -101,11 +103,11 @@ class WalTruncation:
             self._committer.when_synced(self._synced)
 
     def _may_etcd_join(self) -> bool:
-        """Whether a member of etcd may join and the log holds what it does not understand.
+        """Whether an etcd member may be joining while the log contains v2 entries.
 
-        It is to get what v2 wrote with a snapshot: the entries themselves change nothing there. One
-        that was on its way when the member said what it is makes another cut necessary, once the
-        snapshot before it has done its work.
+        An etcd member must receive v2 writes in a snapshot, because it cannot apply the entries. If
+        a v2 entry was in flight when the member identified itself, a second truncation is needed
+        after the first snapshot has been installed.
         """
         membership = self._member.membership
         if membership.is_all_petcd:
@@ -117,7 +119,7 @@ class WalTruncation:
         return self._v2_until > 0
 
     def _is_stuck(self) -> bool:
-        """Whether a member of etcd waits for an entry that it may not get."""
+        """Whether an etcd member is waiting for an entry that is withheld from it."""
         index = self._withholding.last_index
         return index >= self._member.raft_storage.first_index() and not self._is_wanted(index)
 
@@ -125,7 +127,7 @@ class WalTruncation:
         self._cut_at = self._committer.synced_index
 
     def maybe_finish(self) -> None:
-        """Write the snapshot record. Only when no write of the WAL is under way.
+        """Finish a started truncation if the backend is synced. The WAL must be idle.
 
         Raises StorageFailed.
         """
@@ -137,28 +139,31 @@ class WalTruncation:
             self._forget_entries()
             return
         term = storage.term(index)
-        # The configuration changes only with an applied entry, and the backend's record of it is
-        # never behind the index that is cut at.
+        # The configuration changes only when an entry is applied, so the backend's copy is never
+        # older than `index`.
         conf_state = load_conf_state(self._backend)
         started_s = self._stopwatch_s()
-        # Readers of the WAL believe a snapshot record only up to the commit index they find there.
+        # WAL readers ignore a snapshot record whose index is above the WAL's commit index.
         self._save_hard_state()
         syncing_s = self._stopwatch_s()
         self._wal.save_snapshot(index, term, conf_state)
         self.sync_durations_s(self._stopwatch_s() - syncing_s)
         save_wal_start(self._backend, index, term)
         before, self._last_cut = self._last_cut, index
-        self._bytes_at_cut = self._bytes_at_start  # much may have come since the index was synced
+        self._bytes_at_cut = self._bytes_at_start  # more may have been written since the commit
         storage.create_snapshot(index, conf_state, b"")
         self._forget_entries()
-        # That the log starts at `index` is only noted so far; the note of `before` is synced.
+        # Release only up to the previous cut: the new WAL start is not synced yet.
         self._wal.release_to(before)
         if self._segments_max:
             self._wal.purge(self._segments_max)
         self.durations_s(self._stopwatch_s() - started_s)
 
     def _forget_entries(self) -> None:
-        """Keep in memory what slow followers may want, but for requests of v2 where etcd may be."""
+        """Compact the in-memory log, keeping entries for slow followers.
+
+        v2 entries are not kept if the cluster may have an etcd member.
+        """
         storage = self._member.raft_storage
         cut = self._last_cut
         kept_bytes = KEPT_BYTES if len(self._member.membership.members()) > 1 else 0
@@ -170,20 +175,20 @@ class WalTruncation:
             storage.compact(keep_from)
 
     def installed(self, index: int) -> None:
-        """A snapshot took the place of WAL and backend, durably: nothing before it is needed."""
+        """Release the WAL before `index` after a snapshot has been durably installed."""
         self._last_cut = index
         self._bytes_at_cut = self._wal.bytes_written
         self._wal.release_to(index)
 
 
 def _entries(storage: MemoryStorage) -> list[Entry]:
-    """All that are in memory."""
+    """Return all entries in the in-memory log."""
     first, end = storage.first_index(), storage.last_index() + 1
     return storage.entries(first, end) if first < end else []
 
 
 def _kept_from(storage: MemoryStorage, index: int, bytes_max: int) -> int:
-    """Up to where entries go so that those behind it, up to `index`, have `bytes_max` at most."""
+    """Return the compaction index that leaves at most `bytes_max` of entries up to `index`."""
     first = storage.first_index()
     left = bytes_max
     for entry in reversed(storage.entries(first, index + 1)):

@@ -1,11 +1,11 @@
-"""The audit log (`--audit-log`): a line of JSON for each call of a client.
+"""The audit log (`--audit-log`): one line of JSON for each client call.
 
-    calls, http_requests   note on the loop who called, with what, and how it ended
-    log                    holds what was noted until a worker has written it
-    lines                  makes the lines, in the worker
-    reading                finds the newest ones again, for the console
+    calls, http_requests   record the caller, the request and the outcome, on the event loop
+    log                    buffers the records until a worker has written them
+    lines                  formats the lines, in the worker
+    reading                reads the newest lines back, for the console
 
-What members do on their own, such as revoking a lease that has expired, is no call.
+Actions that members take by themselves, such as revoking an expired lease, are not logged.
 """
 
 from petcd.server.audit.log import AuditLog

@@ -1,13 +1,13 @@
-"""Calls of API 3 for the audit log: a router in front of the services'.
+"""Records v3 API calls for the audit log, with a router that wraps the services' router.
 
     connection -> audited method -> gates -> service
-                                       `-> answer -> AuditedCall -> connection
-                                                          `-> AuditLog.note
+                                       `-> response -> AuditedCall -> connection
+                                                            `-> AuditLog.note
 
-Without an audit log there is no such router, so that it costs nothing then. A unary call is noted
-when its handler answers, be the client still there or not: what was done counts. In streams each
-watch is noted, the first renewal of each lease, and a snapshot or range at its end. Health checks
-are not noted.
+If the audit log is disabled, this router is not installed and costs nothing. A unary call is
+recorded when its handler responds, even if the client has disconnected, because the operation still
+took effect. On streams, the log records each watch creation, the first renewal of each lease, and
+the end of a snapshot or range stream. Health checks are not recorded.
 """
 
 from __future__ import annotations
@@ -30,17 +30,17 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.watch import WatchRequest, WatchResponse
 
-# Their answers say what was written.
+# Methods whose responses are needed to determine what was written.
 WRITES: Final = frozenset(("Put", "DeleteRange", "Txn", "LeaseRevoke"))
 _NOT_NOTED: Final = "grpc.health.v1.Health"
-# Leases whose renewal is not noted again in a stream.
+# How many leases a stream remembers in order to record only their first renewal.
 LEASES_KNOWN_MAX: Final = 10_000
 
 KeysOfLease = Callable[[int], Iterable[bytes]]
 
 
 def audited(router: Router, log: AuditLog, keys_of_lease: KeysOfLease) -> Router:
-    """A router whose calls go on to the other one's handlers, whatever these are at the time."""
+    """Return a router that audits calls and passes them to the current handlers of `router`."""
     front = Router()
     for method in router.methods():
         if method.service == _NOT_NOTED:
@@ -86,7 +86,7 @@ def _keys_to_go(body: bytes, keys_of_lease: KeysOfLease) -> tuple[bytes, ...]:
 
 
 class _Route(NamedTuple):
-    """What is the same for all calls of a method."""
+    """The data that all calls of one method share."""
 
     log: AuditLog
     path: str
@@ -94,7 +94,7 @@ class _Route(NamedTuple):
 
 
 class AuditedCall:
-    """A unary call as its handler sees it (`petcd.transport.http2.call`)."""
+    """Wraps a unary call (`petcd.transport.http2.call`) for its handler and records the outcome."""
 
     __slots__ = ("_body", "_is_noted", "_name", "_route", "call", "lease_keys")
 
@@ -111,7 +111,7 @@ class AuditedCall:
 
     @property
     def identity(self) -> Any:
-        """See `UnaryCall`."""
+        """The authenticated identity of the wrapped call."""
         return self.call.identity
 
     @identity.setter
@@ -120,7 +120,7 @@ class AuditedCall:
 
     @property
     def on_cancel(self) -> Callable[[], Any] | None:
-        """See `LastingCall`."""
+        """The wrapped call's cancellation callback."""
         return self.call.on_cancel
 
     @on_cancel.setter
@@ -128,7 +128,10 @@ class AuditedCall:
         self.call.on_cancel = callback
 
     def begin_login(self) -> None:
-        """Who logs in is in the request; a client that leaves before the answer gets none."""
+        """Take the user name from a login request, and record the login even if it is cancelled.
+
+        A cancelled login gets no response, which would otherwise trigger the record.
+        """
         try:
             self._name = AuthenticateRequest.decode(self._body).name
         except DecodeError:
@@ -136,27 +139,27 @@ class AuditedCall:
         self.call.on_cancel = lambda: self.note(CANCELLED, "the client has left")
 
     def reply(self, body: bytes) -> None:
-        """See `UnaryCall`."""
+        """Send the response and record the call."""
         self.call.reply(body)
         self.note(OK, "", body if self._route.is_write else b"")
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """See `UnaryCall`."""
+        """Send a response that consists of several chunks, and record the call."""
         self.call.reply_parts(parts)
         self.note(OK, "", outline(self.call.method.name, parts))
 
     def fail(self, code: int, message: str) -> None:
-        """See `UnaryCall`."""
+        """Fail the call and record it."""
         self.call.fail(code, message)
         self.note(code, message)
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """See `Call`."""
+        """Finish the call with a status and record it."""
         self.call.finish(code, message)
         self.note(code, message)
 
     def note(self, code: int, text: str, answer: bytes = b"") -> None:
-        """This is how it ended; only the first end counts."""
+        """Record the call's outcome. Only the first outcome is recorded."""
         if self._is_noted:
             return
         self._is_noted = True
@@ -186,9 +189,9 @@ def _open_stream(method: Method, log: AuditLog, call: Call) -> None:
 
 
 class AuditedStream:
-    """A call that lasts, as its handler sees it. This one is noted when it ends.
+    """Wraps a streaming call for its handler. This base class records requests when the call ends.
 
-    `_asked` are requests whose outcome is not known yet.
+    `_asked` holds the requests whose outcome is not known yet.
     """
 
     _log: AuditLog
@@ -204,7 +207,7 @@ class AuditedStream:
         return getattr(self.call, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """The handler's callbacks go to the call, two of them behind ours."""
+        """Forward attributes to the wrapped call, intercepting `on_message` and `on_cancel`."""
         if name == "on_message":
             value = partial(self._receive, value)
         elif name == "on_cancel":
@@ -222,12 +225,12 @@ class AuditedStream:
             close()
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """See `Call`."""
+        """Record the open requests, then finish the call with a status."""
         self._end(code, message)
         self.call.finish(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """See `Call`."""
+        """Record the open requests, then abort the call with a status."""
         self._end(code, message)
         self.call.end(code, message)
 
@@ -236,7 +239,7 @@ class AuditedStream:
             self._answered(code, text)
 
     def _answered(self, code: int, text: str) -> None:
-        """This is what became of the first request."""
+        """Record the outcome of the oldest open request."""
         call, request = self.call, self._asked.popleft()
         user = "" if call.identity is None else call.identity.user
         engine, path = call.engine, call.method.path.decode()
@@ -254,26 +257,26 @@ class AuditedStream:
         self._log.note(entry, len(request))
 
     def _counts(self, body: bytes) -> bool:
-        """Whether a request is one to be noted."""
+        """Whether the request `body` should be recorded."""
         return True
 
 
 class AuditedWatches(AuditedStream):
-    """A stream of watches, noted as each is created or refused."""
+    """A watch stream. Each watch is recorded when it is created or rejected."""
 
     def _counts(self, body: bytes) -> bool:
         try:
             return WatchRequest.decode(body).create_request is not None
         except DecodeError:
-            return True  # the call ends with it
+            return True  # an invalid request ends the call
 
     def send(self, response: bytes) -> None:
-        """See `Call`."""
+        """Send a response, recording it if it answers a create request."""
         self._look(response)
         self.call.send(response)
 
     def send_many(self, responses: list[bytes]) -> None:
-        """See `Call`."""
+        """Send several responses, recording those that answer create requests."""
         for response in responses:
             self._look(response)
         self.call.send_many(responses)
@@ -287,7 +290,7 @@ class AuditedWatches(AuditedStream):
 
 
 class AuditedRenewals(AuditedStream):
-    """A stream that keeps leases, each of which is noted once, and the refusal."""
+    """A lease keepalive stream. Records the first renewal of each lease, and any failure."""
 
     _known: set[bytes]
 
@@ -296,7 +299,7 @@ class AuditedRenewals(AuditedStream):
         object.__setattr__(self, "_known", set())
 
     def send(self, response: bytes) -> None:
-        """See `Call`. Each answers the first request that is open."""
+        """Send a response, which answers the oldest open request."""
         if self._asked and self._asked[0] in self._known:
             self._asked.popleft()
         elif self._asked:

@@ -1,10 +1,11 @@
-"""Requests of API 2 for the audit log: a door in front of the one to /v2/.
+"""Records v2 API requests for the audit log, with a handler that wraps the /v2/ handler.
 
     {"ts":"...","user":"ann","remote":"10.0.0.7:4711","call":"PUT /v2/keys",
      "keys":[{"op":"put","key":"/app/a"}],"outcome":"201","revision_before":41,"revision_after":42}
 
-Of a request only its path is shown, and whether it is for all below it: the rest may hold values.
-The user is the one that the request names; the outcome tells whether the password was right.
+Only the request's path and its `recursive` flag are logged, because other parameters may contain
+values. `user` is the name that the request claims; the outcome shows whether the password was
+valid.
 """
 
 import json
@@ -25,8 +26,11 @@ _OPERATIONS: Final = {"GET": "get", "HEAD": "get", "DELETE": "delete", "POST": "
 
 
 class AnsweredHttp(NamedTuple):
-    """A request that is answered; `answer` is the body, kept of writes and refusals, and `revision`
-    what was answered as X-Etcd-Index."""
+    """A completed request.
+
+    `answer` is the response body, kept only for writes and errors. `revision` is the response's
+    X-Etcd-Index header.
+    """
 
     at_s: float
     request: HttpRequest
@@ -35,7 +39,7 @@ class AnsweredHttp(NamedTuple):
     revision: int
 
     def line(self) -> str:
-        """Its line, with the end."""
+        """Return the audit log line, including the newline."""
         request = self.request
         target, _, query = request.target.partition("?")
         is_for_keys = target == keys.PREFIX or target.startswith(keys.PREFIX + "/")
@@ -48,7 +52,7 @@ class AnsweredHttp(NamedTuple):
         if request.common_name:
             fields["certificate"] = request.common_name
         fields["outcome"] = str(self.status)
-        if "message" in told:  # the cause beside it may hold values
+        if "message" in told:  # the "cause" field is omitted: it may contain values
             fields["error"] = told["message"]
         if is_for_keys and request.method not in _READS and self.status < 300:
             fields["revision_before"], fields["revision_after"] = self.revision - 1, self.revision
@@ -75,7 +79,7 @@ class AnsweredHttp(NamedTuple):
 
 
 def _created(told: dict[str, Any]) -> bytes:
-    """The key that was written: the server names those that are created in order."""
+    """Return the key in a write response. For in-order keys, only the response has the name."""
     node = told.get("node")
     return str(node.get("key", "")).encode() if isinstance(node, dict) else b""
 
@@ -88,25 +92,25 @@ def _decoded(path: str) -> bytes:
 
 
 def named_user(request: HttpRequest) -> str:
-    """The name that comes with a password; empty without one."""
+    """Return the user name from the Basic authorization header, or "" if there is none."""
     found = basic_credentials(request.header(b"authorization") or b"")
     return "" if found is None else found[0]
 
 
 class AuditedHandler:
-    """See `petcd.api.http.Door`."""
+    """Wraps an HTTP handler and records its requests in the audit log."""
 
     def __init__(self, handler: Door, log: AuditLog) -> None:
         self._handler = handler
         self._log = log
 
     def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
-        """Answer a request, and note it."""
+        """Handle a request, and record it when the response starts."""
         self._handler.handle(request, _AuditedResponder(request, respond, self._log), more)
 
 
 class _AuditedResponder:
-    """See `petcd.transport.http.HttpResponder`."""
+    """Wraps a `petcd.transport.http.HttpResponder` and records the response."""
 
     def __init__(self, request: HttpRequest, respond: HttpResponder, log: AuditLog) -> None:
         self._request = request

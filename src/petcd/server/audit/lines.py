@@ -1,14 +1,14 @@
-"""Calls as lines of the audit log.
+"""Formats v3 API calls as audit log lines.
 
     {"ts":"2026-01-02T03:04:05.123456Z","user":"ann","remote":"10.0.0.7:4711",
      "call":"/etcdserverpb.KV/Put","keys":[{"op":"put","key":"/app/a"}],
      "outcome":"OK","revision_before":41,"revision_after":42}
 
-`keys` names every key and range, those of nested transactions too; in a transaction that was done,
-`"done":false` marks the operations of the branch that was not taken. Calls that are not about keys
-have a `request` instead. A key that is not UTF-8 stands under `key_base64`.
+`keys` lists every key and range, including those in nested transactions. In an executed
+transaction, `"done":false` marks the operations of the branch that was not taken. Calls without
+keys have a `request` field instead. A key that is not valid UTF-8 appears as `key_base64`.
 
-Invariant: no value, password or token gets into a line.
+Invariant: a line never contains a value, password or token.
 """
 
 from __future__ import annotations
@@ -44,15 +44,18 @@ Fields = dict[str, object]
 _encode = JSONEncoder(separators=(",", ":")).encode
 _RANGE: Final = "/etcdserverpb.KV/Range"
 _PUT: Final = "/etcdserverpb.KV/Put"
-# The header that answers begin with: cluster, member, revision.
+# Matches the header at the start of a response: cluster ID, member ID, revision.
 _VARINT: Final = rb"[\x80-\xff]*+[\0-\x7f]"
 _revision_of = re.compile(rb"\n.\x08%b\x10%b\x18(%b)" % ((_VARINT,) * 3), re.DOTALL).match
 _MODULES: Final = (auth, cluster, lease, maintenance, lock, election)
 
 
 class Answered(NamedTuple):
-    """A call of API 3 that has ended. `answer` is kept of calls that may write; `lease_keys` are
-    those that a revoked lease had when it was asked for."""
+    """A completed v3 API call.
+
+    `answer` is the response, kept only for calls that may write. For a lease revocation,
+    `lease_keys` holds the keys that were attached to the lease when the request arrived.
+    """
 
     at_s: float
     path: str
@@ -66,17 +69,17 @@ class Answered(NamedTuple):
     lease_keys: tuple[bytes, ...] = ()
 
     def line(self) -> str:
-        """Its line, with the end."""
+        """Return the audit log line, including the newline."""
         start = line_start(self.at_s, self.user, self.remote, self.path)
         return start + (plain_rest(self) or rest_of_line(self.rest()))
 
     def rest(self) -> Fields:
-        """The fields behind `call`."""
+        """Return the fields that follow `call`."""
         name = self.path.rpartition("/")[2]
         try:
             fields = DESCRIBED.get(name, _other)(self)
         except DecodeError:
-            fields = {}  # it was refused for that
+            fields = {}  # the request was rejected as undecodable
         revisions = fields.pop("revisions", None)
         if self.certificate:
             fields["certificate"] = self.certificate
@@ -89,7 +92,7 @@ class Answered(NamedTuple):
 
 
 def line_start(at_s: float, user: str, remote: str, call: str) -> str:
-    """What every line begins with."""
+    """Return the opening of a line, with the fields that every line has."""
     return (
         f'{{"ts":"{timestamp(at_s)}","user":{_quote(user)},"remote":{_quote(remote)},'
         f'"call":{_quote(call)}'
@@ -97,13 +100,16 @@ def line_start(at_s: float, user: str, remote: str, call: str) -> str:
 
 
 def rest_of_line(fields: Fields) -> str:
-    """More fields, and the end."""
+    """Return the remaining fields of a line, the closing brace and the newline."""
     return f",{_encode(fields)[1:]}\n"
 
 
 def plain_rest(call: Answered) -> str:
-    """`rest` of what comes most, a put or range of one key that went well; empty for others. It
-    takes a fifth of the time."""
+    """Fast path for the most common calls: a successful put or range of a single key.
+
+    Returns the rest of the line in a fifth of the time that `Answered.rest` needs, or "" for any
+    other call.
+    """
     if call.text or call.certificate:
         return ""
     try:
@@ -126,7 +132,7 @@ def plain_rest(call: Answered) -> str:
 
 
 def name_key(name: str, data: bytes) -> Fields:
-    """A key as a field: as text if it is some."""
+    """Return a key as the field `name`, or as `name_base64` if it is not valid UTF-8."""
     try:
         return {name: data.decode()}
     except UnicodeDecodeError:
@@ -174,7 +180,7 @@ def _txn(call: Answered) -> Fields:
 
 
 def _operations(txn: TxnRequest, answer: TxnResponse | None, is_marked: bool) -> Iterator[Fields]:
-    """All of a transaction and those in it; without an `answer` it was not done."""
+    """Yield all operations of a transaction, recursively. `answer` is None if it did not run."""
     for compare in txn.compare:
         yield _operation("compare", compare.key, compare.range_end)
     for branch, is_success in ((txn.success, True), (txn.failure, False)):
@@ -199,7 +205,7 @@ def _single(op: RequestOp) -> Fields:
 
 
 def _writes(txn: TxnRequest) -> bool:
-    """Whether there is anything but reads in it."""
+    """Whether a transaction contains any write operation."""
     return any(
         _writes(op.request_txn) if op.request_txn is not None else op.request_range is None
         for op in (*txn.success, *txn.failure)
@@ -232,7 +238,7 @@ def _revoke(call: Answered) -> Fields:
 
 
 def _revisions(answer: Any, has_changed: bool) -> tuple[int, int]:
-    """Before and after a write, which makes one revision if it changes anything."""
+    """Return the revisions before and after a write. A no-op adds no revision."""
     after = answer.header.revision
     return after - has_changed, after
 
@@ -255,7 +261,7 @@ def _other(call: Answered) -> Fields:
 
 
 def request_type(name: str) -> type[Message] | None:
-    """The request message of an RPC, by the protocol's rule for names."""
+    """Return the request message type of the RPC `name`, found by naming convention."""
     names = (f"{name}Request", f"Auth{name}Request")
     found = (getattr(module, known, None) for module in _MODULES for known in names)
     return next((kind for kind in found if kind is not None), None)
@@ -271,7 +277,7 @@ DESCRIBED: Final[dict[str, Callable[[Answered], Fields]]] = {
     "LeaseRevoke": _revoke,
     "Compact": _compact,
     "Observe": _observe,
-    # The console's own, whose requests begin like that of a range.
+    # Console RPCs, whose requests start with the same fields as a range request.
     "Children": _range,
     "Search": _range,
 }

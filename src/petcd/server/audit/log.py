@@ -1,13 +1,13 @@
-"""What waits for the audit log, and the file.
+"""The audit log's buffer and file.
 
-    note --> entries (bounded) --GATHER_S--> worker: lines --> one write
+    note --> entries (bounded) --GATHER_S--> worker: format lines --> one write
 
-The loop never waits for the file. What finds no room is counted, and so is what the file does not
-take; the next line says how many:
+The event loop never waits for the file. Entries that do not fit in the buffer or cannot be written
+are counted, and the next line reports the count:
 
     {"ts":"...","lost":12}
 
-A process that is killed loses what was noted in the last moments, GATHER_S and a write.
+If the process is killed, it loses the entries of the last GATHER_S plus those being written.
 """
 
 import os
@@ -22,31 +22,32 @@ from petcd.server.loop_and_clocks import Loop
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
 
 STDOUT: Final = "stdout"
-# So long calls are gathered for a write.
+# How long entries are collected before a write.
 GATHER_S: Final = 0.05
-# What may wait: a second of a busy member. Requests are held as they came, with their values.
+# Buffer limits, enough for about one second on a busy member. Buffered requests still include their
+# values.
 ENTRIES_MAX: Final = 100_000
 BYTES_MAX: Final = 64 << 20
-# Pages that are read at a time: what is to be written waits for them.
+# Limit on queued page reads, which share the worker with writes and delay them.
 READERS_MAX: Final = 4
 
 
 class Entry(Protocol):
-    """Something for the log."""
+    """A record for the audit log."""
 
     def line(self) -> str:
-        """Its line, with the end; called in the worker."""
+        """Return the line, including the newline. Called in the worker."""
         ...
 
 
 class AuditFile:
-    """The file, or standard output. Belongs to the worker."""
+    """The audit log file, or standard output. Used only by the worker."""
 
     def __init__(self, path: str) -> None:
-        """Raises OSError."""
+        """Open `path` for appending. Raises OSError."""
         self.path = path
         self._descriptor = self._open()
-        self._is_torn = False  # whether the last line has no end
+        self._is_torn = False  # whether the last line lacks its newline
 
     def _open(self) -> int:
         if self.path == STDOUT:
@@ -55,13 +56,13 @@ class AuditFile:
         return os.open(self.path, flags, 0o600)
 
     def reopen(self) -> None:
-        """Go on in the file that has the name now. Raises OSError, and then stays where it is."""
+        """Reopen the path after log rotation. On OSError, the old file stays in use."""
         descriptor = self._open()
         os.close(self._descriptor)
         self._descriptor, self._is_torn = descriptor, False
 
     def write(self, entries: Sequence[Entry], lost: int) -> tuple[int, str]:
-        """Write lines; returns how many entries are not in the file, and why."""
+        """Write the entries. Returns the number of lost entries and the error message, if any."""
         lines = [f'{{"ts":"{timestamp(time.time())}","lost":{lost}}}\n'] if lost else []
         lines += [entry.line() for entry in entries]
         data = ("\n" * self._is_torn + "".join(lines)).encode()
@@ -79,15 +80,15 @@ class AuditFile:
         return 0, ""
 
     def close(self) -> None:
-        """The end."""
+        """Close the file."""
         os.close(self._descriptor)
 
 
 class AuditLog:
-    """Takes entries on the loop thread."""
+    """Buffers entries on the loop thread and writes them in a worker."""
 
     def __init__(self, file: AuditFile, worker: Executor, loop: Loop, log: LogLines) -> None:
-        """`worker` has one thread, which nobody else uses."""
+        """`worker` must be a dedicated executor with a single thread."""
         self._file = file
         self._worker = worker
         self._loop = loop
@@ -98,9 +99,9 @@ class AuditLog:
         self._is_writing = self._is_failing = False
 
     def note(self, entry: Entry, size_bytes: int) -> None:
-        """Have it written soon; `size_bytes` is what it holds."""
+        """Queue an entry for writing. `size_bytes` is the memory that the entry holds."""
         is_full = self._size_bytes + size_bytes > BYTES_MAX or len(self._entries) >= ENTRIES_MAX
-        if is_full and self._entries:  # one alone has room, however large it is
+        if is_full and self._entries:  # an empty buffer accepts an entry of any size
             self._lost += 1
             return
         self._entries.append(entry)
@@ -122,7 +123,7 @@ class AuditLog:
     def _written(self, done: "Future[tuple[int, str]]") -> None:
         missing, reason = done.result()
         self._lost += missing
-        if missing and not self._is_failing:  # one line is enough until it works again
+        if missing and not self._is_failing:  # log only the first failure in a row
             self._log.error("cannot write the audit log", error=reason)
         self._is_failing = bool(missing)
         self._is_writing = bool(self._entries)
@@ -132,7 +133,7 @@ class AuditLog:
     def read(
         self, wanted: AuditLogRequest, done: Callable[[AuditLogResponse | OSError], None]
     ) -> None:
-        """See `petcd.console.audit_page.ReadBack`."""
+        """Read a page of the log in the worker. Implements `petcd.console.audit_page.ReadBack`."""
         path = self._file.path
         if path == STDOUT:
             done(AuditLogResponse(place=STDOUT))
@@ -155,7 +156,7 @@ class AuditLog:
         done(error or read.result())
 
     def reopen(self) -> None:
-        """Go on in the file that has the name now: the old one was moved away."""
+        """Reopen the file by its path, after log rotation has moved the old file away."""
         self._worker.submit(self._file.reopen).add_done_callback(self._reopened)
 
     def _reopened(self, done: "Future[None]") -> None:
@@ -164,7 +165,7 @@ class AuditLog:
             self._log.error("cannot open the audit log again; the old file is used", error=error)
 
     def stop(self) -> None:
-        """Write what is left. Nothing may be noted any more."""
+        """Write the remaining entries and close the file. `note` must not be called afterwards."""
         if self._entries or self._lost:
             self._submit_batch()
         self._worker.submit(self._file.close)

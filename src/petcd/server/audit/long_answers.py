@@ -1,6 +1,6 @@
-"""Long answers to writes without the pairs in them, which may be as large as the store.
+"""Strips the key-value pairs from large write responses, which can be as large as the store.
 
-What is left tells which branch of a transaction was done, and what has changed.
+The remainder shows which branch of a transaction ran and what it changed.
 """
 
 from collections import deque
@@ -20,30 +20,30 @@ VARINT_BYTES_MAX = 10
 
 
 class _Parts:
-    """Reads fields of a message whose bytes come in parts; `at` counts what was read."""
+    """Reads protobuf fields from a message split into chunks. `at` is the current position."""
 
     def __init__(self, parts: Sequence[bytes]) -> None:
         self._parts = deque(filter(None, parts))
-        self._offset = 0  # in the first part
+        self._offset = 0  # within the first chunk
         self.size = sum(map(len, parts))
         self.at = 0
 
     def number(self) -> int:
-        """The next varint."""
+        """Read a varint."""
         start = self._peek(VARINT_BYTES_MAX)
         value, size = read_varint(start, 0)
         self.skip(size)
         return value
 
     def take(self) -> bytes:
-        """The next length and the bytes that it tells."""
+        """Read a length-delimited value."""
         size = self.number()
         found = self._peek(size)
         self.skip(size)
         return found
 
     def end(self) -> int:
-        """The next length, as the place behind the bytes that it tells."""
+        """Read a length prefix and return the position at which the value ends."""
         size = self.number()
         return self.at + size
 
@@ -57,7 +57,7 @@ class _Parts:
         return found
 
     def skip(self, size: int) -> None:
-        """Leave out so many bytes."""
+        """Skip `size` bytes."""
         self.at += size
         self._offset += size
         while self._parts and self._offset >= len(self._parts[0]):
@@ -65,7 +65,7 @@ class _Parts:
 
 
 def outline(name: str, parts: Sequence[bytes]) -> bytes:
-    """The encoded answer without pairs; empty for calls that only read."""
+    """Return the encoded response without its key-value pairs, or b"" for a read-only method."""
     read = _Parts(parts)
     if name == "Txn":
         return _txn(read, read.size).encode()

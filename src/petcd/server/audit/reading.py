@@ -1,14 +1,14 @@
-"""The newest lines of the audit log, for the console: the file is read from its end.
+"""Reads the audit log backwards, one page at a time, for the console.
 
-    |......... older .........|<- looked at now, at most LOOK_BYTES ->| before
+    |......... older .........|<- scanned now, at most LOOK_BYTES ->| before
                               next
 
-A page ends when it has enough lines or when so much was looked at, whatever was found; it says
-where the next one begins. Lines are parsed only if the texts that are looked for stand in them, so
-that a worker, which shares the processor with the loop, is done soon.
+A page ends when it has enough lines or LOOK_BYTES have been scanned, even if nothing matched. It
+includes the offset of the next page. A line is parsed only if it contains the search strings, which
+keeps the scan short: the worker competes with the event loop for the CPU.
 
-A line that is longer than LOOK_BYTES is left out, as is one that is not whole, or not one of the
-audit log: the file may be damaged, or shared with another log.
+Lines that are longer than LOOK_BYTES, incomplete, or not audit records are skipped. The file may be
+corrupt, or shared with another log.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ from petcd.wire.ranges import FROM_KEY
 LOOK_BYTES: Final = 1 << 20
 LINES_MAX: Final = 200
 _WENT_WELL: Final = (b'"outcome":"OK"', b'"outcome":"2')
-"""Quotes within a text are escaped, so these stand nowhere else."""
+"""Markers of a successful call. They cannot occur inside a string, where quotes are escaped."""
 _RANGES: Final = (b'"range_end', b'"recursive":', b'_base64":')
-"""Lines with these may be about a key that does not stand in them."""
+"""A line with one of these markers may match a key without containing it literally."""
 
 
 def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
-    """A page. Raises OSError."""
+    """Return one page of matching lines, newest first. Raises OSError."""
     answer = AuditLogResponse(place="file")
     limit = min(wanted.limit, LINES_MAX) if wanted.limit > 0 else LINES_MAX
     with open(path, "rb") as file:
@@ -43,7 +43,7 @@ def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
         start = max(0, before - LOOK_BYTES)
         file.seek(start)
         data = file.read(before - start)
-    whole = data.rfind(b"\n") + 1  # behind that is the rest of a line that was left out
+    whole = data.rfind(b"\n") + 1  # anything after this belongs to a skipped line
     answer.next = start + whole if whole < len(data) else start
     may_fit, fits = _quick_look(wanted), _thorough_look(wanted)
     for begin, line in _whole_lines(data, start == 0):
@@ -56,8 +56,10 @@ def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
 
 
 def _whole_lines(data: bytes, is_beginning: bool) -> Iterator[tuple[int, bytes]]:
-    """Where each line begins, and the line, newest first; the first one may be the end of one that
-    began before."""
+    """Yield (offset, line) for each complete line, newest first.
+
+    The first line in `data` may be partial, so it is skipped unless `data` starts the file.
+    """
     end = data.rfind(b"\n")
     while end >= 0:
         begin = data.rfind(b"\n", 0, end) + 1
@@ -67,7 +69,7 @@ def _whole_lines(data: bytes, is_beginning: bool) -> Iterator[tuple[int, bytes]]
 
 
 def _quick_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
-    """Whether a line may be wanted, by the texts in it."""
+    """Return a cheap substring test that rules out most lines which do not match."""
     user, key, call = _inside(wanted.user), _inside(wanted.key), _inside(wanted.call).lower()
     is_refused = wanted.is_refused
 
@@ -83,7 +85,7 @@ def _quick_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
 
 
 def _thorough_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
-    """Whether it is wanted, by its fields."""
+    """Return the exact test, which parses a line and compares its fields."""
     user, key, call = wanted.user, wanted.key, wanted.call.lower()
 
     def fits(fields: dict[str, Any]) -> bool:
@@ -99,19 +101,19 @@ def _thorough_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
     def look(line: bytes) -> bool:
         try:
             return fits(json.loads(line.decode()))
-        except (ValueError, TypeError, AttributeError, RecursionError):  # no line of this log
+        except (ValueError, TypeError, AttributeError, RecursionError):  # not an audit record
             return False
 
     return look
 
 
 def _inside(text: str) -> bytes:
-    """A text as it stands between quotes."""
+    """Return `text` as it appears inside a JSON string."""
     return _quote(text)[1:-1].encode()
 
 
 def _concerns(operation: dict[str, Any], text: str) -> bool:
-    """Whether a text is part of a key, or is a key in the range."""
+    """Whether `text` is a substring of the operation's key, or is a key within its range."""
     wanted, key = text.encode("utf-8", "surrogatepass"), _bytes(operation, "key")
     end = _bytes(operation, "range_end")
     if operation.get("recursive"):

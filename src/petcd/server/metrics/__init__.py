@@ -1,6 +1,6 @@
-"""Metrics, most under etcd's names.
+"""Prometheus metrics, most of them under etcd's names.
 
-member_samples  store_samples  call_samples      which numbers, and where they are read
-  -> registry -> exposition                      the text that Prometheus reads
-collection                                       joins them to a running member
+member_samples, store_samples, call_samples    define the metrics and read their values
+  -> registry -> exposition                    render the Prometheus text format
+collection                                     connects the metrics to a running member
 """

@@ -1,7 +1,7 @@
-"""What is exported about gRPC calls, under the names that Go's gRPC servers use.
+"""gRPC call metrics, under the names that Go gRPC servers use.
 
-Each method has a sample for each code from the start, at zero, as in etcd: Prometheus sees a rate
-only in a series that was there before its first increase.
+As in etcd, every combination of method and status code is exported from the start with the value 0.
+Prometheus can compute a rate only for a series that existed before its first increase.
 """
 
 from collections.abc import Callable
@@ -18,9 +18,9 @@ _TYPES = {
     BIDI: "bidi_stream",
 }
 _LABELS = ("grpc_type", "grpc_service", "grpc_method")
-# Those of go-grpc-prometheus.
+# The default buckets of go-grpc-prometheus.
 _BOUNDS_S = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0]
-# What etcd 3.7 calls the requests whose times it tells by outcome, and their bounds.
+# The `type` labels and the buckets of etcd 3.7's request duration histogram.
 _REQUESTS = {
     "Range": "Range",
     "Put": "Put",
@@ -34,7 +34,7 @@ _REQUEST_BOUNDS_S = doubling(0.001, 14)
 
 
 class CallTimes:
-    """How long the calls of each method took; kept with --metrics extensive."""
+    """Latency histograms per method, enabled by `--metrics extensive`."""
 
     def __init__(self, router: Router) -> None:
         self._histograms: dict[bytes, Histogram] = {}
@@ -57,7 +57,7 @@ class CallTimes:
         return observe
 
     def families(self, router: Router) -> list[Family]:
-        """The histograms of all methods, and those of requests by outcome."""
+        """Return the latency histograms by method, and by request type and success."""
         requests = Family(
             "etcd_server_request_duration_seconds",
             "Response latency distribution in seconds for each type.",
@@ -79,7 +79,7 @@ class CallTimes:
 
 
 def call_families(router: Router) -> list[Family]:
-    """The counters of all methods."""
+    """Return the call and message counters of all methods."""
     methods = [(_names(method), method) for method in router.methods()]
     return [
         _by_version(router),

@@ -1,6 +1,7 @@
-"""Where a member's metrics come from: joins what counts and measures to the registry.
+"""Connects a member's counters and timers to the metrics registry.
 
-In two steps, since a member opens its data and finds its cluster before it listens to clients.
+This takes two steps, because a member opens its data and joins its cluster before it listens for
+clients.
 """
 
 from petcd.api.http import HttpEndpoints
@@ -24,7 +25,7 @@ EXTENSIVE = "extensive"
 
 
 def observe_member(engine: Engine, peers: NetworkCounters) -> Metrics:
-    """The metrics of a member that is about to run."""
+    """Create the registry and attach it to a member that is about to start."""
     metrics = Metrics(
         gauges=[*gauges(engine), *disk_gauges(engine), *store_gauges(engine)],
         counters=[*counters(engine), *store_counters(engine)],
@@ -61,7 +62,7 @@ def observe_clients(
     endpoints: HttpEndpoints,
     detail: str,
 ) -> None:
-    """Add what is counted at the client port; `detail` is --metrics."""
+    """Add the metrics of the client port. `detail` is the value of `--metrics`."""
     metrics.add(lambda: [*call_families(router), *range_families(engine, router)])
     metrics.add(lambda: _traffic(listener))
     metrics.add(lambda: _health(endpoints))

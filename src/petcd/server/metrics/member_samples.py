@@ -1,6 +1,6 @@
-"""Which numbers of a running member are exported, and where they are read.
+"""Metrics about a member's Raft state, disk and identity.
 
-What stands in `store_samples` is about keys, watches and leases, here is the rest.
+Metrics about keys, watches and leases are in `store_samples`.
 """
 
 from petcd.cluster import format_id
@@ -12,7 +12,7 @@ from petcd.wire.maintenance import AlarmType
 
 
 def gauges(engine: Engine) -> list[Sample]:
-    """Values that go up and down; some are called `_total`, since etcd does."""
+    """Return the Raft and event loop gauges. Some names end in `_total` because etcd's do."""
     member, runtime, timers = engine.member, engine.runtime, engine.timers
     return [
         (
@@ -59,7 +59,7 @@ def gauges(engine: Engine) -> list[Sample]:
 
 
 def disk_gauges(engine: Engine) -> list[Sample]:
-    """Log and store on the disk."""
+    """Return the gauges for the WAL and the database file."""
     maintenance, quota, wal = engine.maintenance, engine.quota, engine.opened.wal
     return [
         (
@@ -91,7 +91,7 @@ def disk_gauges(engine: Engine) -> list[Sample]:
 
 
 def counters(engine: Engine) -> list[Sample]:
-    """Values that only grow."""
+    """Return the counters for leader changes, failures and slow operations."""
     member, runtime, slow_requests = engine.member, engine.runtime, engine.slow_requests
     return [
         (
@@ -130,7 +130,7 @@ def counters(engine: Engine) -> list[Sample]:
 
 
 def facts(engine: Engine) -> list[Family]:
-    """What is told by labels: who this is, the cluster's version, promotions and alarms."""
+    """Return the metrics for member ID, versions, feature gates, alarms and learner promotions."""
     member, member_changes = engine.member, engine.member_changes
     failed = member_changes.promotions_failed
     kinds = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}

@@ -1,6 +1,6 @@
-"""What the system knows of this process, under the names that every Prometheus client gives it.
+"""Process metrics, under the standard names that Prometheus client libraries use.
 
-Memory, processor time and files come from /proc, so there are none of them but on Linux.
+The memory, CPU and file descriptor metrics come from /proc, so they exist only on Linux.
 """
 
 import os
@@ -10,12 +10,12 @@ from functools import cache
 
 from petcd.prometheus import Family
 
-# Positions in /proc/self/stat behind the name of the program, which may hold blanks: see proc(5).
+# Field positions in /proc/self/stat after the command name, which may contain spaces. See proc(5).
 _USER_TICKS, _SYSTEM_TICKS, _START_TICKS, _VIRTUAL_BYTES, _RESIDENT_PAGES = 11, 12, 19, 20, 21
 
 
 def process_families() -> list[Family]:
-    """All of them as of now. etcd tells of its files twice."""
+    """Return the current process metrics. As in etcd, file descriptors appear under two names."""
     try:
         return [*_usage(), *_files(), _python()]
     except OSError:  # no /proc
@@ -70,7 +70,7 @@ def _python() -> Family:
 
 @cache
 def _booted_s() -> int:
-    """When the system started, in seconds since 1970."""
+    """Return the system's boot time in seconds since the Unix epoch."""
     with open("/proc/stat", "rb") as file:
         return next((int(line.split()[1]) for line in file if line.startswith(b"btime ")), 0)
 

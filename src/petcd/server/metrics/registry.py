@@ -1,8 +1,9 @@
-"""Metrics under etcd's names, so that its dashboards and alert rules work.
+"""The metrics registry. It uses etcd's names, so that etcd dashboards and alert rules work.
 
-The hot paths keep plain integers; what Prometheus wants is put together when it asks. Only what has
-a meaning here is exported: no Go run time, no pages of bbolt, no peers without peers.
-Source: the metric list of etcd 3.5; names, help texts, labels and bucket bounds are etcd's.
+Hot paths update plain integers, and the metric families are built at scrape time. Metrics that do
+not apply are omitted: the Go runtime, bbolt pages, and peer metrics if there are no peers.
+
+Source: etcd 3.5's metric list, including names, help texts, labels and bucket bounds.
 """
 
 from collections.abc import Callable, Iterator
@@ -15,7 +16,7 @@ Source = Callable[[], list[Family]]
 
 
 def doubling(first: float, count: int) -> list[float]:
-    """Bucket bounds, each twice the one before."""
+    """Return `count` exponential bucket bounds, starting at `first` and doubling."""
     return [first * 2**n for n in range(count)]
 
 
@@ -32,7 +33,7 @@ class Durations:
         self.observe = self._histogram.observe
 
     def family(self) -> Family:
-        """The histogram under its name."""
+        """Return the histogram as a metric family."""
         return Family(self._name, self._text, "histogram", (), [((), self._histogram)])
 
 
@@ -40,7 +41,7 @@ class Metrics:
     """The registry of one member."""
 
     def __init__(self, *, gauges: list[Sample], counters: list[Sample]) -> None:
-        """`gauges` and `counters`: (name, help, function that gives the value now)."""
+        """Each item of `gauges` and `counters` is (name, help text, value function)."""
         self._gauges = gauges
         self._counters = counters
         self._sources: list[Source] = []
@@ -107,11 +108,11 @@ class Metrics:
         )
 
     def add(self, source: Source) -> None:
-        """Export what this gives, too."""
+        """Register a function that returns more metric families at each scrape."""
         self._sources.append(source)
 
     def render(self) -> bytes:
-        """The text that Prometheus reads."""
+        """Return all metrics in the Prometheus text format."""
         self._scrapes += 1
         return text_of(self._families())
 

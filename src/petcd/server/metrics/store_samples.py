@@ -1,7 +1,7 @@
-"""What is exported about keys, watches, leases and the v2 API.
+"""Metrics about keys, watches, leases and the v2 API.
 
-Counts are of the operations that this member applied or served since it started, as in etcd. Both
-APIs work on one store here, so what came through v2 is in the counts of mvcc as well.
+As in etcd, the counters cover the operations that this member has applied or served since it
+started. In petcd both APIs share one store, so the mvcc counters include v2 operations.
 """
 
 from petcd.member.v2.stats import OPERATIONS
@@ -12,12 +12,12 @@ from petcd.transport.router import Router
 
 _RANGE = b"/etcdserverpb.KV/Range"
 _TTL_BOUNDS_S = doubling(1.0, 24)
-# What etcd calls the actions of the v2 store; a read's depth is not counted apart here.
+# etcd's labels for v2 store actions. Recursive reads are not counted separately.
 _ACTIONS = {"gets": "get", "sets": "set"}
 
 
 def store_gauges(engine: Engine) -> list[Sample]:
-    """Sizes of what is held in memory."""
+    """Return the gauges for keys, revisions and watchers."""
     store, hub = engine.member.store, engine.hub
     v2_numbers = engine.member.applier.v2.stats.numbers
     return [
@@ -71,7 +71,7 @@ def store_gauges(engine: Engine) -> list[Sample]:
 
 
 def store_counters(engine: Engine) -> list[Sample]:
-    """Operations on keys and leases."""
+    """Return the counters for key and lease operations."""
     store, lessor = engine.member.store, engine.member.lessor
     return [
         (
@@ -128,7 +128,7 @@ def store_counters(engine: Engine) -> list[Sample]:
 
 
 def range_families(engine: Engine, router: Router) -> list[Family]:
-    """Ranges: those of calls, which the router counts, and those inside of transactions."""
+    """Return the range counters: Range calls from the router, plus ranges inside transactions."""
     method = router.find(_RANGE)
     assert method is not None
     count = method.handled[0] + engine.member.store.counts.ranges
@@ -140,7 +140,7 @@ def range_families(engine: Engine, router: Router) -> list[Family]:
 
 
 def lease_times(engine: Engine) -> list[Family]:
-    """The times to live that were granted."""
+    """Return the histogram of granted lease TTLs."""
     lessor = engine.member.lessor
     times = Histogram(_TTL_BOUNDS_S)
     bounded = len(_TTL_BOUNDS_S)
@@ -151,7 +151,7 @@ def lease_times(engine: Engine) -> list[Family]:
 
 
 def v2_families(engine: Engine) -> list[Family]:
-    """Operations of the v2 API by action, all and failed ones."""
+    """Return the counters of total and failed v2 API operations, by action."""
     numbers = engine.member.applier.v2.stats.numbers()
     reads, writes = OPERATIONS[:1], OPERATIONS[1:]
     return [

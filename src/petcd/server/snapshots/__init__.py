@@ -1,3 +1,2 @@
-"""Snapshots on their way: `sender` to members that lag behind, `receiver` from the leader,
-`downloads` to clients.
-"""
+"""Snapshot transfer: `sender` to lagging members, `receiver` from the leader, `downloads` to
+clients."""

@@ -1,13 +1,13 @@
-"""Snapshot files on their way to clients: read and let go in a worker, given up when they must be.
+"""Snapshot downloads by clients. A worker reads and deletes the files.
 
-A client that reads slowly is waited for as long as the member can afford it. It cannot
+The member waits for a slow client indefinitely, except in two cases in which it aborts the
+download:
 
-    when its disk gets full             see `storage.disk_space`; it needs the space of the file
-    when the file is made while it is   the database grows as long as its view is open, so a client
-    read, and nobody reads              that takes nothing for a minute is not waited for
+* The disk is nearly full (see `storage.disk_space`), and the member needs the file's space.
+* The snapshot is streamed from an open database view, and the client has read nothing for a minute.
+  The database grows for as long as the view is open.
 
-Who is given up is told so once he reads on.
-It does not do: making the files, bounding their number (`maintenance`).
+The client gets the error on its next read. `maintenance` creates the files and limits their number.
 """
 
 from concurrent.futures import Future
@@ -25,35 +25,35 @@ STALL_MAX_S: Final = 60.0
 
 
 class GivenUp(Exception):
-    """The member could afford a snapshot no longer; the text says why."""
+    """The member aborted a snapshot download. The message gives the reason."""
 
     def __init__(self, why: str) -> None:
         super().__init__(f"snapshot given up: {why}")
 
 
 class Download:
-    """One file; see `petcd.api.service_host.Export`."""
+    """One snapshot download. Implements `petcd.api.service_host.Export`."""
 
     __slots__ = ("file", "idle_since_s", "refusal")
 
     def __init__(self, file: Export, now_s: float) -> None:
         self.file = file
-        self.idle_since_s = now_s  # inf while it is read
+        self.idle_since_s = now_s  # infinity while a read is in progress
         self.refusal: GivenUp | None = None
 
     @property
     def size_bytes(self) -> int:
-        """Without the digest."""
+        """The size of the snapshot, excluding the trailing digest."""
         return self.file.size_bytes
 
     @property
     def digest(self) -> bytes:
-        """SHA-256 of what was read until now."""
+        """The SHA-256 of the bytes read so far."""
         return self.file.digest
 
 
 class Downloads:
-    """Those that were made and are not sent yet. All methods belong to the loop thread."""
+    """The snapshot downloads in progress. All methods run on the loop thread."""
 
     def __init__(self, loop: Loop, jobs: LongJobs) -> None:
         self._loop = loop
@@ -63,11 +63,11 @@ class Downloads:
 
     @property
     def held(self) -> int:
-        """Those that still cost the member something: who was given up does not count."""
+        """The number of downloads that hold resources, which excludes aborted downloads."""
         return sum([download.refusal is None for download in self._open])
 
     def begin(self, file: Export) -> Download:
-        """A file was made; `end` lets it go."""
+        """Register a newly created snapshot file. Release it with `end`."""
         download = Download(file, self._loop.time())
         self._open.add(download)
         if not self._looks:
@@ -76,7 +76,7 @@ class Downloads:
         return download
 
     def read(self, download: Download, size: int, finish: Finish, context: Any) -> None:
-        """See `petcd.api.service_host.Maintenance.read_export`."""
+        """Read the next 1 to `size` bytes in a worker. The outcome is the bytes or an exception."""
         if download.refusal is not None:
             finish(context, download.refusal)
             return
@@ -89,12 +89,12 @@ class Downloads:
         self._jobs.run(lambda: partial(_read, download.file, size), done)
 
     def end(self, download: Download) -> None:
-        """Let it go. To give hundreds of megabytes back takes a while."""
+        """Release a download in a worker, because freeing hundreds of megabytes is slow."""
         self._open.discard(download)
         self._jobs.clean_up(download.file.close)
 
     def _look(self) -> None:
-        """Give up what has become too dear, every second as long as there is anything."""
+        """Abort downloads that cannot continue. Runs every second while any download is open."""
         for download in self._open:
             why = "" if download.refusal else _why_not(download, self._loop.time())
             if why:
@@ -106,7 +106,7 @@ class Downloads:
 
 
 def _why_not(download: Download, now_s: float) -> str:
-    """Why this one cannot be waited for any longer; empty when it can."""
+    """Return the reason to abort `download`, or "" if it can continue."""
     file = download.file
     if file.disk_space is not None and file.disk_space.is_short:
         return "the member's disk is nearly full"

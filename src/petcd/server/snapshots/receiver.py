@@ -1,16 +1,16 @@
-"""Snapshots from the leader: from the body that arrived to the state that is served.
+"""Prepares and installs snapshots received from the leader.
 
-    body arrived --> staged beside the backend (worker) --> its keys read (slices of the loop)
-        --> commits held, message to raft --> raft wants it: install, else: dropped
+    body received --> staged next to the backend (worker) --> keys indexed (time-sliced)
+        --> commits held, message passed to Raft --> installed if Raft accepts it, else dropped
 
-Everything slow is done before raft hears of the snapshot, while the old state is served and log
-entries are applied to it. What is left is done between two turns' effects, in this order:
+All slow work happens before Raft sees the snapshot. Meanwhile the member keeps serving the old
+state and applying entries to it. The installation itself is part of one cycle, in this order:
 
-    WAL: snapshot record, hard state, one sync        from here on the new state counts
-    backend: what was staged takes its place          a start does this if a crash prevents it
-    state machines load; watchers are told to skip
+    WAL: snapshot record, hard state, one fsync       the commit point of the installation
+    backend: replaced by the staged database          redone at startup after a crash
+    state machines reload; watchers skip to the new revision
 
-It does not do: deciding (raft does), receiving (the network).
+The network receives the body, and Raft decides whether to install the snapshot.
 """
 
 from collections.abc import Callable, Generator
@@ -37,7 +37,7 @@ Drive = Callable[[Generator[object, None, Any], Callable[[Any, object], None], A
 
 
 class InstallWal(Protocol):
-    """The write-ahead log as an install uses it."""
+    """The WAL operations that installing a snapshot needs."""
 
     def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None: ...
 
@@ -45,7 +45,7 @@ class InstallWal(Protocol):
 
 
 class Prepared(NamedTuple):
-    """A snapshot that can be installed at once."""
+    """A snapshot that is ready to be installed."""
 
     snapshot: Snapshot
     staged: Backend
@@ -53,7 +53,7 @@ class Prepared(NamedTuple):
 
 
 class SnapshotReceiver:
-    """Prepares one snapshot at a time. All methods belong to the loop thread."""
+    """Prepares one snapshot at a time. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -69,7 +69,7 @@ class SnapshotReceiver:
         installed: Callable[[int], None],
         log: LogLines,
     ) -> None:
-        """`to_raft` steps the message with the next turn; `installed` is told the new index."""
+        """`to_raft` queues a message for the next cycle. `installed` gets the snapshot's index."""
         self._member = member
         self._wal = wal
         self._save_hard_state = save_hard_state
@@ -85,13 +85,13 @@ class SnapshotReceiver:
         self._next: tuple[Message, Any] | None = None
         self._prepared: Prepared | None = None
 
-    # -- getting ready ------------------------------------------------------------------------
+    # -- preparation -------------------------------------------------------------------------------
 
     def received(self, message: Message, body: Any) -> None:
-        """A snapshot message came with its body."""
+        """Start preparing a received snapshot, or queue it if another is being prepared."""
         if self._is_old(message):
             self._discard(body)
-            self._to_raft(message)  # which tells the leader how far we are
+            self._to_raft(message)  # Raft responds with this member's current index
         elif self._busy:
             self._keep_newer(message, body)
         else:
@@ -103,12 +103,12 @@ class SnapshotReceiver:
 
     @property
     def is_busy(self) -> bool:
-        """Whether a snapshot is being made ready."""
+        """Whether a snapshot is being prepared."""
         return self._busy
 
     def is_coming(self, index: int) -> bool:
-        """Whether a snapshot that reaches `index`, beyond our log, is being made ready."""
-        if index > self._coming_index:  # mostly so: none is coming
+        """Whether `index` is beyond the local log but covered by the snapshot being prepared."""
+        if index > self._coming_index:  # the common case: no snapshot is being prepared
             return False
         return index > self._member.node.raft.log.last_index()
 
@@ -116,7 +116,7 @@ class SnapshotReceiver:
         return _index(message) <= self._member.applied_index
 
     def _keep_newer(self, message: Message, body: Any) -> None:
-        """One more may wait for the one that is being prepared."""
+        """Queue a snapshot. The queue holds only the newest one."""
         waiting = self._next
         if waiting is not None and _index(waiting[0]) >= _index(message):
             self._discard(body)
@@ -126,7 +126,7 @@ class SnapshotReceiver:
         self._next = (message, body)
 
     def _stage(self, message: Message, body: Any) -> Backend:
-        """In a worker."""
+        """Build the staged backend from the snapshot body. Runs in a worker."""
         snapshot = _snapshot(message)
         metadata = snapshot.metadata
         records = MemberRecords.decode(snapshot.data)
@@ -166,14 +166,14 @@ class SnapshotReceiver:
         self._committer.hold(lambda: self._pass_to_raft(message, prepared))
 
     def _pass_to_raft(self, message: Message, prepared: Prepared) -> None:
-        """Nothing but raft's word is missing."""
+        """Pass the prepared snapshot to Raft, which decides whether to install it."""
         self._prepared = prepared
         self._to_raft(message)
 
-    # -- the decision -------------------------------------------------------------------------
+    # -- installation ------------------------------------------------------------------------------
 
     def cycle_ended(self) -> None:
-        """Raft has seen the message if it had one: when it does not want it, it goes."""
+        """Drop the prepared snapshot if Raft did not accept it. Call after every cycle."""
         prepared = self._prepared
         if prepared is None or self._member.node.raft.log.unstable.snapshot is not None:
             return
@@ -182,7 +182,7 @@ class SnapshotReceiver:
         self._drop(prepared.staged)
 
     def install(self, snapshot: Snapshot) -> None:
-        """Become what was prepared. Raises StorageFailed."""
+        """Replace the member's state with the prepared snapshot. Raises StorageFailed."""
         prepared, self._prepared = self._prepared, None
         assert prepared is not None and prepared.snapshot == snapshot, snapshot
         metadata, member = snapshot.metadata, self._member
@@ -211,7 +211,7 @@ class SnapshotReceiver:
         self._jobs.clean_up(partial(self._store.discard, body))
 
     def _end(self) -> None:
-        """Go on with the one that waits."""
+        """Finish the current snapshot and start on the queued snapshot, if any."""
         self._busy = False
         self._coming_index = 0
         if self._next is not None:

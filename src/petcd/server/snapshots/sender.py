@@ -1,22 +1,21 @@
-"""Snapshots for peers whose next entries are gone from the log.
+"""Creates and sends snapshots to peers that need entries which the log no longer has.
 
-    raft: MsgSnap --> view of the committed state --> body, in a worker --> network --> sent
+    Raft: MsgSnap --> view of the committed backend --> body, built in a worker --> network
 
-The message leaves with what the view holds: index, term and configuration are read from it, and so
-is the list of members. The entries behind it are kept (`wants`) while a body is on its way, and
-until the peer has caught up: under load it would find them gone otherwise, and need the next
-snapshot, and so on.
+The message's index, term, configuration and member list are read from the view. Entries after that
+index are retained (`wants`) during the transfer and until the peer has caught up. Otherwise, under
+load, the peer would need one snapshot after another.
 
-A peer that a snapshot did not help (its disk is full, say) makes raft ask for the next one with
-every heartbeat. It gets that after a pause, which grows with each try; and a body that did not
-arrive is sent again, until the log is cut behind it.
+If a snapshot does not help a peer, for example because its disk is full, Raft requests another with
+every heartbeat. Retries therefore use exponential backoff. A body that failed to arrive is reused
+until the log is truncated past its index.
 
-When the disk of this member gets full, bodies are given up first: they cost space, and so do the
-entries that are kept behind them.
+When this member's disk is nearly full, snapshot bodies are discarded first, because both they and
+the entries retained for them take space.
 
-It does not do: choosing who gets one (raft), streaming (the network).
-Source: etcd's merged snapshot messages; etcd keeps the entries for 30 s in any case, pauses for one
-heartbeat only and makes every body anew.
+Raft chooses the recipients, and the network streams the body. Source: etcd's merged snapshot
+messages. Unlike petcd, etcd always retains the entries for 30 s, retries after one heartbeat, and
+builds a new body each time.
 """
 
 from collections.abc import Callable
@@ -37,16 +36,17 @@ from petcd.server.network import Network
 from petcd.storage.backend import Backend, View
 from petcd.storage.snapshot_store import Saved, SnapshotStore
 
-# As etcd: who needs one beyond these waits until raft tries again.
+# Limit on concurrent transfers, as in etcd. Further peers wait until Raft retries.
 IN_FLIGHT_MAX: Final = 16
-# A peer has this time to catch up, or as long as its body took if that is longer; a large one takes
-# the peer long, too. Entries pile up meanwhile. So long a body is kept for the next try.
+# How long entries are retained for a peer to catch up, and how long a body is kept for a retry. If
+# the transfer took longer, its duration is used instead, because a large snapshot is also slow to
+# install.
 CATCH_UP_S: Final = 30.0
-# From the end of a try that did not help to the next one; the last pause goes on.
+# Backoff between unsuccessful attempts. The last value repeats.
 PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
-# Between two looks at the disk while there is a body.
+# Interval of the disk space check while a body exists.
 LOOK_S: Final = 1.0
-# After so many a body is made anew: it may be ours that is to blame.
+# A body is rebuilt after this many failed attempts, in case the body itself is faulty.
 TRIES_OF_A_BODY_MAX: Final = 10
 
 
@@ -58,15 +58,15 @@ class Made(NamedTuple):
 
     @property
     def up_to(self) -> int:
-        """The index that it reaches."""
+        """The last log index that the snapshot includes."""
         return self.snapshot.metadata.index
 
 
 class _Peer:
-    """Who needs a snapshot, from the first try until it has caught up or is given up.
+    """The state of a peer that needs a snapshot, until it catches up or is abandoned.
 
-    `made` is there from when the body is made until it is of no use. `index` is that of the last
-    one that left, 0 for none. `catches_up`: it has got that, and is not as far yet.
+    `made` holds the body for as long as it may be needed. `index` is the index of the last snapshot
+    sent, or 0. `catches_up` is True if the peer has received that snapshot but still lags.
     """
 
     __slots__ = ("began_s", "catches_up", "index", "is_sending", "made", "next_s", "tries")
@@ -79,7 +79,7 @@ class _Peer:
 
 
 class SnapshotSender:
-    """Makes and sends; one body a peer at a time. All methods belong to the loop thread."""
+    """Builds and sends snapshots, one per peer at a time. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -95,7 +95,7 @@ class SnapshotSender:
         failed: Callable[[int], None],
         log: LogLines,
     ) -> None:
-        """`failed` is called with the id of a peer that got none."""
+        """`failed` is called with a peer's ID when no snapshot could be sent to it."""
         self._loop = loop
         self._backend = backend
         self._committer = committer
@@ -109,8 +109,10 @@ class SnapshotSender:
         self._peers: dict[int, _Peer] = {}
 
     def wants(self, index: int) -> bool:
-        """Whether entries up to there are to be kept for a member that gets a snapshot, or got it
-        and is not as far yet."""
+        """Whether entries up to `index` must be retained for a peer.
+
+        This is the case while a peer is receiving a snapshot, or is catching up after one.
+        """
         member = self._member
         for peer_id, peer in list(self._peers.items()):
             if member.membership.get(peer_id) is None:
@@ -120,7 +122,7 @@ class SnapshotSender:
         return any(peer.is_sending or peer.catches_up for peer in self._peers.values())
 
     def send(self, message: Message) -> None:
-        """Send a snapshot in the place of the one that the message names."""
+        """Send a current snapshot in place of the snapshot that Raft put in `message`."""
         peer = self._due(message.to)
         if peer is None:
             self._failed(message.to)
@@ -148,7 +150,7 @@ class SnapshotSender:
         self._committer.when_synced(lambda: self._jobs.run(prepare, done))
 
     def _due(self, peer_id: int) -> _Peer | None:
-        """The peer if it may get one now."""
+        """Return the peer's state if a snapshot may be sent to it now, or else None."""
         if sum(peer.is_sending for peer in self._peers.values()) >= IN_FLIGHT_MAX:
             return None
         peer = self._peers.get(peer_id)
@@ -157,13 +159,13 @@ class SnapshotSender:
         elif peer.is_sending:
             return None
         elif peer.index and not self._member.is_ahead_of(peer_id, peer.index):
-            peer.tries = 0  # the one before helped
+            peer.tries = 0  # the previous snapshot succeeded
         elif self._loop.time() < peer.next_s:
             return None
         return peer
 
     def _make(self, view: View) -> Made:
-        """In a worker."""
+        """Build the snapshot and its body from `view`. Runs in a worker."""
         return Made(snapshot_of(view), self._store.save(view))
 
     def _made(self, message: Message, peer: _Peer, future: "Future[Made]") -> None:
@@ -177,7 +179,7 @@ class SnapshotSender:
         if self._peers.get(message.to) is peer:
             self._post(message, peer, made)
             self._look(peer, made)
-        else:  # it was removed meanwhile
+        else:  # the peer was removed meanwhile
             self._drop_body(peer)
 
     def _post(self, message: Message, peer: _Peer, made: Made) -> None:
@@ -192,7 +194,7 @@ class SnapshotSender:
         self._network.send_snapshot(message, made.saved.body, made.saved.size_bytes)
 
     def _look(self, peer: _Peer, made: Made) -> None:
-        """Drop the body once the disk has no room for it any more: so its sending fails."""
+        """Discard the body if the disk becomes nearly full, which makes the transfer fail."""
         disk_space = made.saved.disk_space
         if peer.made is not made or disk_space is None:
             return
@@ -203,7 +205,7 @@ class SnapshotSender:
             self._loop.call_later(LOOK_S, self._look, peer, made)
 
     def ended(self, peer_id: int, ok: bool) -> None:
-        """Sending to this peer is over, well or not."""
+        """Record that the transfer to a peer has succeeded or failed."""
         peer = self._peers.get(peer_id)
         if peer is None or not peer.is_sending:
             return
@@ -218,7 +220,7 @@ class SnapshotSender:
         self._loop.call_later(patience_s, self._give_up, peer_id, peer, peer.began_s)
 
     def _give_up(self, peer_id: int, peer: _Peer, began_s: float) -> None:
-        """Unless something else was tried meanwhile."""
+        """Forget the peer, unless another attempt has started since `began_s`."""
         if self._peers.get(peer_id) is peer and peer.began_s == began_s:
             self._forget(peer_id)
 
@@ -243,7 +245,7 @@ class _MetaRows:
 
 
 def snapshot_of(view: View) -> Snapshot:
-    """What raft and the other members are to know of the state that a view shows."""
+    """Build the Raft snapshot, with metadata and member records, for the state in `view`."""
     meta = _MetaRows(view)
     index, term = load_applied(meta)
     metadata = SnapshotMetadata(load_conf_state(meta), index, term)

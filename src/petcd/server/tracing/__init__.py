@@ -1,10 +1,10 @@
-"""`--enable-distributed-tracing`: a span for each call of a client, sent to a collector.
+"""`--enable-distributed-tracing`: records a span per client call and sends it to a collector.
 
-    calls      call --> span --> the same call, which ends the span
-    provider   flags --> OpenTelemetry's tracer: ids, sampling, batches
-    collector  batches --> OTLP over gRPC
+    calls      wraps each sampled call, so that finishing the call ends its span
+    provider   configures OpenTelemetry's tracer from the flags: IDs, sampling, batching
+    collector  exports the batches with OTLP over gRPC
 
-`provider` and `collector` import OpenTelemetry, so they are loaded only when traces are on.
+`provider` and `collector` import OpenTelemetry, so they are loaded only if tracing is enabled.
 """
 
 import sys
@@ -18,14 +18,14 @@ from petcd.server.tracing.calls import Tracer
 
 
 class Tracing(Tracer, Protocol):
-    """A tracer that sends its spans away."""
+    """A tracer that exports its spans."""
 
     def stop(self) -> None:
-        """Send what is left; for a thread, since a collector may not answer."""
+        """Flush the remaining spans. Call it in a thread: the collector may not respond."""
 
 
 def start_tracing(config: TracingConfig, log: LogLines) -> Tracing:
-    """Raises ConfigError when OpenTelemetry is not installed."""
+    """Create the tracer. Raises ConfigError if OpenTelemetry is not installed."""
     try:
         provider = import_module("petcd.server.tracing.provider")
     except ModuleNotFoundError as error:

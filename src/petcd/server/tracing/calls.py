@@ -1,9 +1,9 @@
-"""Calls with spans, as etcd's gRPC server has them: a router in front of the services'.
+"""Records the same gRPC spans as etcd, with a router that wraps the services' router.
 
     SERVER span "etcdserverpb.KV/Put"   rpc.system, rpc.service, rpc.method, rpc.grpc.status_code
 
-A client that is traced itself sends `traceparent`, and then decides whether its calls are sampled.
-Calls that are not go on to the service as they came. Without traces there is no such router.
+If a client sends `traceparent`, that header decides whether the call is sampled. Unsampled calls
+reach the service unwrapped. If tracing is disabled, this router is not installed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from petcd.transport import grpc_status as status
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Method, Router
 
-# Codes that are the server's fault.
+# Status codes that count as server errors.
 _FAULTS: Final = frozenset(
     (
         *(status.UNKNOWN, status.DEADLINE_EXCEEDED, status.UNIMPLEMENTED),
@@ -26,19 +26,19 @@ _FAULTS: Final = frozenset(
 
 
 class Span(Protocol):
-    """One that is recorded. `end`: the call's status, and an error text where it is a fault."""
+    """A recorded span. `end` takes the gRPC status code, and a message for a server error."""
 
     def end(self, code: int, fault: str) -> None: ...
 
 
 class Tracer(Protocol):
-    """Begins spans; None for a call that is not sampled."""
+    """Starts spans. `begin` returns None for a call that is not sampled."""
 
     def begin(self, service: str, method: str, metadata: Mapping[bytes, bytes]) -> Span | None: ...
 
 
 def traced(router: Router, tracer: Tracer) -> Router:
-    """A router whose calls go on to the other one's handlers, whatever these are at the time."""
+    """Return a router that traces calls and passes them to the current handlers of `router`."""
     front = Router()
     for method in router.methods():
         handler = partial(_handle, method, tracer)
@@ -58,7 +58,7 @@ def _handle(method: Method, tracer: Tracer, call: Call, *body: bytes) -> None:
 
 
 class TracedCall:
-    """A call as its handler sees it; whoever ends it ends the span."""
+    """Wraps a call for its handler, and ends the span when the call ends."""
 
     call: Call
     _span: Span | None
@@ -72,43 +72,43 @@ class TracedCall:
         return getattr(self.call, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """What the handler notes belongs to the call; its `on_cancel` comes after ours."""
+        """Forward attributes to the wrapped call. `on_cancel` is chained to end the span first."""
         setattr(self.call, name, partial(self._left, value) if name == "on_cancel" else value)
 
     def _left(self, close: Callable[[], Any] | None = None) -> None:
-        """The client has left, or somebody else has ended the call with a status: its deadline."""
-        code = getattr(self.call, "code", 0)  # calls by JSON have none
+        """End the span because the client disconnected or the call's deadline expired."""
+        code = getattr(self.call, "code", 0)  # JSON gateway calls have no code
         self.ended(code or status.CANCELLED, self.call.text if code else "")
         if close is not None:
             close()
 
     def reply(self, body: bytes) -> None:
-        """See `UnaryCall`."""
+        """Send the response and end the span."""
         self.call.reply(body)
         self.ended(status.OK, "")
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """See `UnaryCall`."""
+        """Send a response that consists of several chunks, and end the span."""
         self.call.reply_parts(parts)
         self.ended(status.OK, "")
 
     def fail(self, code: int, message: str) -> None:
-        """See `UnaryCall`."""
+        """Fail the call and end the span."""
         self.call.fail(code, message)
         self.ended(code, message)
 
     def finish(self, code: int = status.OK, message: str = "") -> None:
-        """See `Call`."""
+        """Finish the call with a status and end the span."""
         self.call.finish(code, message)
         self.ended(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """See `Call`."""
-        self.ended(code, message)  # first, since the call then says that the client has left
+        """End the span, then abort the call with a status."""
+        self.ended(code, message)  # first, because `call.end` triggers `on_cancel`
         self.call.end(code, message)
 
     def ended(self, code: int, message: str) -> None:
-        """Only the first end counts."""
+        """End the span. Later calls have no effect."""
         span = self._span
         if span is not None:
             object.__setattr__(self, "_span", None)

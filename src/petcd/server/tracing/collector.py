@@ -1,9 +1,9 @@
-"""Spans on their way to a collector: OTLP over gRPC, sent by petcd's own client.
+"""Exports spans to a collector with OTLP over gRPC, using petcd's own gRPC client.
 
-OpenTelemetry's exporter for this protocol would bring grpcio and protobuf along, whose versions
-clash with those of host programs. The messages are few, so they are written here.
+OpenTelemetry's exporter would add grpcio and protobuf as dependencies, whose versions conflict with
+those of applications that embed petcd. The few messages needed are encoded here instead.
 
-Source: opentelemetry-proto, collector/trace/v1 and trace/v1. TLS is not spoken, as in etcd.
+As in etcd, TLS is not supported. Source: opentelemetry-proto, collector/trace/v1 and trace/v1.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -25,7 +25,10 @@ _VARINT, _FIXED64, _LENGTH = 0, 1, 2
 
 
 class Collector(SpanExporter):
-    """Used by OpenTelemetry's thread alone. `is_ending`: after a failure nothing more is sent."""
+    """The span exporter. Only OpenTelemetry's export thread calls it.
+
+    Once `is_ending` is set for shutdown, nothing more is sent after a failure.
+    """
 
     def __init__(self, address: str, log: LogLines) -> None:
         self._channel = Channel(endpoints=[parse_endpoint(f"http://{address}")])
@@ -35,7 +38,7 @@ class Collector(SpanExporter):
         self.is_ending = False
 
     def export(self, spans: Sequence[ReadableSpan]) -> SpanExportResult:
-        """Send a batch; what a collector does not take is lost, and the log says so once."""
+        """Send a batch. A failed batch is dropped; consecutive failures are logged once."""
         if self.is_ending and self._has_failed:
             return SpanExportResult.FAILURE
         try:
@@ -55,7 +58,7 @@ class Collector(SpanExporter):
 
 
 def encode_spans(spans: Sequence[ReadableSpan]) -> bytes:
-    """An ExportTraceServiceRequest; all spans are of one resource and scope."""
+    """Encode an ExportTraceServiceRequest. All spans must share one resource and scope."""
     scope = spans[0].instrumentation_scope
     assert scope is not None
     named = _field(1, scope.name.encode()) + _field(2, (scope.version or "").encode())
@@ -73,7 +76,7 @@ def _span(span: ReadableSpan) -> bytes:
         _field(3, context.trace_state.to_header().encode()),
         _field(4, span.parent.span_id.to_bytes(8, "big") if span.parent is not None else b""),
         _field(5, span.name.encode()),
-        _number(6, span.kind.value + 1),  # 0 is: not said
+        _number(6, span.kind.value + 1),  # in OTLP, 0 means unspecified
         _time(7, span.start_time or 0),
         _time(8, span.end_time or 0),
         _attributes(9, span.attributes or {}),

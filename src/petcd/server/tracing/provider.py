@@ -1,7 +1,8 @@
-"""OpenTelemetry's tracer with etcd's settings.
+"""Configures OpenTelemetry's tracer with etcd's settings.
 
-Sampled are the calls of clients that say so, and of the others as many of a million as the flag
-says: by default none. Batches leave from a thread of their own; `stop` sends what is left.
+A call with a `traceparent` header follows the client's sampling decision. Other calls are sampled
+at the configured rate per million, which is 0 by default. A background thread exports the batches,
+and `stop` flushes the remaining spans.
 """
 
 from collections.abc import Mapping
@@ -23,7 +24,7 @@ MILLION = 1_000_000
 
 
 class OpenTelemetry:
-    """See `calls.Tracer`."""
+    """The `calls.Tracer` implementation that uses the OpenTelemetry SDK."""
 
     def __init__(self, config: TracingConfig, log: LogLines) -> None:
         names = {"service.name": config.service_name}
@@ -40,7 +41,7 @@ class OpenTelemetry:
         self._propagator = TraceContextTextMapPropagator()
 
     def begin(self, service: str, method: str, metadata: Mapping[bytes, bytes]) -> Span | None:
-        """See `calls.Tracer`."""
+        """Start a span for a call. Returns None if the call is not sampled."""
         context = None
         if b"traceparent" in metadata:
             names = ("traceparent", "tracestate")
@@ -55,13 +56,13 @@ class OpenTelemetry:
         return _Recorded(span) if span.is_recording() else None
 
     def stop(self) -> None:
-        """Send what is left; takes some seconds when the collector does not answer."""
+        """Flush the remaining spans. Takes a few seconds if the collector does not respond."""
         self._collector.is_ending = True
         self._provider.shutdown()
 
 
 class _Recorded:
-    """See `calls.Span`."""
+    """Adapts an OpenTelemetry span to `calls.Span`."""
 
     __slots__ = ("_span",)
 
