@@ -181,4 +181,4 @@ def test_users_are_not_turned_on_beside_an_etcd_that_checks_less() -> None:
             return refusal, ours.log()
 
     for text in asyncio.run(turn_on()):
-        assert "runs etcd 3.5.1; with users and roles on (auth enable) all members must be" in text
+        assert "runs etcd 3.5.1; with authentication enabled, all members must run" in text

@@ -17,7 +17,7 @@ from bench.servers import Server
 from petcd.cli import etcdctl
 from petcd.cli.ctl.console import Console
 
-TOO_OLD = "with users and roles on (auth enable) all members must be"
+TOO_OLD = "with authentication enabled, all members must run"
 WAIT_S = 30
 USERS = (
     *("user add root:p", "user grant-role root root", "user add ann:p", "role add some"),

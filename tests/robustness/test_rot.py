@@ -103,11 +103,11 @@ def complaint(server: Server) -> dict[str, str]:
 @pytest.mark.parametrize(
     ("rot", "words"),
     [
-        (in_the_log, ("log damaged", ".wal at offset ")),
-        (in_a_page_of_the_database, ("/snap/db: page ", " is damaged: ")),
-        (in_a_row_of_the_database, ("/snap/db: page ", " is damaged: ")),
+        (in_the_log, ("WAL is corrupt", ".wal at offset ")),
+        (in_a_page_of_the_database, ("/snap/db: page ", " is corrupt: ")),
+        (in_a_row_of_the_database, ("/snap/db: page ", " is corrupt: ")),
         (in_a_value_of_the_database, ("/snap/db: DecodeError: ",)),
-        (in_the_head_of_the_database, ("/snap/db: page ", " is damaged: ")),
+        (in_the_head_of_the_database, ("/snap/db: page ", " is corrupt: ")),
     ],
 )
 def test_damage_is_told_in_one_line_and_nothing_is_touched(
@@ -171,7 +171,7 @@ def test_members_repair_a_damaged_database_and_never_a_damaged_log() -> None:
             assert answer is not None
             victim.stop()
             in_the_log(victim.folder / "data")
-            assert "log damaged" in complaint(victim)["error"]
+            assert "WAL is corrupt" in complaint(victim)["error"]
             replace(victim, f"{member_id(answer):x}", leader)
             await victim.start()
             assert len(await hashes(cluster)) == 1

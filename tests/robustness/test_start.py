@@ -174,7 +174,7 @@ def test_damage_in_the_log_is_refused_with_file_and_offset(tmp_path):
     segment.write_bytes(data)
     code, errors = failed_start(*flags(tmp_path / "d", free_port()))
     assert code == 1
-    assert "log damaged" in errors and segment.name in errors and "offset" in errors
+    assert "WAL is corrupt" in errors and segment.name in errors and "offset" in errors
     assert segment.read_bytes() == bytes(data)
 
 

@@ -72,7 +72,7 @@ class UnreadableEntry(Exception):
     be theirs any more if it went on without."""
 
     def __init__(self, error: DecodeError) -> None:
-        super().__init__(f"an entry of the log cannot be read: {error}")
+        super().__init__(f"cannot decode a Raft log entry: {error}")
 
 
 class Applier:

@@ -95,15 +95,16 @@ class MemberTooOld(RequestRefused):
     runs, "" when it does not say. `is_found`: they are on already, and this member has to end."""
 
     def __init__(self, name: str, version: str, *, is_found: bool = False) -> None:
-        found = f"member {name} runs {version}" if version else f"member {name} does not answer"
+        found = f"member {name} runs {version}" if version else f"member {name} does not respond"
         way_out = (
-            f"; upgrade or stop {name}, then start this member again, or add it anew if the "
-            "cluster went on without it"
+            f"; upgrade or stop {name}, then restart this member, or remove and re-add this "
+            "member if the cluster continued without it"
         )
         super().__init__(
-            f"petcd: {found}; with users and roles on (auth enable) all members must be "
-            "petcd of this version or later, or etcd from 3.5.30, 3.6.11 or 3.4.44 on, "
-            f"since earlier ones check less and would end with other data{way_out * is_found}"
+            f"petcd: {found}; with authentication enabled, all members must run "
+            "this petcd version or later, or at least etcd 3.4.44, 3.5.30 or 3.6.11, "
+            "because older versions skip permission checks on apply and their data would diverge"
+            f"{way_out * is_found}"
         )
 
 

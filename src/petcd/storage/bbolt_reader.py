@@ -68,7 +68,7 @@ class BoltFile:
             self._meta = self._read_meta()
             self.size = self._meta.pages * self._meta.page_bytes
             if self.size > length:
-                raise BoltDamaged(path, f"cut off: {length} of {self.size} bytes")
+                raise BoltDamaged(path, f"file is truncated: {length} of {self.size} bytes")
             self._roots = dict(self._buckets())
         except BaseException:
             self.close()
@@ -157,7 +157,7 @@ class BoltFile:
             if meta.page_bytes in _PAGE_SIZES and offset in (0, meta.page_bytes):
                 found.append(meta)
             else:
-                why = why or f"pages of {meta.page_bytes} bytes"
+                why = why or f"invalid page size {meta.page_bytes}"
         if not found:
             raise BoltDamaged(self.path, why)
         return max(found, key=lambda meta: meta.transaction)
@@ -185,9 +185,9 @@ class BoltFile:
         for number, page, elements in self._leaves(self._meta.root, walk):
             for flags, name, value in self._leaf_rows(number, page, elements, walk):
                 if not flags & IS_BUCKET:
-                    raise self._damaged(number, "a value where buckets are")
+                    raise self._damaged(number, "the root contains a value that is not a bucket")
                 if len(value) < BUCKET.size:
-                    raise self._damaged(number, f"a bucket's head of {len(value)} bytes")
+                    raise self._damaged(number, f"a bucket header of {len(value)} bytes")
                 yield name, value
 
     def _bucket_rows(self, value: bytes, walk: _Walk) -> Iterator[list[Row]]:
@@ -198,10 +198,10 @@ class BoltFile:
             return
         inline = value[BUCKET.size :]
         if len(inline) < PAGE.size:
-            raise self._damaged(0, f"a small bucket of {len(inline)} bytes")
+            raise self._damaged(0, f"an inline bucket of {len(inline)} bytes")
         _, flags, count, _ = PAGE.unpack_from(inline)
         if flags != LEAF:
-            raise self._damaged(0, f"flags {flags:#x} in a small bucket")
+            raise self._damaged(0, f"flags {flags:#x} in an inline bucket")
         yield self._plain_rows(0, inline, self._elements(0, inline, count), walk)
 
     def _leaves(self, root: int, walk: _Walk) -> Iterator[tuple[int, bytes, tuple[int, ...]]]:
@@ -228,7 +228,7 @@ class BoltFile:
         found, flags, count, overflow = PAGE.unpack_from(page)
         end = number + overflow + 1
         if found != number or end > pages:
-            raise self._damaged(number, f"number {found}, {overflow} further pages")
+            raise self._damaged(number, f"number {found}, {overflow} overflow pages")
         if walk.met.find(1, number, end) >= 0:
             raise self._damaged(number, "multiple references")
         walk.met[number:end] = b"\1" * (end - number)
@@ -237,7 +237,7 @@ class BoltFile:
     def _read(self, number: int, length: int) -> bytes:
         page = os.pread(self._fd, length, number * self._meta.page_bytes)
         if len(page) != length:
-            raise self._damaged(number, "cut off")
+            raise self._damaged(number, "truncated")
         return page
 
     def _elements(self, number: int, page: bytes, count: int) -> tuple[int, ...]:
@@ -251,7 +251,7 @@ class BoltFile:
         rows = []
         for flags, key, value in self._leaf_rows(number, page, elements, walk):
             if flags & IS_BUCKET:
-                raise self._damaged(number, "a bucket within a bucket")
+                raise self._damaged(number, "nested buckets are not supported")
             rows.append((key, value))
         return rows
 

@@ -44,7 +44,7 @@ def check_format(path: str) -> None:
         raise DataDirUnusable(path, f"{place}: {error.strerror}") from error
     number, _, version = line.decode(errors="replace").strip().partition(" ")
     if not (number.isascii() and number.isdigit()):
-        raise DataDirUnusable(path, f"{place} does not begin with the number of a format")
+        raise DataDirUnusable(path, f"{place} does not begin with a format number")
     if int(number) > FORMAT:
         raise DataDirNewer(path, int(number), version)
 

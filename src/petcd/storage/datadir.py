@@ -166,7 +166,9 @@ def _check_unused(path: str) -> list[str]:
         if name in _HARMLESS or name.startswith("."):
             continue
         if os.path.isdir(os.path.join(path, name)):
-            raise DataDirForeign(path, name, "give an empty directory or one made by petcd")
+            raise DataDirForeign(
+                path, name, "set --data-dir to an empty directory or one created by petcd"
+            )
         strays.append(name)
     return strays
 
@@ -179,8 +181,8 @@ def check_data(path: str) -> None:
         raise DataDirForeign(
             path,
             "member/snap/db",
-            "the database of an etcd server: `etcd --take-over` goes on with it, and "
-            f"`etcdutl take-over --dry-run {path}` says what that does",
+            "this is the database of an etcd server; start with `etcd --take-over` to convert it, "
+            f"or preview the conversion with `etcdutl take-over --dry-run {path}`",
         )
 
 

@@ -48,7 +48,9 @@ class DiskSpace:
         free_bytes = self._free_bytes()
         if free_bytes < size_bytes + self._least_bytes:
             what = os.strerror(errno.ENOSPC)
-            text = f"{what}: {size_bytes} bytes needed besides the log's, {free_bytes} free"
+            text = (
+                f"{what}: {size_bytes} bytes needed plus a reserve for the WAL, {free_bytes} free"
+            )
             raise OSError(errno.ENOSPC, text)
 
     def _free_bytes(self) -> int:

@@ -18,7 +18,7 @@ class StorageFailed(StorageError):
     """A write or sync failed: `path` and the system's text.  Whoever sees it ends the process."""
 
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"storage failed: {path}: {why}")
+        super().__init__(f"storage failed: {path}: {why}; check the disk and its free space")
         self.path = path
         self.why = why
 
@@ -31,7 +31,7 @@ class WalDamaged(WalError):
     """Bytes that were once written well no longer are: `file`, `offset` in bytes, `why`."""
 
     def __init__(self, file: str, offset: int, why: str) -> None:
-        super().__init__(f"log damaged: {file} at offset {offset}: {why}")
+        super().__init__(f"WAL is corrupt: {file} at offset {offset}: {why}")
         self.file = file
         self.offset = offset
         self.why = why
@@ -41,7 +41,7 @@ class WalNotFound(WalError):
     """No segment that holds the wished position: none at all, or one is missing in the row."""
 
     def __init__(self, directory: str, why: str) -> None:
-        super().__init__(f"log not found: {directory}: {why}")
+        super().__init__(f"WAL is missing or incomplete: {directory}: {why}")
         self.directory = directory
         self.why = why
 
@@ -51,7 +51,9 @@ class WalSnapshotNotFound(WalError):
 
     def __init__(self, directory: str, index: int, term: int) -> None:
         super().__init__(
-            f"log {directory} has no record of a snapshot at index {index}, term {term}"
+            f"the WAL in {directory} has no snapshot record for index {index}, term {term}, so it "
+            "does not match the database; check that --wal-dir names this member's WAL, and "
+            "if it does, replace the member with `etcdctl member replace`"
         )
         self.directory = directory
         self.index = index
@@ -62,7 +64,10 @@ class WalExists(WalError):
     """A log, or something else, is already where a new one was to be made: the name `found`."""
 
     def __init__(self, directory: str, found: str) -> None:
-        super().__init__(f"cannot create a log: {directory} already holds {found}")
+        super().__init__(
+            f"cannot create a WAL: {directory} already contains {found}; "
+            "set --wal-dir to an empty directory"
+        )
         self.directory = directory
         self.found = found
 
@@ -71,7 +76,7 @@ class BackendDamaged(StorageError):
     """The database file cannot be opened: `path` and why."""
 
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"database cannot be opened: {path}: {why}")
+        super().__init__(f"cannot read the database: {path}: {why}")
         self.path = path
         self.why = why
 
@@ -80,7 +85,7 @@ class CopyFailed(StorageError):
     """A copy of the database could not be written: `path` and why.  The database is as it was."""
 
     def __init__(self, path: str, why: str) -> None:
-        super().__init__(f"database not copied: {path}: {why}")
+        super().__init__(f"cannot copy the database: {path}: {why}; the original is unchanged")
         self.path = path
         self.why = why
 
@@ -102,7 +107,9 @@ class DataDirLocked(DataDirError):
 
     def __init__(self, path: str, pid: int) -> None:
         who = f"process {pid}" if pid else "another process"
-        super().__init__(path, f"data directory {path} is in use by {who}")
+        super().__init__(
+            path, f"data directory {path} is in use by {who}, and only one process can use it"
+        )
         self.pid = pid
 
 
@@ -110,7 +117,7 @@ class DataDirForeign(DataDirError):
     """The directory holds something else: `found` is the name that gave it away."""
 
     def __init__(self, path: str, found: str, why: str) -> None:
-        super().__init__(path, f"data directory {path} is not petcd's: {found}: {why}")
+        super().__init__(path, f"{path} is not a petcd data directory: found {found}: {why}")
         self.found = found
         self.why = why
 
@@ -142,7 +149,9 @@ class WalLocked(DataDirError):
 
     def __init__(self, path: str) -> None:
         super().__init__(
-            path, f"log directory {path} is in use by another process: each member needs its own"
+            path,
+            f"WAL directory {path} is in use by another process; "
+            "give each member its own --wal-dir",
         )
 
 
@@ -153,7 +162,7 @@ class Unfinished(DataDirError):
         super().__init__(
             path,
             f"data directory {path} is incomplete: a restore, backup or take-over was interrupted; "
-            "run it again",
+            "rerun the interrupted command",
         )
 
 
@@ -165,6 +174,7 @@ class ProcessNumberTaken(StorageError):
 
     def __init__(self, path: str, number: int) -> None:
         super().__init__(
-            f"{path} is in use by a process that has the number {number} as well, probably in "
-            "another container: run this in the member's container, or from a shell"
+            f"cannot read {path}: it is in use by another process with the same PID ({number}), "
+            "probably in another container; run this command in the member's container, or from "
+            "a shell so that it gets a different PID"
         )

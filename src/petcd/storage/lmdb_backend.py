@@ -260,7 +260,7 @@ class LmdbBackend(PendingWrites):
     def begin_defragment(self) -> None:
         """See ``Backend.begin_defragment``."""
         if self._batch is not None or self._defragmenting:
-            raise BackendBusy("a commit or a defragmentation is under way")
+            raise BackendBusy("a commit or a defragmentation is in progress")
         self._held = self._defragmenting = True
 
     def write_defragment(self) -> None:
@@ -470,7 +470,7 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
             raise DataDirUnusable(path, str(error)) from error
     limit = MAP_BYTES[-1] >> 30
     raise DataDirUnusable(
-        path, f"the process may not map {limit} GiB of address space; raise its limit (ulimit -v)"
+        path, f"the process cannot map {limit} GiB of address space; raise its limit (ulimit -v)"
     )
 
 

@@ -78,7 +78,7 @@ def check_pages(path: str) -> None:
         try:
             pages = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
         except ValueError:
-            raise BackendDamaged(path, "an empty file") from None
+            raise BackendDamaged(path, "the file is empty") from None
         with pages:
             _Walk(path, pages).run()
 
@@ -100,7 +100,7 @@ class _Walk:
         meta = self._newest_meta()
         last, _ = _ENDS.unpack_from(self._pages, meta + _ENDS_AT)
         if last > self._length // self._page_bytes + _UNWRITTEN_MAX:
-            raise self._damaged(meta, f"its last page would be {last}")
+            raise self._damaged(meta, f"the last page number {last} is out of range")
         self._seen = bytearray(last + 1)
         self._seen[0] = self._seen[1] = 1
         self._tree(meta + _MAIN_AT)
@@ -112,12 +112,12 @@ class _Walk:
 
     def _damaged(self, offset: int, why: str) -> BackendDamaged:
         page = offset // self._page_bytes if self._page_bytes else 0
-        return BackendDamaged(self._path, f"page {page} is damaged: {why}")
+        return BackendDamaged(self._path, f"page {page} is corrupt: {why}")
 
     def _newest_meta(self) -> int:
         """The offset of the meta page that LMDB goes by."""
         if self._length < _HEAD_BYTES + _ENDS_AT + _ENDS.size:
-            raise self._damaged(0, "the file ends inside its head")
+            raise self._damaged(0, "the file ends inside its header")
         self._page_bytes = self._meta(0)
         if self._length < 2 * self._page_bytes or self._meta(self._page_bytes) != self._page_bytes:
             raise self._damaged(self._page_bytes, "the two meta pages differ")
@@ -132,9 +132,9 @@ class _Walk:
         magic, version, _, _ = _META.unpack_from(self._pages, offset + _HEAD_BYTES)
         page_bytes: int = _TREE.unpack_from(self._pages, offset + _FREE_PAGES_AT)[0]
         if (number, kind, magic, version) != (offset and 1, _META_PAGE, _MAGIC, _VERSION):
-            raise self._damaged(offset, "not LMDB's meta page")
+            raise self._damaged(offset, "not an LMDB meta page")
         if page_bytes not in _PAGE_BYTES:
-            raise self._damaged(offset, f"pages of {page_bytes} bytes")
+            raise self._damaged(offset, f"invalid page size {page_bytes}")
         return page_bytes
 
     # -- trees --------------------------------------------------------------------------------
@@ -149,7 +149,7 @@ class _Walk:
         # Those of the free pages are the environment's, too.
         wanted = 0 if values is None else flags & ~0xFF | _INTEGER_KEYS
         if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
-            raise self._damaged(record, "the record of a tree")
+            raise self._damaged(record, "invalid tree record")
         found = [0, 0, 0, 0]  # branches, leaves, overflow pages, rows
         level = [] if root == _NO_PAGE else [root]
         while depth:
@@ -164,7 +164,7 @@ class _Walk:
                     self._leaf(number, found, values)
             level = below
         if found != told:
-            raise self._damaged(record, f"a tree has {found} where {told} were counted")
+            raise self._damaged(record, f"tree counts are {found}, but the record has {told}")
 
     def _enter(self, number: int, kind: int) -> tuple[int, tuple[int, ...], int]:
         """Check a page's head; returns its offset, the places of its rows, and `upper`."""
@@ -172,23 +172,23 @@ class _Walk:
         page_bytes = self._page_bytes
         own, has, lower, upper = _PAGE.unpack_from(self._pages, offset)
         if own != number or has != kind:
-            raise self._damaged(offset, f"it says to be page {own} of kind {has:#x}")
+            raise self._damaged(offset, f"its header has page number {own} and type {has:#x}")
         if lower & 1 or not _HEAD_BYTES < lower <= upper <= page_bytes:
-            raise self._damaged(offset, f"rows from {upper}, their places up to {lower}")
+            raise self._damaged(offset, f"invalid bounds: lower {lower}, upper {upper}")
         count = (lower - _HEAD_BYTES) // 2
         places = unpack_from(f"<{count}H", self._pages, offset + _HEAD_BYTES)
         if len(set(places)) != count:
-            raise self._damaged(offset, "two rows at one place")
+            raise self._damaged(offset, "two rows have the same offset")
         return offset, places, upper
 
     def _claim(self, number: int, count: int) -> int:
         """Note that somebody has these pages; returns the offset of the first."""
         seen, page_bytes = self._seen, self._page_bytes
         if number + count > len(seen) or (number + count) * page_bytes > self._length:
-            raise self._damaged(number * page_bytes, "it lies behind the end of the file")
+            raise self._damaged(number * page_bytes, "it is past the end of the file")
         for each in range(number, number + count):
             if seen[each]:
-                raise self._damaged(each * page_bytes, "it is used twice")
+                raise self._damaged(each * page_bytes, "it is referenced twice")
             seen[each] = 1
         return number * page_bytes
 
@@ -200,12 +200,12 @@ class _Walk:
         last = self._page_bytes - _ROW_BYTES
         for place in places:
             if not upper <= place <= last:
-                raise self._damaged(offset, f"a row at {place}")
+                raise self._damaged(offset, f"invalid row offset {place}")
             low, high, key_bytes = _ROW.unpack_from(self._pages, offset + place)
             below.append(low | high << 32)
             filled += _ROW_BYTES + key_bytes + (key_bytes & 1)
         if filled != self._page_bytes - upper:
-            raise self._damaged(offset, f"{filled} bytes of rows from {upper} on")
+            raise self._damaged(offset, f"{filled} bytes of rows do not match upper {upper}")
         return below
 
     def _leaf(self, number: int, found: list[int], values: list[int] | None) -> None:
@@ -215,7 +215,7 @@ class _Walk:
         unpack, pages = _ROW.unpack_from, self._pages
         for place in places:
             if not upper <= place <= last:
-                raise self._damaged(offset, f"a row at {place}")
+                raise self._damaged(offset, f"invalid row offset {place}")
             size, kind, key_bytes = unpack(pages, offset + place)
             value = offset + place + _ROW_BYTES + key_bytes
             if kind:
@@ -225,30 +225,32 @@ class _Walk:
             if values is not None:
                 values.append(self._large_value(value) if kind else value)
         if filled != self._page_bytes - upper:
-            raise self._damaged(offset, f"{filled} bytes of rows from {upper} on")
+            raise self._damaged(offset, f"{filled} bytes of rows do not match upper {upper}")
         found[3] += len(places)
 
     def _special(self, offset: int, value: int, size: int, kind: int, found: list[int]) -> int:
         """A row with a large value or a tree; returns how many bytes it has in the page itself."""
         inside = _NUMBER.size if kind == _LARGE_VALUE else _TREE.size
         if value + inside > offset + self._page_bytes:
-            raise self._damaged(offset, "a row ends behind the page")
+            raise self._damaged(offset, "a row extends past the end of the page")
         if kind == _SUBTREE and size == _TREE.size:
             self._subtrees.append(value)
         elif kind == _LARGE_VALUE:
             found[2] += self._overflow(offset, _NUMBER.unpack_from(self._pages, value)[0], size)
         else:
-            raise self._damaged(offset, f"a row of kind {kind:#x} with {size} bytes")
+            raise self._damaged(offset, f"invalid row of type {kind:#x} and {size} bytes")
         return inside
 
     def _overflow(self, offset: int, number: int, size: int) -> int:
         """Check the pages of a large value; returns how many there are."""
         page_bytes = self._page_bytes
         if (number + 1) * page_bytes > self._length:
-            raise self._damaged(offset, f"a value on page {number}")
+            raise self._damaged(offset, f"overflow page {number} is past the end of the file")
         own, kind, count = _LARGE.unpack_from(self._pages, number * page_bytes)
         if own != number or kind != _OVERFLOW or not size <= count * page_bytes - _HEAD_BYTES:
-            raise self._damaged(number * page_bytes, f"{size} bytes of a value on {count} pages")
+            raise self._damaged(
+                number * page_bytes, f"invalid overflow run: {size} bytes on {count} pages"
+            )
         self._claim(number, count)
         return int(count)
 
@@ -266,8 +268,8 @@ class _Walk:
             (count,) = _NUMBER.unpack_from(self._pages, offset)
             end = offset + _NUMBER.size * (count + 1)
             if end > self._length:
-                raise self._damaged(offset, f"a list of {count} free pages")
+                raise self._damaged(offset, f"a free list of {count} pages is too long")
             for number in unpack_from(f"<{count}Q", self._pages, offset + _NUMBER.size):
                 if number >= len(seen) or seen[number]:
-                    raise self._damaged(offset, f"page {number} would be free")
+                    raise self._damaged(offset, f"free page {number} is in use or out of range")
                 seen[number] = 1

@@ -28,7 +28,7 @@ class ReadingDisturbed(StorageError):
     """The member was started, or its database replaced, while it was read."""
 
     def __init__(self, path: str) -> None:
-        super().__init__(f"{path} was reopened by its member while it was read: try again")
+        super().__init__(f"the member reopened {path} while it was being read; rerun the command")
 
 
 class LmdbReader:

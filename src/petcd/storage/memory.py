@@ -109,7 +109,7 @@ class MemoryBackend(PendingWrites):
     def begin_defragment(self) -> None:
         """See ``Backend.begin_defragment``; memory has no holes."""
         if self._batch is not None or self._held:
-            raise BackendBusy("a commit or a defragmentation is under way")
+            raise BackendBusy("a commit or a defragmentation is in progress")
         self._held = True
 
     def write_defragment(self) -> None:

@@ -28,7 +28,7 @@ class NoSnapshot(StorageError):
     """The log does not begin at its first entry, and no file has what was before: `directory`."""
 
     def __init__(self, directory: str) -> None:
-        super().__init__(f"{directory} has no whole .snap file that the log knows of")
+        super().__init__(f"{directory} has no intact .snap file that matches a WAL snapshot record")
         self.directory = directory
 
 

@@ -50,7 +50,7 @@ class SnapshotStream:
         """The next piece, b"" behind the last.  Raises CopyFailed once the stream is closed."""
         with self._lock:
             if self._closed:
-                raise CopyFailed("snapshot", "it was given up")
+                raise CopyFailed("snapshot", "the transfer was aborted")
             return next(pieces, b"")
 
     def close(self) -> None:

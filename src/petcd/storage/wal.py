@@ -191,7 +191,7 @@ class Wal:
         try:
             segments = list_segments(disk, directory)
             if not segments:
-                raise WalNotFound(directory, "no segment")
+                raise WalNotFound(directory, "no segment files")
             chosen = select_segments(segments, snapshot[0], directory)
             disk.sync_dir(os.path.dirname(directory) or ".")
             disk.sync_dir(directory)
@@ -334,7 +334,7 @@ class Wal:
             raise self._fail(error) from error
         finally:
             self._file.close()
-            self._failed = self._failed or "the log is closed"
+            self._failed = self._failed or "the WAL is closed"
 
     def _write(self, data: bytes, crc: int) -> None:
         if self._failed:

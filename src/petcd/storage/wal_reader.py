@@ -208,7 +208,7 @@ class WalReader:
         if state.term < before.term or state.commit < before.commit:
             raise self._damaged(offset, f"{state} follows {before}")
         if encode_hard_state(state) != data:
-            raise self._damaged(offset, "a hard state with more fields")
+            raise self._damaged(offset, "a hard state has unexpected fields")
         self.replay.hard_state = state
 
     def _take_snapshot(self, snapshot: SnapshotRecord) -> None:
@@ -223,7 +223,7 @@ class WalReader:
 
     def _take_metadata(self, data: bytes, offset: int) -> None:
         if self._has_metadata and data != self.replay.metadata:
-            raise self._damaged(offset, "metadata differs from the segments before")
+            raise self._damaged(offset, "metadata differs from earlier segments")
         self.replay.metadata, self._has_metadata = data, True
 
     def _damaged(self, offset: int, why: str) -> WalDamaged:
@@ -252,7 +252,7 @@ def read_metadata(directory: str) -> bytes:
             if kind == METADATA:
                 return data
             break
-    raise WalNotFound(directory, "no segment with a readable head")
+    raise WalNotFound(directory, "no segment has a readable header")
 
 
 def valid_snapshots(directory: str, files: Files | None = None) -> list[SnapshotRecord]:
@@ -265,7 +265,7 @@ def valid_snapshots(directory: str, files: Files | None = None) -> list[Snapshot
     disk = OsFiles() if files is None else files
     segments = list_segments(disk, directory)
     if not segments:
-        raise WalNotFound(directory, "no segment")
+        raise WalNotFound(directory, "no segment files")
     _forget_cached(disk, os.path.join(directory, segments[-1].name))
     first = len(segments) - 1
     while first and segments[first - 1].sequence == segments[first].sequence - 1:

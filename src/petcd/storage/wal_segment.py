@@ -75,11 +75,11 @@ def select_segments(segments: list[Segment], index: int, directory: str) -> list
         if segments[place].index <= index:
             break
     else:
-        raise WalNotFound(directory, f"no segment holds index {index}")
+        raise WalNotFound(directory, f"no segment contains index {index}")
     chosen = segments[place:]
     for before, after in itertools.pairwise(chosen):
         if after.sequence != before.sequence + 1:
-            raise WalNotFound(directory, f"the segment between {before.name} and {after.name}")
+            raise WalNotFound(directory, f"no segment between {before.name} and {after.name}")
     return chosen
 
 
@@ -144,10 +144,10 @@ class SegmentWalk:
             if padding:
                 padded, self.is_unpadded = True, False
             if not frame_is_sound(size, padding) and (padded or not frame_was_sound(size, padding)):
-                self.fault = f"no record has a frame of size {size} and padding {padding}"
+                self.fault = f"invalid frame: size {size}, padding {padding}"
                 return
             if stop + padding > limit:
-                self.fault = f"the record's {size} bytes go beyond the end of the file"
+                self.fault = f"the record's {size} bytes extend past the end of the file"
                 return
             try:
                 kind, stated, body = parse_wal_record(data[start:stop])

@@ -52,7 +52,7 @@ def damage_at(data: bytes, end: int, content: int, fault: str, *, is_unpadded: b
     proof = _synced_behind(data, end, is_unpadded)
     if proof:
         why = fault or "zeros instead of a record"
-        return f"{why}; the log goes on at offset {proof}"
+        return f"{why}; valid records follow at offset {proof}"
     return ""
 
 

@@ -48,7 +48,7 @@ def test_data_of_a_running_member_is_not_moved(tmp_path: Path) -> None:
     with pytest.raises(CommandError, match="is not the data directory of a member"):
         member_replace._moves(str(tmp_path), "", 1)
     running = DataDir(path=str(tmp_path))
-    with pytest.raises(CommandError, match=r"is in use by process \d+; is the member stopped"):
+    with pytest.raises(CommandError, match=r"is in use by process \d+, .*; is the member stopped"):
         member_replace._moves(str(tmp_path), "", 1)
     running.close()
     ((source, target),) = member_replace._moves(str(tmp_path), "", 1)

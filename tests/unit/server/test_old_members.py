@@ -83,7 +83,7 @@ class Rig:
         ({2: "0.1.0+2", 3: "0.1.0+1"}, {}, "member m3 runs petcd 0.1.0;"),
         ({2: "0.1.0+2", 3: ""}, {3: "3.5.33"}, ""),
         ({2: "0.1.0+2", 3: ""}, {3: "3.5.1"}, "member m3 runs etcd 3.5.1;"),
-        ({2: "0.1.0+2"}, {3: None}, "member m3 does not answer;"),
+        ({2: "0.1.0+2"}, {3: None}, "member m3 does not respond;"),
     ],
 )
 def test_users_are_not_turned_on_beside_an_old_member(

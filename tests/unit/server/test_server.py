@@ -366,7 +366,7 @@ def test_a_store_without_its_log_is_refused_and_left_as_it_is(start, tmp_path, o
     wal = tmp_path / "moved"
     os.rename(os.path.join(name, "member", "wal"), wal)
     elsewhere = str(tmp_path / "empty") if other_place else ""
-    with pytest.raises(DataUnusable, match="no log"):
+    with pytest.raises(DataUnusable, match="no WAL"):
         start(wal_dir=elsewhere)
     assert get(start(wal_dir=str(wal)), b"k").kvs[0].value == b"v"
 

@@ -67,7 +67,7 @@ def test_whatever_harm_is_drawn_is_found_or_does_not_matter(choose: Choose) -> N
             harmless += bool(harms)
         except StorageError as error:
             assert isinstance(error, WalDamaged), (seed, error)
-            assert "\n" not in str(error) and str(error).startswith(f"log damaged: {DIRECTORY}/")
+            assert "\n" not in str(error) and str(error).startswith(f"WAL is corrupt: {DIRECTORY}/")
             found += 1
         disk.mend()
         assert what(read_wal(DIRECTORY, files=disk)) == whole

@@ -162,14 +162,14 @@ def first_leaf(path: Path) -> int:
     [
         (lambda p: patched(p, element_at(first_leaf(p), 3) + 4, b"\xff\xff\xff\xff"), "a row from"),
         (lambda p: patched(p, element_at(first_leaf(p), 3) + 4, b"\1\0\0\0"), "a row from"),
-        (lambda p: patched(p, element_at(first_leaf(p), 3), b"\1"), "a bucket within a bucket"),
+        (lambda p: patched(p, element_at(first_leaf(p), 3), b"\1"), "nested buckets"),
         (lambda p: patched(p, first_leaf(p) * PAGE_BYTES + 10, b"\xff\xff"), "rows in 4096 bytes"),
-        (lambda p: patched(p, first_leaf(p) * PAGE_BYTES + 12, b"\xff\xff"), "further pages"),
+        (lambda p: patched(p, first_leaf(p) * PAGE_BYTES + 12, b"\xff\xff"), "overflow pages"),
         (lambda p: patched(p, first_leaf(p) * PAGE_BYTES, b"\x09"), "number 9"),
         (lambda p: patched(p, first_leaf(p) * PAGE_BYTES + 8, b"\x04"), "flags 0x4"),
         (lambda p: patched(p, 2 * PAGE_BYTES + 8, b"\x02"), "on the freelist"),
         (lambda p: patched(p, 2 * PAGE_BYTES + 10, b"\1\0" + bytes(4) + b"\3"), "free and in use"),
-        (lambda p: p.write_bytes(p.read_bytes()[:-1]), "cut off"),
+        (lambda p: p.write_bytes(p.read_bytes()[:-1]), "file is truncated"),
         (lambda p: p.write_bytes(b""), "file too short"),
     ],
 )

@@ -57,7 +57,7 @@ def test_a_later_format_is_refused_and_left_alone(
 def test_a_number_that_cannot_be_read_is_refused(tmp_path: Path, line: bytes) -> None:
     (tmp_path / "member").mkdir()
     (tmp_path / "member" / "format").write_bytes(line)
-    with pytest.raises(DataDirUnusable, match="member/format does not begin with the number"):
+    with pytest.raises(DataDirUnusable, match="member/format does not begin with a format number"):
         DataDir(path=str(tmp_path))
 
 

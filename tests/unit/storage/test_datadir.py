@@ -59,7 +59,7 @@ def test_a_second_use_is_refused_and_the_process_named(path: str) -> None:
     child.stdout.readline()
     with pytest.raises(DataDirLocked) as error:
         DataDir(path=path)
-    assert str(error.value) == f"data directory {path} is in use by process {child.pid}"
+    assert str(error.value).startswith(f"data directory {path} is in use by process {child.pid},")
     child.kill()
     child.communicate()
     DataDir(path=path).close()  # the lock ended with the process
@@ -72,7 +72,7 @@ def test_two_members_cannot_have_one_log(path: str, tmp_path: Path) -> None:
     os.mkdir(elsewhere)  # as the log does when it is made
     first.lock_wal()
     first.lock_wal()
-    with pytest.raises(WalLocked, match="each member needs its own"):
+    with pytest.raises(WalLocked, match="give each member its own --wal-dir"):
         DataDir(path=path + "2", wal_dir=elsewhere)
     first.close()
     second = DataDir(path=path + "2", wal_dir=elsewhere)
@@ -98,7 +98,7 @@ def test_a_log_made_in_the_place_of_an_empty_directory_is_locked(path: str, tmp_
 def test_a_member_does_not_begin_anew_beside_a_half_made_one(path: str) -> None:
     """It would serve nothing, where somebody has just restored a backup."""
     os.makedirs(os.path.join(path, UNFINISHED, "snap"))
-    with pytest.raises(Unfinished, match="run it again"):
+    with pytest.raises(Unfinished, match="rerun the interrupted command"):
         DataDir(path=path)
 
 

@@ -91,7 +91,7 @@ def test_a_flipped_bit_in_the_structure_is_found(database: Path, tmp_path: Path)
         place, bit = chance.choice(places), 1 << chance.randrange(1, 8)
         data[place] ^= bit
         damaged.write_bytes(data)
-        with pytest.raises(BackendDamaged, match="damaged: "):
+        with pytest.raises(BackendDamaged, match="corrupt: "):
             check_pages(str(damaged))
             pytest.fail(f"page {place // PAGE_BYTES}, byte {place % PAGE_BYTES}, bit {bit}")
         data[place] ^= bit

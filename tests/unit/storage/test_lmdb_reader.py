@@ -87,7 +87,7 @@ def test_a_defragmentation_beside_a_backup_loses_nothing(
     assert count(backend) == rows
     fill(backend, rows, rows + 1)
     assert count(backend) == rows + 1
-    assert "try again" in rest_of(reader)
+    assert "rerun the command" in rest_of(reader)
     backend.close()
     backend = LmdbBackend(path)
     assert count(backend) == rows + 1
@@ -115,7 +115,7 @@ def test_a_backup_that_began_before_a_restart_is_told(
     reader = read()
     backend.close()
     backend = LmdbBackend(path)
-    assert "try again" in rest_of(reader)
+    assert "rerun the command" in rest_of(reader)
     backend.close()
 
 

@@ -79,7 +79,7 @@ def test_who_reads_on_behind_the_end_is_told(backend: LmdbBackend) -> None:
     assert len(reader.read(300_000)) == 300_000
     stream.close()
     stream.close()
-    with pytest.raises(CopyFailed, match="given up"):
+    with pytest.raises(CopyFailed, match="aborted"):
         while reader.read(300_000):
             pass
     backend.release_memory()  # which nobody may do while a view is open

@@ -323,7 +323,10 @@ def test_a_read_only_directory_is_a_clear_failure(crash_disk: Any) -> None:
     disk.fails = {"mkdir": 30}
     with pytest.raises(StorageFailed) as failure:
         Wal.create("/data/wal", b"m", files=disk, background=False)
-    assert str(failure.value) == "storage failed: /data/wal: Read-only file system"
+    assert (
+        str(failure.value)
+        == "storage failed: /data/wal: Read-only file system; check the disk and its free space"
+    )
 
 
 def test_the_log_moves_to_the_spare_when_its_space_is_used_up(directory: str) -> None:

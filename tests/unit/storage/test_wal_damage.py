@@ -141,7 +141,7 @@ def test_a_hole_between_entries_is_damage(tmp_path: Path) -> None:
         (9, b"", "unknown type 9"),
         (1, b"other", "metadata differs"),
         (2, b"\xff", "unreadable"),
-        (3, b"\x08\x01\x10\x01\x18\x00\x20\x01", "more fields"),
+        (3, b"\x08\x01\x10\x01\x18\x00\x20\x01", "unexpected fields"),
         (3, b"\x08\x00\x10\x01\x18\x00", "follows HardState"),
         (2, b"\x08\x00\x10\xff\xff\xff\xff\xff\xff\x01\x18\x01", "term"),
     ],
@@ -233,7 +233,7 @@ def test_a_lost_sector_is_torn_while_nothing_proves_the_contrary() -> None:
 
 def test_a_batch_behind_a_synced_batch_proves_damage() -> None:
     data, places = records(ENTRY, ENTRY, ENTRY, STATE, ENTRY)
-    assert judge(without(data, 8), 0) == f"crc; the log goes on at offset {places[4]}"
+    assert judge(without(data, 8), 0) == f"crc; valid records follow at offset {places[4]}"
 
 
 @pytest.mark.parametrize("lost", ["a sector", "a frame"])
@@ -243,7 +243,7 @@ def test_without_padding_a_batch_behind_a_synced_batch_proves_damage_too(lost: s
     assert any(place % 8 for place in places)
     hurt = without(data, 8) if lost == "a sector" else bytes(SECTOR) + data[SECTOR:]
     fault = "crc" if lost == "a sector" else ""
-    assert f"the log goes on at offset {places[4]}" in judge(hurt, 0, fault, is_unpadded=True)
+    assert f"valid records follow at offset {places[4]}" in judge(hurt, 0, fault, is_unpadded=True)
 
 
 @pytest.mark.parametrize("shift", range(8))
@@ -279,7 +279,10 @@ def test_hard_states_alone_prove_nothing() -> None:
 def test_zeros_instead_of_a_frame_are_judged_alike() -> None:
     data, places = records(ENTRY, ENTRY, ENTRY, STATE, ENTRY)
     lost = bytes(SECTOR) + data[SECTOR:]
-    assert judge(lost, 0, "") == f"zeros instead of a record; the log goes on at offset {places[4]}"
+    assert (
+        judge(lost, 0, "")
+        == f"zeros instead of a record; valid records follow at offset {places[4]}"
+    )
     data, _ = records(ENTRY, ENTRY)
     assert judge(bytes(SECTOR) + data[SECTOR:], 0, "") == ""
 

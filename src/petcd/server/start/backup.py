@@ -72,9 +72,15 @@ def back_up(places: Places, member_id: int, cluster_id: int, tell: Tell) -> None
     database = os.path.join(places.data_dir, "member", "snap", "db")
     wal_dir = places.wal_dir or os.path.join(places.data_dir, "member", "wal")
     if not os.path.exists(database):
-        raise BackupFailed(f"{places.data_dir} is not a data directory of petcd: no {database}")
+        raise BackupFailed(
+            f"{places.data_dir} is not a petcd data directory: {database} does not exist; "
+            "check --data-dir"
+        )
     if os.path.exists(os.path.join(places.backup_dir, "member")):
-        raise BackupFailed(f"{places.backup_dir} already holds a member")
+        raise BackupFailed(
+            f"{places.backup_dir} already contains a member's data; "
+            "set --backup-dir to an empty directory"
+        )
     with _kept_from_starting(places.data_dir), closing(LmdbReader(database)) as source:
         index, term = load_applied(source)
         replay = _read_wal(source, wal_dir)

@@ -51,8 +51,9 @@ def start_anew(
     if applied_index:
         backend.close()
         raise DataUnusable(
-            f"there is a database {data_dir.db_path} (index {applied_index}), but no log in "
-            f"{data_dir.wal_path}: was it started with another --wal-dir before?"
+            f"found the database {data_dir.db_path} (applied index {applied_index}) but no WAL in "
+            f"{data_dir.wal_path}; start with the --wal-dir that this member used before, or "
+            "replace the member with `etcdctl member replace` if its WAL is lost"
         )
     wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
     data_dir.lock_wal()
@@ -100,7 +101,11 @@ def restart(
         except UNREADABLE as error:
             raise BackendDamaged(data_dir.db_path, f"{type(error).__name__}: {error}") from error
         if replay.torn_bytes:
-            log.warn("cut a torn tail off the log", bytes=replay.torn_bytes, directory=wal_dir)
+            log.warn(
+                "truncated a torn write at the end of the WAL",
+                bytes=replay.torn_bytes,
+                directory=wal_dir,
+            )
         backend.release_memory()  # the pages that the walk through everything left resident
         open_files.pop_all()
     return opened

@@ -80,7 +80,7 @@ def _named(
         elif own[where] == scheme:
             found.append(f"{name}={url}")
         else:
-            records.faults.append(f"{url} is this member, which advertises {own[where]}")
+            records.faults.append(f"{url} refers to this member, which advertises {own[where]}")
     return found
 
 

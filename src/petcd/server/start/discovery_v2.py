@@ -88,7 +88,7 @@ class V2Registry:
         except TimeoutError:
             return
         if not answer.body:  # the service is stopping
-            raise Unanswered("the watch ended")
+            raise Unanswered("the discovery service closed the watch")
         fields = _fields(answer)
         if fields.get("errorCode") != INDEX_CLEARED:
             _refuse_error(fields)
@@ -117,7 +117,7 @@ class V2Registry:
             except (ExchangeFailed, OSError) as error:
                 raise Unanswered(str(error) or type(error).__name__) from None
             if answer.status // 100 == 5:
-                raise Unanswered(f"{base} answers {answer.status}")
+                raise Unanswered(f"{base} returned HTTP {answer.status}")
             location = (answer.header(b"location") or b"").decode("latin-1")
             if answer.status // 100 != 3 or not location:
                 return answer
@@ -148,5 +148,5 @@ def _proxy_url(text: str, scheme: str) -> str:
     if not text:
         return ""
     if scheme == "https":
-        raise DiscoveryFailed("--discovery-proxy works only with a discovery URL of http")
+        raise DiscoveryFailed("--discovery-proxy requires an http:// --discovery URL")
     return text if text.startswith(("http://", "https://")) else f"http://{text}"

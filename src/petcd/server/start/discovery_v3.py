@@ -37,7 +37,7 @@ class _Refused(Unanswered):
     """A call that ended with a status."""
 
     def __init__(self, code: int, details: str) -> None:
-        super().__init__(f"{details or 'no answer'} (code {code})")
+        super().__init__(f"{details or 'no response'} (code {code})")
         self.code = code
         self.details = details
 

@@ -84,7 +84,9 @@ def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
         return member, log if os.path.isdir(log) else os.path.join(member, "wal")
     member = os.path.join(data_dir, "member")
     if os.path.exists(os.path.join(member, "snap", "db")) and not is_etcds(member):
-        raise NotTakenOver(f"{member} is petcd's, and nothing of etcd's is beside it")
+        raise NotTakenOver(
+            f"no etcd data in {data_dir}: {member} belongs to petcd, and there is no {KEPT}"
+        )
     return member, wal_dir or os.path.join(member, "wal")
 
 
@@ -111,7 +113,7 @@ def read_etcd_member(member_dir: str, wal_dir: str) -> EtcdMember:
     try:
         return _read(member_dir, wal_dir)
     except (ValueError, LookupError, AssertionError, RaftError) as error:
-        raise NotTakenOver(f"{member_dir} cannot be read: {error}") from error
+        raise NotTakenOver(f"cannot read the etcd data in {member_dir}: {error}") from error
 
 
 def _read(member_dir: str, wal_dir: str) -> EtcdMember:
@@ -123,8 +125,8 @@ def _read(member_dir: str, wal_dir: str) -> EtcdMember:
     behind = applied - snapshot.index
     if behind > len(replay.entries):
         raise NotTakenOver(
-            f"the database stands at index {applied}, and its log {wal_dir} ends before: "
-            "was it given another --wal-dir?"
+            f"the database has applied index {applied}, but the WAL in {wal_dir} ends earlier; "
+            "pass the --wal-dir that etcd used"
         )
     identity = Metadata.decode(replay.metadata)
     records = _members_at(snapshot, replay.entries[:behind], identity)
@@ -147,8 +149,8 @@ def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
     if os.path.exists(path):
         return path, max(_applied(path), snapshot.index)
     raise NotTakenOver(
-        f"the database in {snap_dir} is behind the snapshot at index {snapshot.index}: "
-        "start etcd on it once more, and stop it"
+        f"the database in {snap_dir} is older than the snapshot at index {snapshot.index}; "
+        "start etcd on this data directory, stop it cleanly, then retry"
     )
 
 
@@ -168,14 +170,14 @@ def _check_version(version: str) -> None:
         raise _too_new(version)
     if found is not None and found < VERSIONS[0]:
         raise NotTakenOver(
-            f"the cluster is of version {version}, and 3.4 and 3.5 can be taken over: "
-            "bring all its members to one of them first"
+            f"the cluster version is {version}, but petcd can only take over etcd 3.4 and 3.5; "
+            "upgrade all members to 3.4 or 3.5 first"
         )
 
 
 def _too_new(version: str) -> NotTakenOver:
     return NotTakenOver(
-        f"the data has the format of etcd {version}, and 3.4 and 3.5 can be taken over: "
+        f"the data has the format of etcd {version}, but petcd can only take over 3.4 and 3.5; "
         "run `etcdctl downgrade enable 3.5` on the cluster first"
     )
 

@@ -48,7 +48,9 @@ def read_v2_keys(data_dir: str, wal_dir: str) -> V2Content:
         tree = tree_of(member, log)
         return V2Content(list(tree.client_keys()), _is_protected(tree))
     except (ValueError, LookupError, TypeError, RecursionError, RaftError) as error:
-        raise NotTakenOver(f"{member} cannot be read: {type(error).__name__} {error}") from error
+        raise NotTakenOver(
+            f"cannot read the etcd data in {member}: {type(error).__name__} {error}"
+        ) from error
 
 
 def _is_protected(tree: Tree) -> bool:

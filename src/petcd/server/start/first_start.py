@@ -183,12 +183,12 @@ def check_versions(found: dict[int, Versions | None]) -> None:
     if not decided or not all(is_joinable(version) for version in decided):
         raise ConfigError(
             "incompatible with current running cluster "
-            f"(it is of version {', '.join(sorted(set(clusters))) or 'unknown'}; "
-            f"this member needs {CLUSTER_VERSION_MIN} or later, up to its own)"
+            f"(the cluster version is {', '.join(sorted(set(clusters))) or 'unknown'}; "
+            f"this member supports {CLUSTER_VERSION_MIN} up to its own version)"
         )
     servers = [versions.server for versions in found.values() if versions is not None]
     if any((major_minor(server) or MEMBER_VERSION_MIN) < MEMBER_VERSION_MIN for server in servers):
         raise ConfigError(
-            f"the cluster has members of etcd {min(servers)}, which would end when this one joins: "
-            "bring them to 3.5 first"
+            f"cannot join the cluster: it has etcd {min(servers)} members, which would crash when "
+            "a petcd member joins; upgrade them to 3.5 first"
         )

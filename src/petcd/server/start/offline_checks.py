@@ -70,7 +70,7 @@ def _load(backend: LmdbBackend) -> Store:
 def verify(data_dir: str, wal_dir: str) -> Verified:
     """Read all of a stopped member's files. Raises DataUnusable, StorageError, OSError."""
     if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
-        raise DataUnusable(f"no member's data in {data_dir}")
+        raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
     check_data(data_dir)
     directory = DataDir(path=data_dir, wal_dir=wal_dir)
     try:
@@ -83,8 +83,9 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
             last_index = start[0] + len(replay.entries)
             if last_index < applied:
                 raise DataUnusable(
-                    f"the database has the entries up to {applied}, and the log in "
-                    f"{directory.wal_path} ends at {last_index}"
+                    f"the database has applied index {applied}, but the WAL in "
+                    f"{directory.wal_path} ends at index {last_index}; check --wal-dir, and if it "
+                    "is correct, replace the member with `etcdctl member replace`"
                 )
             store = _load(backend)
             member_id = format_id(Metadata.decode(replay.metadata).NodeID)

@@ -25,7 +25,7 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
     Raises DataUnusable, StorageError, OSError.
     """
     if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
-        raise DataUnusable(f"no member's data in {data_dir}")
+        raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
     directory = DataDir(path=data_dir, wal_dir=wal_dir)
     try:
         check_pages(directory.db_path)
@@ -48,8 +48,8 @@ def _check_log(backend: LmdbBackend, wal_dir: str) -> None:
     last = start[0] + len(replay.entries) if is_alone else replay.hard_state.commit
     if last > applied:
         raise DataUnusable(
-            f"the log in {wal_dir} has {last - applied} entries that are not in the database yet: "
-            "start the member once more, and stop it"
+            f"the WAL in {wal_dir} has {last - applied} entries that are not in the database yet; "
+            "start the member, stop it cleanly, then retry"
         )
 
 

@@ -128,8 +128,9 @@ class Opening:
         last_index = replay.entries[-1].index if replay.entries else start[0]
         if applied_index > last_index:
             raise DataUnusable(
-                f"the store is ahead of the log (index {applied_index} > {last_index}): "
-                "the log does not belong to the store"
+                f"the database is ahead of the WAL (index {applied_index} > {last_index}): the WAL "
+                "has lost entries or belongs to other data; check --wal-dir, and if it is correct, "
+                "replace the member with `etcdctl member replace`"
             )
         storage = MemoryStorage()
         conf_state = load_conf_state(backend)

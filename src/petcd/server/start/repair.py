@@ -90,7 +90,7 @@ class Blamed(Exception):
     `applied_index`. `peer_urls`: of the others."""
 
     def __init__(self, peer_urls: Sequence[str], applied_index: int) -> None:
-        super().__init__("the alarm CORRUPT is about this member")
+        super().__init__("the CORRUPT alarm names this member")
         self.peer_urls = peer_urls
         self.applied_index = applied_index
 
@@ -149,12 +149,14 @@ def whole_log(directory: str, applied_index: int = 0) -> WholeLog:
         start = (records[-1].index, records[-1].term) if records else (0, 0)
         replay = read_wal(directory, start)
     except WalError as error:
-        raise Unrepaired(f"the log is damaged, too: {error}") from None
+        raise Unrepaired(f"the WAL is unusable too: {error}") from None
     if replay.torn_bytes:
-        raise Unrepaired("the end of the log is torn, so this member may have forgotten a vote")
+        raise Unrepaired(
+            "the WAL ends in a torn write, so this member may have lost a vote or an entry"
+        )
     log = WholeLog(start, replay)
     if log.last_index < applied_index:
-        raise Unrepaired(f"the log has lost entries: it ends at {log.last_index}")
+        raise Unrepaired(f"the WAL has lost entries: it ends at index {log.last_index}")
     return log
 
 
@@ -170,7 +172,7 @@ async def repair(
     log = whole_log(data_dir.wal_path, blame.applied_index if blame else 0)
     others = sorted({*(blame.peer_urls if blame else ()), *known_urls(config, log)})
     if not others:
-        raise Unrepaired("no other member is known; --initial-cluster may name some")
+        raise Unrepaired("no peer URL is known; list a running member in --initial-cluster")
     path = os.path.join(data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
     clock_s = asyncio.get_running_loop().time
     until_s = clock_s() + BLAMED_TRIES_S if blame else inf
@@ -214,10 +216,12 @@ async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: s
     found = await clusters_at(client, urls, own.ClusterID)
     clusters = [cluster for cluster in found if cluster.cluster_id == own.ClusterID]
     if not clusters:
-        raise Unrepaired("no other member answers")
+        raise Unrepaired(
+            "no other member responds; check that the peers are reachable, then restart"
+        )
     if all(member.id != own.NodeID for member in clusters[0].members):
-        raise Unrepaired("the cluster has removed this member")
-    why = "nobody leads"
+        raise Unrepaired("this member was removed from the cluster")
+    why = "the cluster has no leader"
     for member in await _agreeing(client, clusters[0], own.NodeID):
         for url in member.peer_urls:
             try:
@@ -225,7 +229,7 @@ async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: s
                 return
             except (ExchangeFailed, OSError) as error:
                 why = str(error)
-    raise Unrepaired(f"no member gave its state: {why}")
+    raise Unrepaired(f"no member sent its database: {why}")
 
 
 async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> list[MemberInfo]:
@@ -241,7 +245,10 @@ async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> 
             agreeing = [first, *(member for member in others if _is_same(newest, said[member.id]))]
             if len(agreeing) > len(voters) // 2:
                 return agreeing
-    raise Unrepaired("most members must run and have the same data")
+    raise Unrepaired(
+        "a majority of the voting members must be running and have the same hash; "
+        "check with `etcdctl endpoint hashkv --cluster`, then restart"
+    )
 
 
 def _is_same(one: PeerHash, other: PeerHash | None) -> bool:
@@ -265,9 +272,9 @@ class _Download:
     def head(self, head: ResponseHead) -> None:
         self.has_head = True
         if head.status == 404:
-            self.failed(Unreachable("members of etcd have none to give"))
+            self.failed(Unreachable("etcd members cannot send a database for repair"))
         elif head.header(CLUSTER_ID) is None or names_other_cluster(head, self._cluster_id):
-            self.failed(Unreachable("another cluster answers"))
+            self.failed(Unreachable("the peer belongs to another cluster"))
         elif head.status != 200:
             self._refusal = bytearray()
 
@@ -304,7 +311,7 @@ async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> N
                 stalls = stalls + 1 if taken_bytes == sink.taken_bytes else 0
                 is_preparing = sink.has_head and not sink.taken_bytes
                 if stalls > (PREPARING_STALLS if is_preparing else 0):
-                    raise Unreachable(f"{url} sends nothing")
+                    raise Unreachable(f"timed out waiting for data from {url}")
                 taken_bytes = sink.taken_bytes
                 await asyncio.wait([sink.done], timeout=STALL_S)
             sink.done.result()
@@ -329,7 +336,7 @@ def stage(data_dir: DataDir, log: WholeLog, path: str) -> None:
             write_database(staged, read_buckets(file))
         position, start = _fit_to_log(staged, log)
     except (StorageError, OSError) as error:
-        raise Unrepaired(f"the leader's state cannot be copied: {error}") from error
+        raise Unrepaired(f"the leader's database cannot be copied: {error}") from error
     if start != log.start:
         _begin_anew(data_dir.wal_path, log, position)
 
@@ -341,7 +348,7 @@ def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
     try:
         position = Position(*load_applied(backend), load_conf_state(backend))
         if position.index < log.replay.hard_state.commit:
-            raise Unrepaired("the leader's state lacks what this member knows to be committed")
+            raise Unrepaired("the leader's database is older than this member's commit index")
         is_there = log.has(position.index, position.term)
         start = log.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)

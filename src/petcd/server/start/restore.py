@@ -77,8 +77,8 @@ def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
         version = newer_storage_version(file)
         if version:
             raise RestoreRefused(
-                f"the snapshot has the format of etcd {version}, and petcd reads those up to 3.5: "
-                "run `etcdctl downgrade enable 3.5` on its cluster and save a new one"
+                f"the snapshot has the format of etcd {version}, but petcd reads only up to 3.5; "
+                "run `etcdctl downgrade enable 3.5` on the source cluster and save a new snapshot"
             )
         yield read_buckets(file)
 

@@ -33,8 +33,8 @@ class BumpTooLarge(Exception):
 
     def __init__(self, latest: int, bump: int) -> None:
         super().__init__(
-            f"--bump-revision {bump} is too much: the snapshot ends at revision {latest}, "
-            f"and the sum may be {BUMPED_MAX} at most"
+            f"--bump-revision {bump} is too large: the snapshot ends at revision {latest}, "
+            f"and the sum must not exceed {BUMPED_MAX}"
         )
 
 

@@ -84,7 +84,10 @@ def plan(data_dir: str, wal_dir: str) -> Plan:
     for name in (KEPT, KEPT_LOG):
         path = os.path.join(data_dir, name)
         if os.path.exists(path) and not _is_ours(path):
-            raise NotTakenOver(f"{path} is there, from an earlier take-over: put it elsewhere")
+            raise NotTakenOver(
+                f"{path} exists from an earlier take-over; "
+                "move it out of the data directory, then retry"
+            )
     found = read_etcd_member(member_dir, log_dir)
     segments = select_segments(list_segments(OsFiles(), log_dir), found.wal_start[0], log_dir)
     paths = tuple(os.path.join(log_dir, segment.name) for segment in segments)
@@ -102,7 +105,9 @@ def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: Non
         done = plan(data_dir, wal_dir)
         if done.bytes_free < done.bytes_needed:
             raise DataDirUnusable(
-                data_dir, f"{done.bytes_needed} bytes needed, {done.bytes_free} free"
+                data_dir,
+                f"the take-over needs {done.bytes_needed} bytes of disk space, but only "
+                f"{done.bytes_free} are free; free up space, then retry",
             )
         for leftover in (UNFINISHED, _LOG_COPY, KEPT):  # the last one is ours, or `plan` refused
             shutil.rmtree(os.path.join(data_dir, leftover), ignore_errors=True)

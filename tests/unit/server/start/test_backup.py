@@ -186,9 +186,9 @@ def test_a_backup_that_fails_leaves_nothing_that_starts(source: MakeSource, tmp_
 def test_a_place_that_is_taken_or_empty_is_refused(source: MakeSource, tmp_path: Path) -> None:
     places = source()
     made_backup(places)
-    with pytest.raises(BackupFailed, match="already holds a member"):
+    with pytest.raises(BackupFailed, match="already contains a member"):
         made_backup(places)
-    with pytest.raises(BackupFailed, match="is not a data directory"):
+    with pytest.raises(BackupFailed, match="is not a petcd data directory"):
         made_backup(places._replace(data_dir=str(tmp_path), backup_dir=str(tmp_path / "other")))
 
 

@@ -94,7 +94,7 @@ DENIED = {"errorCode": 110, "message": "The request requires user authentication
         ((200, {}, b"<html>"), DiscoveryFailed, "discovery: bad discovery endpoint"),
         ((200, {}, {"node": 7}), DiscoveryFailed, "discovery: bad discovery endpoint"),
         ((401, {}, DENIED), DiscoveryFailed, "110: The request requires"),
-        ((503, {}, b""), Unanswered, "answers 503"),
+        ((503, {}, b""), Unanswered, "returned HTTP 503"),
     ],
 )
 def test_answers_that_are_no_size(answer, error, text):

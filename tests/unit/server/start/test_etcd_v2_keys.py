@@ -67,7 +67,7 @@ def test_a_lost_frame_behind_records_of_23_is_damage(tmp_path: Path) -> None:
     assert lost % 8
     data[lost : lost + 8] = bytes(8)
     log.write_bytes(data)
-    with pytest.raises(WalDamaged, match="the log goes on at offset"):
+    with pytest.raises(WalDamaged, match="valid records follow at offset"):
         valid_snapshots(str(log.parent))
 
 

@@ -73,7 +73,7 @@ def test_a_cluster_of_another_version_is_not_joined():
 
 def test_members_that_would_end_are_not_joined():
     """etcd 3.4 panics at a request in the log that it does not know."""
-    with pytest.raises(ConfigError, match=r"members of etcd 3\.4\.13, .* bring them to 3\.5 first"):
+    with pytest.raises(ConfigError, match=r"etcd 3\.4\.13 members, .* upgrade them to 3\.5 first"):
         check_versions({1: Versions("3.5.1", "3.4.0"), 2: Versions("3.4.13", "3.4.0")})
 
 

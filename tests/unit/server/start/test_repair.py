@@ -172,14 +172,14 @@ def test_a_leader_may_take_long_before_the_first_byte_and_not_after_it(
             await asyncio.sleep(0)
         assert not task.done() and stream.headers[b"x-server-from"] == b"1"
         stream.sink.body(b"some")
-        with pytest.raises(Unreachable, match="http://m2 sends nothing"):
+        with pytest.raises(Unreachable, match="timed out waiting for data from http://m2"):
             await task
 
     asyncio.run(download())
 
 
 def test_a_state_that_lacks_committed_entries_is_refused(data_dir: DataDir, tmp_path: Path) -> None:
-    with pytest.raises(Unrepaired, match="lacks what this member knows to be committed"):
+    with pytest.raises(Unrepaired, match="older than this member's commit index"):
         stage(data_dir, whole_log(data_dir.wal_path), state_at(tmp_path, 1, 1))
 
 
@@ -195,7 +195,7 @@ def harm_log(data_dir: DataDir, cut: bool) -> None:
     segment.write_bytes(data)
 
 
-@pytest.mark.parametrize(("cut", "why"), [(False, "the log is damaged, too"), (True, "is torn")])
+@pytest.mark.parametrize(("cut", "why"), [(False, "WAL is unusable too"), (True, "torn write")])
 def test_a_member_without_its_whole_log_is_not_repaired(
     data_dir: DataDir, cut: bool, why: str
 ) -> None:
@@ -215,7 +215,7 @@ def test_a_torn_log_stays_torn_while_the_database_cannot_be_read(data_dir: DataD
     for _ in range(2):
         with pytest.raises(BackendDamaged):
             restart(default_config(data_dir.path), data_dir, cast(Any, Lines()), lambda rows: None)
-        with pytest.raises(Unrepaired, match="is torn"):
+        with pytest.raises(Unrepaired, match="torn write"):
             whole_log(data_dir.wal_path)
 
 
@@ -225,7 +225,7 @@ def test_a_log_that_lost_what_the_database_had_applied_is_not_gone_on_with(
     """Though the leader's state has it all: what else was acknowledged is lost as well."""
     assert whole_log(data_dir.wal_path, 3).last_index == 3
     blame = Blamed(["http://m2"], 4)
-    with pytest.raises(Unrepaired, match="the log has lost entries: it ends at 3"):
+    with pytest.raises(Unrepaired, match="the WAL has lost entries: it ends at index 3"):
         asyncio.run(repair.repair(default_config(""), data_dir, cast(Any, None), blame))
 
 
@@ -285,5 +285,5 @@ def test_the_state_comes_from_the_majority(hashes: tuple[int, ...], agreeing: li
     if agreeing:
         assert [member.id for member in asyncio.run(finding)] == agreeing
     else:
-        with pytest.raises(Unrepaired, match="most members must run and have the same data"):
+        with pytest.raises(Unrepaired, match="must be running and have the same hash"):
             asyncio.run(finding)

@@ -92,7 +92,7 @@ def test_a_stopped_members_directory_becomes_a_snapshot(
     log.save(None, [Entry(0, 2, log.last_index + 1, b"")])
     log.close()
     code, _, errors = run(petcd.cli.etcdutl, *words)
-    assert code == 1 and "1 entries that are not in the database yet: start the member" in errors
+    assert code == 1 and "1 entries that are not in the database yet; start the member" in errors
     member = start("source")
     code, _, errors = run(petcd.cli.etcdutl, *words)
     assert code == 1 and "is in use by" in errors
@@ -179,7 +179,7 @@ def test_what_cannot_be_restored_is_refused_and_leaves_nothing(
     assert refusal(own) == (1, "Error: snapshot missing hash but --skip-hash-check=false")
     own.write_bytes(own.read_bytes()[:-8192])
     code, text = refusal(own, "--skip-hash-check")
-    assert code == 1 and "damaged" in text
+    assert code == 1 and "corrupt" in text
     assert refusal(tmp_path / "no") == (
         1,
         f"Error: open {tmp_path}/no: no such file or directory",

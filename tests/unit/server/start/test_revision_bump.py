@@ -91,5 +91,5 @@ def test_a_bump_beyond_all_numbers_leaves_nothing(
     bump = ("--bump-revision", (1 << 64) - 1, "--mark-compacted")
     words = ("snapshot", "restore", file, "--data-dir", target, *bump)
     code, _, errors = run(petcd.cli.etcdctl, *words)
-    assert code == 1 and "--bump-revision 18446744073709551615 is too much" in errors
+    assert code == 1 and "--bump-revision 18446744073709551615 is too large" in errors
     assert not (target / "member").exists()

@@ -79,7 +79,7 @@ def test_a_directory_on_which_etcd_ran_is_not_converted_unasked(tmp_path: Path, 
 
 def test_without_the_flag_the_refusal_names_it(etcds: tuple[Path, dict[str, Any]]) -> None:
     before = digests(etcds[0])
-    with pytest.raises(DataDirForeign, match="`etcd --take-over` goes on with it"):
+    with pytest.raises(DataDirForeign, match="`etcd --take-over` to convert it"):
         DataDir(path=str(etcds[0]))
     assert digests(etcds[0]) == before
 
@@ -224,7 +224,7 @@ def test_what_an_earlier_one_kept_is_not_removed(
     directory = etcds[0]
     (directory / name).mkdir()
     (directory / name / "0.wal").write_text("precious")
-    with pytest.raises(module.NotTakenOver, match="put it elsewhere"):
+    with pytest.raises(module.NotTakenOver, match="move it out of the data directory"):
         take_over(str(directory), "")
     assert (directory / name / "0.wal").exists()
 
@@ -267,8 +267,8 @@ def test_a_snapshot_that_was_not_installed_yet_is_the_database(
     ("row", "why"),
     [
         ((b"meta", b"storageVersion", b"3.6.0"), "format of etcd 3.6.0.*downgrade enable 3.5"),
-        ((b"meta", b"consistent_index", (9999).to_bytes(8, "big")), "its log .* ends before"),
-        ((b"meta", b"consistent_index", (9).to_bytes(8, "big")), "start etcd on it once more"),
+        ((b"meta", b"consistent_index", (9999).to_bytes(8, "big")), "the WAL in .* ends earlier"),
+        ((b"meta", b"consistent_index", (9).to_bytes(8, "big")), "older than the snapshot"),
     ],
 )
 def test_what_petcd_cannot_go_on_with_is_refused(
