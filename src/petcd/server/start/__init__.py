@@ -1,12 +1,18 @@
-"""From settings and a data directory to a member that can run.
+"""Turns a configuration and a data directory into a member that is ready to run.
 
-bootstrap          decides: a first start, or one more
-  first_start      who is this member? A founder (initial_cluster), or one that was added
-  discovery        the founders find each other: discovery_v2, discovery_v3, discovery_srv
-  opening          log and database -> member
-  force_new_cluster
-restore  backup    data directories for new clusters (member_directory), made by commands
-take_over          the data directory of an etcd server becomes ours (etcd_directory)
-  etcd_v2_keys     what it kept for API 2, for a command to bring along (etcd_v2_tree)
-offline_snapshot   the way back: a file of a stopped member's data
+bootstrap: creates or opens the member's files, on a first start or a restart. It works with:
+
+    first_start        identity of a new member: an initial member (initial_cluster) or a joiner
+    discovery          cluster discovery: discovery_v2, discovery_v3, discovery_srv
+    opening            builds the member from the WAL and the database
+    force_new_cluster  rewrites the Raft log for --force-new-cluster
+    repair             replaces a corrupt database with a copy of the leader's
+
+Offline commands:
+
+    restore, backup    create data directories for new clusters (member_directory)
+    take_over          converts an etcd data directory to petcd's format (etcd_directory)
+    etcd_v2_keys       reads etcd's v2 keys for `etcdctl import` (etcd_v2_tree)
+    offline_snapshot   saves a stopped member's data as a snapshot file that etcd can restore
+    offline_checks     verifies a stopped member's files and hashes snapshots
 """

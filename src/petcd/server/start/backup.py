@@ -1,21 +1,22 @@
-"""Copy a data directory, of a stopped member or of a running one, for a cluster of its own.
+"""Copies the data directory of a stopped or running member, to seed a separate cluster.
 
 ::
 
-    database, in one read transaction --> its rows, with one member of a new id --+
-    log behind that state --> entries, those about members emptied ---------------+--> backup
+    database, in one read transaction --> its rows, with one member under a new ID --+
+    WAL after the applied index --> entries, membership entries emptied -------------+--> backup
 
-So nothing is missing that was acknowledged before the backup began: what the database does not
-hold yet, the entries do.  The result has new ids for member and cluster; so a server that is
-started on it cannot be taken for one of the old cluster.
+The backup contains every write that was acknowledged before it began: writes that are not in the
+database yet are in the WAL entries. The backup has a new member ID and cluster ID, so a server
+started on it cannot be mistaken for a member of the old cluster.
 
 A running member is not disturbed: the WAL is only read, and the read transaction is registered in
-the database's lock file.  A stopped one cannot be started meanwhile, for we hold its lock.
+the database's lock file. A stopped member cannot start during the backup, which holds its lock.
 
-v2 and v3 keys share one store and are both in the backup.
+v2 and v3 keys share one store, so the backup contains both.
 
-It does not do: membership of the new cluster (`--force-new-cluster` takes it from there).
-Source: etcdutl 3.5's backup; its progress lines are those of 3.3.
+The membership of the new cluster is set later, by `--force-new-cluster`.
+
+Source: the backup command of etcdutl 3.5. The progress lines are those of etcd 3.3.
 """
 
 import fcntl
@@ -40,22 +41,22 @@ from petcd.wire.internal import Metadata
 from petcd.wire.membership import ClusterMemberAttrSetRequest
 from petcd.wire.v2request import Request
 
-# What the only member of the backup is called until its cluster is forced, as in etcd.
+# Placeholders for the backup's only member until --force-new-cluster is used, as in etcd.
 MEMBER_NAME = "etcdctl-v2-backup"
 PEER_URL = "http://use-flag--force-new-cluster:2080"
 MEMBER_ATTRIBUTES = re.compile("/0/members/[0-9a-fA-F]{1,16}/attributes")
-# Above every index.
+# Greater than any Raft index.
 LAST = 1 << 64
 
 Tell = Callable[[str], None]
 
 
 class BackupFailed(Exception):
-    """There is nothing to copy, or no place for the copy; the text is one line."""
+    """The source has no data or the target is already in use. The message is one line."""
 
 
 class Places(NamedTuple):
-    """Directories; an empty one for a WAL means: in the data directory."""
+    """Source and target directories. An empty WAL path means the default in the data directory."""
 
     data_dir: str
     wal_dir: str
@@ -64,7 +65,7 @@ class Places(NamedTuple):
 
 
 def back_up(places: Places, member_id: int, cluster_id: int, tell: Tell) -> None:
-    """Make the backup; `tell` gets a line for each entry that is left out.
+    """Create the backup. The callback receives one line for each entry that is skipped.
 
     Raises BackupFailed, StorageError, OSError.
     """
@@ -99,7 +100,7 @@ def back_up(places: Places, member_id: int, cluster_id: int, tell: Tell) -> None
 
 @contextmanager
 def _kept_from_starting(data_dir: str) -> Iterator[None]:
-    """Hold the lock of a stopped member; of one that runs it cannot be had, nor need it be."""
+    """Hold a stopped member's lock so that it cannot start. A running member needs no lock."""
     try:
         fd = os.open(os.path.join(data_dir, "member", "lock"), os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -116,15 +117,16 @@ def _kept_from_starting(data_dir: str) -> Iterator[None]:
 
 
 def _read_wal(source: LmdbReader, wal_dir: str) -> Replay:
-    """The WAL behind the newest snapshot that the database knows of.
+    """Read the WAL after the newest snapshot recorded in the database.
 
-    Where it knows of none, nothing was purged: the note of a cut is on disk before the next cut.
+    If the database records no snapshot, no segment has been purged: each Raft log compaction is
+    recorded on disk before the next one happens.
     """
     return read_wal(wal_dir, load_wal_start(source) or (0, 0))
 
 
 def _kept(entries: list[Entry], tell: Tell) -> Iterator[Entry]:
-    """The entries; those about members of the old cluster are empty ones now."""
+    """Yield the entries, replacing those about the old cluster's members with empty entries."""
     for entry in entries:
         why = _reason_to_leave_out(entry)
         if why:
@@ -134,7 +136,7 @@ def _kept(entries: list[Entry], tell: Tell) -> Iterator[Entry]:
 
 
 def _reason_to_leave_out(entry: Entry) -> str:
-    """What an entry is that belongs to the old cluster alone; "" for the others."""
+    """Describe an entry that only applies to the old cluster. Return "" for any other entry."""
     if entry.type != EntryType.NORMAL:
         return "EntryConfChange raft entry"
     if not entry.data:
@@ -149,12 +151,12 @@ def _reason_to_leave_out(entry: Entry) -> str:
             if request.Method == "PUT" and MEMBER_ATTRIBUTES.fullmatch(request.Path):
                 return f"member attribute update on {request.Path}"
     except DecodeError:
-        pass  # whoever applies it will refuse it
+        pass  # The member that applies the entry will reject it.
     return ""
 
 
 def _committed(replay: Replay, source: LmdbReader) -> int:
-    """Up to where the log is sure to stay: all of it where no other member has a say."""
+    """Return the last index that cannot be overwritten. With a single voter, no entry can be."""
     if len(load_conf_state(source).voters) <= 1:
         return LAST
     return replay.hard_state.commit

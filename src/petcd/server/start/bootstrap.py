@@ -1,11 +1,11 @@
-"""From a data directory to a member: found a new one, or go on where the last process stopped.
+"""Creates the files of a new member, or opens the files of an existing member.
 
-    new       a WAL with the metadata; raft entries for the founders, if this member is one
-    restart   backend (as of its applied index) + log entries behind it; flags of the founding are
-              ignored, as in etcd
+    first start  creates a WAL with the member's metadata; an initial member of a new cluster
+                 also gets one Raft entry per initial member
+    restart      opens the backend and reads the WAL entries after its applied index; the
+                 --initial-* flags are ignored, as in etcd
 
-Here the files are made and opened; what is made of them is in `opening`, and who a new member is in
-`first_start`.
+`opening` builds the member from these files, and `first_start` determines a new member's identity.
 """
 
 import os
@@ -32,7 +32,7 @@ from petcd.storage.snapshot_store import settle
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import valid_snapshots
 
-# What comes of rows that are none of ours.
+# Exceptions that decoding corrupt or foreign rows can raise.
 UNREADABLE = (ValueError, LookupError, AssertionError, struct.error)
 
 
@@ -42,8 +42,7 @@ def start_anew(
     start: FirstStart,
     progress: Callable[[int], None] = lambda rows: None,
 ) -> Opened:
-    """Make the files of a member that never ran. Raises DataUnusable and the storage room's
-    errors."""
+    """Create the files of a member that has never run. Raises DataUnusable, StorageError."""
     opening = Opening(config, random.randrange, progress)
     identity = start.identity
     backend = LmdbBackend(data_dir.db_path)
@@ -63,7 +62,7 @@ def start_anew(
 
 
 def has_run(data_dir: DataDir) -> bool:
-    """Whether there is a write-ahead log to go on with."""
+    """Return whether the data directory has a WAL to resume from."""
     return Wal.exists(data_dir.wal_path)
 
 
@@ -75,10 +74,11 @@ def restart(
     *,
     heeds_alarm: bool = False,
 ) -> Opened:
-    """Open the files of a member that ran. Raises DataUnusable and the storage room's errors, and
-    with `heeds_alarm` Blamed.
+    """Open the files of a member that has run before.
 
-    `progress` is called with the number of rows read while the index is built.
+    `progress` is called with the number of rows read while the key index is built. Raises
+    DataUnusable and StorageError. With `heeds_alarm`, raises Blamed if the CORRUPT alarm names this
+    member.
     """
     opening = Opening(config, random.randrange, progress)
     wal_dir = data_dir.wal_path
@@ -106,7 +106,7 @@ def restart(
                 bytes=replay.torn_bytes,
                 directory=wal_dir,
             )
-        backend.release_memory()  # the pages that the walk through everything left resident
+        backend.release_memory()  # Release the pages that the full scan left resident.
         open_files.pop_all()
     return opened
 
@@ -116,7 +116,8 @@ def _files(config: ServerConfig) -> OsFiles:
 
 
 def _settle_snapshot(data_dir: DataDir) -> bool:
-    """Finish what a crash interrupted; see `storage.snapshot_store`."""
+    """Finish or undo a snapshot installation that a crash interrupted (`storage.snapshot_store`).
+    """
     return settle(
         data_dir.snap_path,
         data_dir.db_path,
@@ -126,7 +127,7 @@ def _settle_snapshot(data_dir: DataDir) -> bool:
 
 
 def describe(opened: Opened, config: ServerConfig) -> dict[str, object]:
-    """What an operator wants to read in the first log line."""
+    """Return the fields of the startup line in the server log."""
     membership = opened.member.membership
     local = membership.local
     return {

@@ -1,13 +1,13 @@
-"""Where the first members of a cluster find each other when --initial-cluster does not name them.
+"""Cluster discovery: finds the initial members when --initial-cluster does not list them.
 
-| flag | found | module |
+| flag | members are found | module |
 | --- | --- | --- |
-| `--discovery` | under a URL of the v2 API of any etcd or petcd | `discovery_v2` |
+| `--discovery` | under a v2 API URL of any etcd or petcd | `discovery_v2` |
 | `--discovery-endpoints`, `--discovery-token` | under keys of the v3 API | `discovery_v3` |
 | `--discovery-srv` | in SRV records of a DNS domain | `discovery_srv` |
 
-All end in what --initial-cluster would have been. A URL or token also takes the place of
---initial-cluster-token, so that two clusters of the same URLs have different ids.
+Each method produces a value for --initial-cluster. The discovery URL or token also replaces
+--initial-cluster-token, so that two clusters with the same peer URLs get different IDs.
 """
 
 import asyncio
@@ -28,15 +28,15 @@ from petcd.storage.wal import Wal
 
 
 def is_wanted(discovery: DiscoveryConfig) -> bool:
-    """Whether any of the flags asks for it."""
+    """Return whether any discovery flag is set."""
     return bool(discovery.url or discovery.endpoints or discovery.srv_domain)
 
 
 async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
-    """The configuration with the initial cluster that discovery finds, this member among it.
+    """Return the configuration with the discovered initial cluster, which includes this member.
 
-    Waits as long as it takes. Unchanged when no discovery is asked for, or the member has run
-    before. Raises DiscoveryFailed.
+    Waits without a timeout. Returns the configuration unchanged if discovery is not configured or
+    the member has run before. Raises DiscoveryFailed.
     """
     discovery = config.discovery
     if not is_wanted(discovery):
@@ -64,7 +64,7 @@ async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
 
 
 async def discovered_by_proxy(config: ServerConfig, log: Log) -> ServerConfig:
-    """The same for a proxy, which is no member and registers nowhere."""
+    """Return a proxy's configuration with the discovered cluster. A proxy does not register."""
     discovery = config.discovery
     if not is_wanted(discovery):
         return config

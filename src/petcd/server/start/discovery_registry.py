@@ -1,14 +1,15 @@
-"""How the first members of a cluster gather in a registry, whichever API keeps it.
+"""The registry-based discovery protocol, shared by the v2 and v3 registries.
 
 ```
-  registry     _config/size = 3                   written by whoever made the token
-               MEMBER ID    = NAME=PEER URL,...   one for each member, in order of creation
+  registry     _config/size = 3                   written by the creator of the token
+               MEMBER ID    = NAME=PEER URL,...   one entry per member, in creation order
 
-  join:  look (full?) -> register -> look -> wait for a change and look, until `size` are there
+  join:  read (full?) -> register -> read -> wait for a change and read, until `size` entries exist
 ```
 
-The first `size` entries are the cluster; who is not among them finds it full. A service that does
-not answer is asked again for ever, with growing pauses. Source: etcd's discovery protocol.
+The first `size` entries form the cluster. Any other member gets a "cluster is full" error. Requests
+to an unavailable service are retried indefinitely with exponential backoff. Source: etcd's
+discovery protocol.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -18,7 +19,7 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.initial_cluster import parse_initial_cluster
 
 EXPONENTIAL_RETRIES_MAX = 8
-"""Pauses grow from 2 s to 256 s and stay there; etcd's."""
+"""The backoff doubles from 2 s up to 256 s and then stays constant, as in etcd."""
 
 SIZE_NOT_FOUND = "discovery: size key not found"
 BAD_SIZE = "discovery: size key is bad"
@@ -29,7 +30,7 @@ BAD_ENDPOINT = "discovery: bad discovery endpoint"
 
 
 class Log(Protocol):
-    """Where operators read how far it is."""
+    """The server log, where discovery reports its progress."""
 
     def info(self, message: str, **fields: object) -> None: ...
 
@@ -37,11 +38,11 @@ class Log(Protocol):
 
 
 class DiscoveryFailed(ConfigError):
-    """There is no cluster to start with; the text is etcd's."""
+    """Discovery failed permanently. The message matches etcd's."""
 
 
 class ClusterFull(DiscoveryFailed):
-    """The cluster has all its members, whom `initial_cluster` names, and we are none of them."""
+    """The cluster is complete without this member. `initial_cluster` lists its members."""
 
     def __init__(self, initial_cluster: str) -> None:
         super().__init__("discovery: cluster is full")
@@ -49,11 +50,11 @@ class ClusterFull(DiscoveryFailed):
 
 
 class Unanswered(Exception):
-    """The service cannot be reached, or has no leader: to be tried again."""
+    """The discovery service is unreachable or has no leader. The request should be retried."""
 
 
 class Entry(NamedTuple):
-    """A registered member; `created` orders them."""
+    """A registered member. Entries are ordered by `created`."""
 
     member_id: str
     peers: str
@@ -61,23 +62,26 @@ class Entry(NamedTuple):
 
 
 class Registry(Protocol):
-    """A token's registry. All raise Unanswered, and DiscoveryFailed for good."""
+    """The registry of one discovery token.
+
+    Every method raises Unanswered for a temporary failure and DiscoveryFailed for a permanent one.
+    """
 
     async def size(self) -> str:
-        """The text of the size."""
+        """Return the expected cluster size, as the stored text."""
 
     async def entries(self) -> tuple[list[Entry], int]:
-        """What is registered, and the index of this answer."""
+        """Return the registered members and the store index of the response."""
 
     async def register(self, member_id: str, peers: str) -> bool:
-        """Make an entry; False when there is one with this id."""
+        """Register a member. Return False if its ID is already registered."""
 
     async def changed_since(self, index: int) -> None:
-        """Wait until an entry was made after `index`."""
+        """Wait until an entry has been created after `index`."""
 
 
 class Gathering:
-    """One member's (or proxy's) dealings with a registry."""
+    """Runs the discovery protocol against a registry, for one member or proxy."""
 
     def __init__(
         self,
@@ -86,7 +90,7 @@ class Gathering:
         log: Log,
         sleep: Callable[[float], Awaitable[None]],
     ) -> None:
-        """`where` is for the log."""
+        """`where` is the discovery URL or token, used only in log messages."""
         self._registry = registry
         self._where = where
         self._log = log
@@ -95,13 +99,13 @@ class Gathering:
         self._told: set[str] = set()
 
     async def join(self, member_id: str, peers: str) -> str:
-        """Register and wait for the others; the initial cluster. Raises DiscoveryFailed."""
+        """Register, wait for the peers, and return the initial cluster. Raises DiscoveryFailed."""
         await self._look(member_id)
         await self._register(member_id, peers)
         return await self._wait(member_id)
 
     async def find(self) -> str:
-        """The initial cluster for one that is no member. Raises DiscoveryFailed."""
+        """Return the initial cluster without registering. Raises DiscoveryFailed."""
         try:
             return await self._wait("")
         except ClusterFull as full:
@@ -129,7 +133,10 @@ class Gathering:
                 await self._pause("waiting for other nodes", error)
 
     async def _look(self, member_id: str) -> tuple[int, list[Entry], int]:
-        """Size, entries by age, index. Raises ClusterFull when others were quicker."""
+        """Return the cluster size, the entries (oldest first) and the store index.
+
+        Raises ClusterFull if other members have filled the cluster.
+        """
         while True:
             try:
                 size = _size(await self._registry.size())
@@ -161,7 +168,7 @@ class Gathering:
             except Unanswered as error:
                 unsure = True
                 await self._pause("register member itself", error)
-        if unsure:  # an attempt that got no answer may have made the entry
+        if unsure:  # An attempt that got no response may have created the entry.
             _, entries, _ = await self._look(member_id)
             if any((entry.member_id, entry.peers) == (member_id, peers) for entry in entries):
                 return
@@ -187,7 +194,7 @@ def _size(text: str) -> int:
 
 
 def initial_cluster(entries: Sequence[Entry]) -> str:
-    """What --initial-cluster would be. Raises DiscoveryFailed."""
+    """Return the --initial-cluster value for `entries`. Raises DiscoveryFailed."""
     text = ",".join(entry.peers for entry in entries)
     try:
         members = parse_initial_cluster(text)

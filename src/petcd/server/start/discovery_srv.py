@@ -1,8 +1,8 @@
-"""The first members from SRV records of a domain: no registry, nobody waits for anybody.
+"""DNS discovery: reads the initial members from SRV records, with no registration or waiting.
 
-The record whose address is that of an advertised peer URL is this member and gets its name; the
-others are called 0, 1, 2 and so on. Records of `_etcd-server-ssl._tcp` are https URLs, those of
-`_etcd-server._tcp` http; both are asked and joined.
+The record whose address matches an advertised peer URL is this member and gets its name. The other
+members are named 0, 1, 2 and so on. `_etcd-server-ssl._tcp` records give https URLs and
+`_etcd-server._tcp` records give http URLs. Both are queried and the results are combined.
 """
 
 import asyncio
@@ -19,7 +19,7 @@ _Socket = tuple[str, int]
 
 
 class _Records(NamedTuple):
-    """SRV records with the scheme of their service, and what went wrong."""
+    """SRV targets with the URL scheme of their service, and any lookup errors."""
 
     targets: list[tuple[str, Target]]
     faults: list[str]
@@ -28,9 +28,10 @@ class _Records(NamedTuple):
 async def srv_cluster(
     lookup: Lookup, domain: str, srv_name: str, name: str, advertised: Sequence[str], log: Log
 ) -> str:
-    """What --initial-cluster would be. Raises DiscoveryFailed when there are no records.
+    """Return the --initial-cluster value. Raises DiscoveryFailed if there are no usable records.
 
-    `advertised` are the local member's peer URLs. A proxy has none and looks up no hosts.
+    `advertised` are the local member's peer URLs. A proxy has none and does not resolve the
+    targets.
     """
     records = await asyncio.to_thread(_ask, lookup, domain, srv_name)
     hosts = {target.host for _, target in records.targets}
@@ -65,7 +66,7 @@ def _ask(lookup: Lookup, domain: str, srv_name: str) -> _Records:
 def _named(
     records: _Records, places: Mapping[str, str], name: str, advertised: Sequence[str]
 ) -> list[str]:
-    """Each record that leads somewhere, as name=URL."""
+    """Return name=URL for each record whose target resolves."""
     own = {_socket_of(url, places): urlsplit(url).scheme for url in advertised}
     found: list[str] = []
     strangers = 0
@@ -85,7 +86,7 @@ def _named(
 
 
 def check_local(initial_cluster: str, name: str) -> None:
-    """Raise DiscoveryFailed unless the records hold this member; a proxy need not be there."""
+    """Raise DiscoveryFailed unless the records include this member. Not used for proxies."""
     if not any(part.startswith(f"{name}=") for part in initial_cluster.split(",")):
         raise DiscoveryFailed(f'cannot find local etcd member "{name}" in SRV records')
 

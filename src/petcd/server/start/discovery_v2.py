@@ -1,7 +1,7 @@
-"""A registry under a URL of the v2 API: `http://HOST/v2/keys/_etcd/registry/TOKEN`.
+"""A discovery registry at a v2 API URL: `http://HOST/v2/keys/_etcd/registry/TOKEN`.
 
-Any etcd or petcd can keep it, also behind a service that shows only `http://HOST/TOKEN`. Over
-https the system's authorities are trusted.
+Any etcd or petcd can host the registry, also behind a service that exposes it as
+`http://HOST/TOKEN`. For https, the system's CAs are trusted.
 """
 
 import asyncio
@@ -26,7 +26,7 @@ from petcd.transport.tls.contexts import ClientTls, TlsSettings
 REQUEST_TIMEOUT_S = 5.0
 DIAL_TIMEOUT_S = 30.0
 WATCH_S = 300.0
-"""A watch that stays silent for this long is begun anew, lest a dead connection be waited for."""
+"""A watch that is idle for this many seconds is restarted, in case its connection is dead."""
 REDIRECTS_MAX = 10
 
 KEY_NOT_FOUND = 100
@@ -36,10 +36,10 @@ _FORM = (b"content-type", b"application/x-www-form-urlencoded")
 
 
 class V2Registry:
-    """See `discovery_registry.Registry`. Made inside a running loop; `close` ends it."""
+    """A `discovery_registry.Registry` on the v2 API. Create it in a running loop and `close` it."""
 
     def __init__(self, *, url: str, http_proxy: str = "") -> None:
-        """Raises DiscoveryFailed when the URL is none."""
+        """Raises DiscoveryFailed if `url` is invalid."""
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.netloc:
             raise DiscoveryFailed(INVALID_URL)
@@ -54,12 +54,12 @@ class V2Registry:
         await self._client.close()
 
     async def size(self) -> str:
-        """See Registry."""
+        """Return the value of `_config/size`."""
         node, _ = await self._get(f"{self._path}/_config/size")
         return node.value
 
     async def entries(self) -> tuple[list[Entry], int]:
-        """See Registry."""
+        """Return the registered members and the X-Etcd-Index of the response."""
         node, index = await self._get(self._path)
         found = [
             Entry(_name(each), each.value, each.created_index)
@@ -69,7 +69,7 @@ class V2Registry:
         return found, index
 
     async def register(self, member_id: str, peers: str) -> bool:
-        """See Registry."""
+        """Create the member's key. Return False if the key already exists."""
         body = urlencode({"value": peers}).encode()
         target = f"{self._path}/{member_id}?prevExist=false"
         answer = await self._ask("PUT", target, REQUEST_TIMEOUT_S, body)
@@ -80,14 +80,14 @@ class V2Registry:
         return True
 
     async def changed_since(self, index: int) -> None:
-        """See Registry."""
+        """Long-poll for a change after `index`, for at most WATCH_S seconds."""
         query = f"wait=true&recursive=true&waitIndex={index + 1}"
         try:
             async with asyncio.timeout(WATCH_S):
                 answer = await self._ask("GET", f"{self._path}?{query}", 2 * WATCH_S)
         except TimeoutError:
             return
-        if not answer.body:  # the service is stopping
+        if not answer.body:  # The service is shutting down.
             raise Unanswered("the discovery service closed the watch")
         fields = _fields(answer)
         if fields.get("errorCode") != INDEX_CLEARED:

@@ -1,10 +1,10 @@
-"""A registry in the keys of the v3 API of any etcd or petcd, as of etcd 3.6.
+"""A discovery registry in v3 keys on any etcd or petcd, with the layout of etcd 3.6.
 
     /_etcd/registry/TOKEN/_config/size
     /_etcd/registry/TOKEN/members/MEMBER ID
 
-Endpoints are asked in turn until one answers. With a user each connection begins with a login; when
-its token is refused, the next one brings another.
+Endpoints are tried in order until one responds. If a user is configured, each connection starts by
+authenticating. If the auth token is rejected, the client reconnects to get a new token.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ _Answer = TypeVar("_Answer", bound=Message)
 
 
 class _Refused(Unanswered):
-    """A call that ended with a status."""
+    """A gRPC call ended with a status instead of a response message."""
 
     def __init__(self, code: int, details: str) -> None:
         super().__init__(f"{details or 'no response'} (code {code})")
@@ -43,7 +43,7 @@ class _Refused(Unanswered):
 
 
 class V3Registry:
-    """See `discovery_registry.Registry`. Made inside a running loop; `close` ends it."""
+    """A `discovery_registry.Registry` on the v3 API. Create it in a running loop and `close` it."""
 
     def __init__(
         self,
@@ -57,7 +57,7 @@ class V3Registry:
         user: str = "",
         password: str = "",
     ) -> None:
-        """`secure`: endpoints without a scheme are reached with TLS, too."""
+        """With `secure`, endpoints that have no scheme also use TLS."""
         self._endpoints = list(endpoints)
         self._size_key = f"{PREFIX}/{token}/_config/size"
         self._members_prefix = f"{PREFIX}/{token}/members/"
@@ -77,7 +77,7 @@ class V3Registry:
             await asyncio.sleep(0)
 
     async def size(self) -> str:
-        """See Registry."""
+        """Return the value of the `_config/size` key."""
         request = RangeRequest(key=self._size_key.encode())
         answer = await self._unary(methods.RANGE, request, RangeResponse)
         if not answer.kvs:
@@ -85,7 +85,7 @@ class V3Registry:
         return answer.kvs[0].value.decode("utf-8", "replace")
 
     async def entries(self) -> tuple[list[Entry], int]:
-        """See Registry."""
+        """Return the registered members and the revision of the response."""
         prefix = self._members_prefix.encode()
         request = RangeRequest(key=prefix, range_end=prefix_end(prefix))
         answer = await self._unary(methods.RANGE, request, RangeResponse)
@@ -98,14 +98,14 @@ class V3Registry:
         return found, answer.header.revision if answer.header is not None else 0
 
     async def register(self, member_id: str, peers: str) -> bool:
-        """See Registry; an entry of ours from an earlier attempt is written over, as in etcd."""
+        """Put the member's key. As in etcd, this overwrites an entry from an earlier attempt."""
         key = f"{self._members_prefix}{member_id}".encode()
         request = PutRequest(key=key, value=peers.encode())
         await self._unary(methods.PUT, request, PutResponse)
         return True
 
     async def changed_since(self, index: int) -> None:
-        """See Registry."""
+        """Watch the members prefix until it changes after revision `index`."""
         prefix = self._members_prefix.encode()
         create = WatchCreateRequest(
             key=prefix, range_end=prefix_end(prefix), start_revision=index + 1
@@ -115,7 +115,8 @@ class V3Registry:
             call.send(WatchRequest(create_request=create).encode())
             while True:
                 answer = await _next(call, WatchResponse)
-                if answer.events or answer.canceled:  # cancelled: compacted, so look again
+                # Canceled means compacted, so the caller must read the registry again.
+                if answer.events or answer.canceled:
                     return
         finally:
             call.cancel()
@@ -163,7 +164,7 @@ class V3Registry:
         raise Unanswered("; ".join(faults))
 
     async def _log_in(self, connection: Connection) -> None:
-        """Get a token, if a user is given and has to."""
+        """Get an auth token if a user is configured and authentication is enabled."""
         self._metadata = ()
         if not self._login.name:
             return
@@ -182,7 +183,7 @@ class V3Registry:
 
 
 async def _next(call: ClientCall, answer: type[_Answer]) -> _Answer:
-    """The next message of a call. Raises Unanswered when it has ended instead."""
+    """Return the next message of a call. Raises Unanswered if the call ends first."""
     came = asyncio.Event()
 
     def take(message: bytes) -> None:

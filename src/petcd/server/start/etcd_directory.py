@@ -1,19 +1,20 @@
-"""What a member of the real etcd left on its disk: where its database and its log stand.
+"""Reads an etcd member's data directory to find the positions of its database and WAL.
 
 ::
 
-    <member>/snap/db                  bbolt; keys, leases and alarms as of its consistent index
-    <member>/snap/<term>-<index>.snap members as of that index (and keys of etcd's v2 API)
-    <member>/wal                      everything behind that
+    <member>/snap/db                  bbolt: keys, leases and alarms as of the consistent index
+    <member>/snap/<term>-<index>.snap membership as of that index (and etcd's v2 keys)
+    <member>/wal                      all later entries
 
-    .snap --entries up to the consistent index--> members as of the database
-          --entries behind it--> to be applied by whoever opens the directory next
+    .snap --entries up to the consistent index--> membership as of the database
+          --later entries--> applied by the next member that opens the directory
 
-etcd itself believes the members of the .snap file and the log, not those of the database.
+etcd itself takes the membership from the .snap file and the WAL, not from the database.
 
-Refused is what petcd cannot go on with: data of etcd 3.6 and later, and of versions before 3.4,
-which nobody has tried. Nothing is changed.
-Source: the start of a member of etcd 3.5.
+Data from etcd 3.6 and later is rejected because petcd cannot use it. Data from versions before 3.4
+is rejected because it is untested. This module modifies no files.
+
+Source: the member startup of etcd 3.5.
 """
 
 import os
@@ -49,22 +50,26 @@ from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
 KEPT = "member.etcd"
-"""What etcd left is called so after a take-over."""
+"""The name of etcd's original `member` directory after a take-over."""
 KEPT_LOG = KEPT + ".wal"
-"""The same for a log that was not in it."""
+"""The name of the copy of etcd's WAL after a take-over, if etcd used a separate --wal-dir."""
 VERSIONS = ((3, 4), (3, 5))
 
 
 class NotTakenOver(DataUnusable):
-    """petcd cannot go on with this data; the message is one line and says what to do."""
+    """petcd cannot take over this data. The message is one line and says what to do."""
 
 
 @dataclass(frozen=True, slots=True)
 class EtcdMember:
-    """A stopped member of etcd.
+    """A stopped etcd member.
 
-    `database`: the file to read; `position`: where that stands, `records`: the members there;
-    `wal_start`: (index, term) of the snapshot record to read the log from; `last_index`: its end.
+    Attributes:
+        database: Path of the database file to read.
+        position: The last entry applied to the database.
+        records: The membership at `position`.
+        wal_start: (index, term) of the snapshot record from which to read the WAL.
+        last_index: Index of the last entry in the WAL.
     """
 
     identity: Metadata
@@ -76,8 +81,10 @@ class EtcdMember:
 
 
 def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
-    """The directories of a member of etcd and of its log, where a take-over has put them if there
-    was one. Raises NotTakenOver when etcd never was there."""
+    """Return an etcd member's `member` and WAL directories, before or after a take-over.
+
+    Raises NotTakenOver if the data directory only has petcd's data.
+    """
     member = os.path.join(data_dir, KEPT)
     if os.path.isdir(member):
         log = os.path.join(data_dir, KEPT_LOG)
@@ -109,7 +116,7 @@ def is_freshly_restored(data_dir: str, wal_dir: str) -> bool:
 
 
 def read_etcd_member(member_dir: str, wal_dir: str) -> EtcdMember:
-    """Find out where everything stands. Raises NotTakenOver, StorageError, OSError."""
+    """Read the state of a stopped etcd member. Raises NotTakenOver, StorageError, OSError."""
     try:
         return _read(member_dir, wal_dir)
     except (ValueError, LookupError, AssertionError, RaftError) as error:
@@ -139,8 +146,11 @@ def _read(member_dir: str, wal_dir: str) -> EtcdMember:
 
 
 def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
-    """The database to go on from, and its index. One that came from the leader waits beside the
-    old one until it is installed, and a crash may have come first."""
+    """Return the path and applied index of the database to resume from.
+
+    A database received from the leader is stored next to the old one until it is installed, and
+    etcd may have crashed before installing it.
+    """
     path = os.path.join(snap_dir, "db")
     applied = _applied(path)
     if applied >= snapshot.index:
@@ -155,7 +165,7 @@ def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
 
 
 def _applied(path: str) -> int:
-    """The index at which a database stands, if petcd can go on with it. Raises NotTakenOver."""
+    """Return a database's applied index. Raises NotTakenOver if its format is too new."""
     with BoltFile(path) as file:
         version = newer_storage_version(file)
         if version:
@@ -164,7 +174,7 @@ def _applied(path: str) -> int:
 
 
 def _check_version(version: str) -> None:
-    """`version`: of the cluster, "" where none was agreed on yet."""
+    """Reject an unsupported cluster version. `version` is "" if none has been decided yet."""
     found = major_minor(version)
     if found is not None and found > VERSIONS[-1]:
         raise _too_new(version)
@@ -188,7 +198,7 @@ def _too_new(version: str) -> NotTakenOver:
 def _members_at(
     snapshot: RaftSnapshot, entries: Iterable[Entry], identity: Metadata
 ) -> MemberRecords:
-    """The members behind the last of `entries`, which follow the snapshot."""
+    """Return the membership after applying `entries` to the snapshot."""
     backend = MemoryBackend()
     if snapshot.data:
         MemberRecords.decode(snapshot.data).write(backend)
@@ -202,7 +212,7 @@ def _members_at(
 
 
 def _follow(membership: Membership, entry: Entry) -> None:
-    """Do what the entry says of members and version, and nothing else."""
+    """Apply only the entry's effect on the membership and the cluster version."""
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
         assert isinstance(change, ConfChange), entry
@@ -219,7 +229,10 @@ def _follow(membership: Membership, entry: Entry) -> None:
 
 
 def request_in(entry: Entry) -> tuple[int, bytes]:
-    """(field number, body) of the request that an entry carries; 0 for none, -1 for a bare one."""
+    """Return (field number, body) of the InternalRaftRequest in an entry.
+
+    The number is 0 if the entry has no request, and -1 for a bare v2 request.
+    """
     if entry.type != EntryType.NORMAL or not entry.data:
         return 0, b""
     try:
@@ -230,7 +243,8 @@ def request_in(entry: Entry) -> tuple[int, bytes]:
 
 
 def _conf_state(records: MemberRecords) -> ConfState:
-    """Raft's configuration is that of the members: etcd changes both with the same entries."""
+    """Derive the Raft configuration from the membership. etcd updates both from the same entries.
+    """
     return ConfState(
         voters=[member.id for member in records.members if not member.is_learner],
         learners=[member.id for member in records.members if member.is_learner],

@@ -1,10 +1,10 @@
-"""The keys of etcd's v2 API, out of what a stopped member of etcd left (2.3 to 3.5).
+"""Reads the v2 keys from the data directory of a stopped etcd member (2.3 to 3.5).
 
 ::
 
-    newest .snap file: the tree as JSON --entries of the log behind it--> the tree at the end
+    newest .snap file: the tree as JSON --later WAL entries--> the final tree
 
-etcd keeps them apart from the keys of v3, in memory, and in its log as requests.
+etcd stores v2 keys separately from v3 keys: in memory, and as requests in its WAL.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ _ACCESS_CONTROL = "/2/enabled"
 
 
 class V2Content(NamedTuple):
-    """`is_protected`: access control of the v2 API was on, which has users and roles of its own."""
+    """The v2 keys. `is_protected`: v2 authentication, with its own users and roles, was enabled."""
 
     keys: list[Key]
     is_protected: bool
 
 
 def read_v2_keys(data_dir: str, wal_dir: str) -> V2Content:
-    """What the member that used `data_dir` held; also when it was taken over since.
+    """Return the v2 data of the etcd member that used `data_dir`, before or after a take-over.
 
     Raises NotTakenOver, StorageError, OSError.
     """
@@ -60,15 +60,15 @@ def _is_protected(tree: Tree) -> bool:
 
 
 def tree_of(member: str, log: str) -> Tree:
-    """The store at the end of the log. Raises what reading the files raises."""
+    """Rebuild the v2 store as of the end of the WAL. Errors from reading the files propagate."""
     snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(log))
     tree = Tree.from_json(snapshot.data) if snapshot.data else Tree()
     replay = read_wal(log, (snapshot.index, snapshot.term))
-    # The etcd that ran last has gone through the whole log again, whichever wrote it.
+    # The last etcd version to run replayed the whole WAL, so its rules apply to every entry.
     version = major_minor(_last_version(tree, replay.entries))
     tree.updates_directories = version is not None and version < (3, 5)
     for entry in replay.entries:
-        # Nobody else had a say where there is one member: all of its log stays.
+        # In a single-member cluster, uncommitted entries cannot be overwritten.
         if entry.index <= replay.hard_state.commit or tree.members <= 1:
             with suppress(Refused):
                 _follow(tree, entry)
@@ -76,7 +76,7 @@ def tree_of(member: str, log: str) -> Tree:
 
 
 def _last_version(tree: Tree, entries: Iterable[Entry]) -> str:
-    """Of the cluster; "" when the members had not agreed on one."""
+    """Return the latest cluster version, or "" if the members had not decided on one."""
     version = ""
     with suppress(Refused):
         version = tree.value_of(_VERSION)
@@ -104,7 +104,7 @@ def _follow(tree: Tree, entry: Entry) -> None:
 
 
 def _change_members(tree: Tree, change: ConfChange) -> None:
-    """Members have their places in the tree, which moves its index."""
+    """Apply a membership change. Members are nodes in the tree, so this advances its index."""
     member = f"{MEMBERS}/{format_id(change.node_id)}"
     file = Request(Val=change.context.decode(errors="replace"))
     if change.type == ConfChangeType.REMOVE_NODE:

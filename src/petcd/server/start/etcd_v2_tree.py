@@ -1,11 +1,12 @@
-"""etcd's store of the v2 API, as far as it decides which keys there are.
+"""A minimal model of etcd's v2 store, sufficient to determine which keys exist.
 
-What a request does may depend on the index at which a node was changed last, so whatever moves the
-store's index is followed: members and versions stand in the same tree, below /0; the keys of
-clients are below /1. A request that etcd refused changes nothing here either.
+A request's effect can depend on a node's modified index, so the model tracks everything that
+advances the store index. That includes members and the cluster version, which are stored under /0.
+Client keys are under /1. A request that etcd rejected changes nothing here either.
 
-It does not do: watching, answers, reading files (`etcd_v2_keys`).
-Source: etcd's v2 store as of 3.4 and 3.5.
+The model has no watches or responses. `etcd_v2_keys` reads the files.
+
+Source: the v2 store of etcd 3.4 and 3.5.
 """
 
 from __future__ import annotations
@@ -19,19 +20,19 @@ from typing import Any, NamedTuple
 from petcd.wire.v2request import Request
 
 KEYS = "/1"
-"""Below it are the keys of clients."""
+"""The directory that contains the client keys."""
 MEMBERS = "/0/members"
 _READ_ONLY = ("/", "/0", KEYS)
-# Times before are no times: the node stays for ever.
+# An expiration time before the year 2000 means that the node never expires.
 _YEAR_2000_NS = 946_684_800 * 10**9
 
 
 class Refused(Exception):
-    """etcd refused the request."""
+    """etcd rejected the request."""
 
 
 class Key(NamedTuple):
-    """A file, or with value None a directory; `expires_ns` since 1970, 0: never."""
+    """A file, or a directory if `value` is None. `expires_ns` is Unix time, or 0 for never."""
 
     path: str
     value: str | None
@@ -39,7 +40,7 @@ class Key(NamedTuple):
 
 
 class Node:
-    """A file; a directory has `children`. `modified`: the store's index at its last change."""
+    """A file, or a directory with `children`. `modified` is the store index of its last change."""
 
     __slots__ = ("children", "expires_ns", "modified", "value")
 
@@ -51,19 +52,22 @@ class Node:
 
 
 class Tree:
-    """The store. `index` counts its changes; `updates_directories`: as etcd does before 3.5."""
+    """The v2 store. `index` counts changes.
+
+    `updates_directories` allows updating a directory's TTL, as etcd does before 3.5.
+    """
 
     def __init__(self) -> None:
         self.index = 0
         self.updates_directories = False
         self.root = Node("", True, 0, 0)
-        self._ends: list[tuple[int, str]] = []  # a heap; what changed since is passed over
+        self._ends: list[tuple[int, str]] = []  # Expiry heap. Stale items are skipped.
         for name in ("0", "1"):
             self._directory(self.root)[name] = Node("", True, 0, 0)
 
     @classmethod
     def from_json(cls, data: bytes) -> Tree:
-        """As etcd saves it. Raises ValueError, LookupError, TypeError."""
+        """Load a tree from etcd's snapshot JSON. Raises ValueError, LookupError, TypeError."""
         tree = cls()
         saved = json.loads(data)
         tree.index = saved["CurrentIndex"]
@@ -80,7 +84,7 @@ class Tree:
         return node
 
     def client_keys(self) -> Iterator[Key]:
-        """All below `KEYS`, without that; a directory comes before what it holds."""
+        """Yield the nodes under `KEYS` without that prefix, each directory before its children."""
         ahead = [("", self.find(KEYS))]
         while ahead:
             path, node = ahead.pop()
@@ -91,20 +95,20 @@ class Tree:
 
     @property
     def members(self) -> int:
-        """How many the cluster has."""
+        """The number of cluster members."""
         try:
             return len(self._directory(self.find(MEMBERS)))
         except Refused:
             return 0
 
     def value_of(self, path: str) -> str:
-        """Of a file. Raises Refused."""
+        """Return the value of the file at `path`. Raises Refused."""
         return self.find(path).value
 
     # -- requests -----------------------------------------------------------------------------
 
     def apply(self, request: Request) -> None:
-        """What a request of a client does. Raises Refused."""
+        """Apply a v2 request. Raises Refused."""
         path = _clean(request.Path)
         if request.Method == "SYNC":
             self._expire(request.Time)
@@ -122,7 +126,7 @@ class Tree:
                 self.create(path, request, request.PrevExist is None)
 
     def create(self, path: str, request: Request, replaces: bool) -> None:
-        """A new node, in the place of a file if it `replaces`."""
+        """Create a node. With `replaces`, an existing file is overwritten."""
         if path in _READ_ONLY:
             raise Refused
         above, _, name = path.rpartition("/")
@@ -140,13 +144,13 @@ class Tree:
         self._note_end(path, inside[name])
 
     def remove(self, path: str) -> None:
-        """Whatever is there, with all below it."""
+        """Remove the node at `path` recursively."""
         above, _, name = path.rpartition("/")
         del self._directory(self.find(above))[name]
         self.index += 1
 
     def _update(self, path: str, request: Request) -> None:
-        """Change what is there. Of a directory that is the end, and from 3.5 on nothing."""
+        """Update a node. For a directory, only the TTL can change, and only before etcd 3.5."""
         node = self.find(path)
         if node.children is None:
             self._write(path, request, node)
@@ -158,7 +162,7 @@ class Tree:
         self._note_end(path, node)
 
     def _write(self, path: str, request: Request, node: Node) -> None:
-        """A new value and end for a file that is there."""
+        """Set the value and expiration time of an existing file."""
         self.index += 1
         node.modified = self.index
         if not request.Refresh:
@@ -179,7 +183,7 @@ class Tree:
         self.remove(path)
 
     def _compared(self, path: str, request: Request) -> Node:
-        """The file, if it is as the request wants it."""
+        """Return the file if it matches prevIndex and prevValue. Raises Refused otherwise."""
         node = self.find(path)
         if (
             node.children is not None
@@ -196,12 +200,12 @@ class Tree:
                 if self.find(path).expires_ns == ends:
                     self.remove(path)
             except Refused:
-                continue  # gone already
+                continue  # The node was already removed.
 
     # -- nodes --------------------------------------------------------------------------------
 
     def find(self, path: str) -> Node:
-        """The node there. Raises Refused."""
+        """Return the node at `path`. Raises Refused if there is none."""
         node = self.root
         for part in path.split("/"):
             if part:
@@ -227,7 +231,7 @@ def _clean(path: str) -> str:
 
 
 def _nanoseconds(time: str) -> int:
-    """Since 1970, of a time as Go writes it; 0 for its zero."""
+    """Convert a Go timestamp to Unix nanoseconds. Go's zero time gives 0."""
     if time.startswith("0001-"):
         return 0
     return int(datetime.fromisoformat(time).timestamp() * 10**6) * 1000

@@ -1,16 +1,15 @@
-"""The first start of a member: a founder of a new cluster, or one that a running cluster added.
+"""Determines a member's identity on its first start: bootstrapping a cluster or joining one.
 
-    new       ids follow from --initial-cluster and its token; the others are asked whether this
-              member ran before, since one that lost its disk may have forgotten a vote
-    existing  the others are asked who they are; the ids are theirs, found by the peer URLs. One
-              that they know to have run is refused, too. (etcd lets it in: then it panics, or
-              votes again with what it forgot.)
+* `new`: the IDs are derived from --initial-cluster and its token. The peers are asked whether this
+  member has run before, because a member that lost its disk may have forgotten a vote.
+* `existing`: the IDs are fetched from the peers and matched by peer URL. A member that the peers
+  know to have run before is rejected here too. (etcd admits such a member, which then panics or
+  votes again without its lost state.)
+* Restored by `snapshot restore` and not run since: checked like an initial member, because it
+  starts a new cluster. The IDs are derived from the URLs and the token, so they may equal those of
+  a running cluster, whose Raft log would then be applied on top of the restored data.
 
-    restored  by `snapshot restore` and not run since: as a founder, for it begins a new cluster.
-              Ids follow from URLs and token, so they may be those of a cluster that runs: then
-              the log of that one would be applied on top of the backup
-
-Names in peer URLs are looked up before they are compared, as in etcd.
+As in etcd, hostnames in peer URLs are resolved before the URLs are compared.
 """
 
 from collections.abc import Sequence
@@ -47,16 +46,17 @@ from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
 from petcd.wire.internal import Metadata
 
-# How long each peer may take to say whether a founder ran before; etcd's.
+# Per-peer timeout for checking whether an initial member has run before. Same as etcd.
 BOOTSTRAP_TIMEOUT_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class FirstStart:
-    """Who this member is, and with whom it starts.
+    """The identity of a new member and the cluster that it starts in.
 
-    founders: all first members of a new cluster; empty when this member joins one.
-    hosts: the members of the cluster that it joins.
+    Attributes:
+        founders: All initial members of a new cluster. Empty when joining an existing cluster.
+        hosts: The members of the existing cluster that this member joins.
     """
 
     identity: Metadata
@@ -65,7 +65,7 @@ class FirstStart:
 
 
 async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -> FirstStart:
-    """What a member without a write-ahead log starts as. Raises ConfigError."""
+    """Determine the identity of a member that has no WAL. Raises ConfigError."""
     if config.initial_cluster_state == "existing":
         return await _join(config, client, log)
     members = founding_members(config)
@@ -81,8 +81,11 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
 async def clusters_at(
     client: HttpClient, urls: Sequence[str], wanted_id: int
 ) -> list[RemoteCluster]:
-    """The clusters that answer at some peer URLs, up to the wanted one. Others may be among them:
-    old ones that still run, or new ones on the same hosts."""
+    """Return the clusters that respond at `urls`, stopping at the cluster with ID `wanted_id`.
+
+    The result can include unrelated clusters: old ones that still run, or new ones on the same
+    hosts.
+    """
     found: list[RemoteCluster] = []
     for url in urls:
         with suppress(ClusterUnknown):
@@ -93,13 +96,15 @@ async def clusters_at(
 
 
 def remote_urls(members: Sequence[MemberInfo], local_name: str) -> list[str]:
-    """The peer URLs of all others, sorted."""
+    """Return the sorted peer URLs of all other members."""
     return sorted(url for m in members if m.name != local_name for url in m.peer_urls)
 
 
 async def check_restored(opened: Opened, client: HttpClient) -> None:
-    """Raise ConfigError when a member stands where a restore put it, and the others, asked for a
-    moment, say that it ran in their cluster."""
+    """Raise ConfigError if a freshly restored member has already run in a live cluster.
+
+    The peers are queried with a short timeout.
+    """
     backend, membership = opened.backend, opened.member.membership
     voters = load_conf_state(backend).voters
     last_index = opened.member.node.raft.log.last_index()
@@ -113,7 +118,7 @@ async def check_restored(opened: Opened, client: HttpClient) -> None:
 
 
 def check_never_ran(cluster: RemoteCluster, member_id: int) -> None:
-    """Raise ConfigError when a running cluster knows a member of this id that has started."""
+    """Raise ConfigError if the running cluster has a started member with this ID."""
     if any(member.id == member_id and member.client_urls for member in cluster.members):
         raise ConfigError(f"member {format_id(member_id)} has already been bootstrapped")
 
@@ -151,9 +156,9 @@ async def match_members(
     lookups: NameLookups,
     log: LogLines,
 ) -> dict[str, int]:
-    """Member ids by name: that of the existing member with the same peer URLs.
+    """Map each name in `cluster` to the ID of the existing member with the same peer URLs.
 
-    Raises ConfigError unless the flags name exactly the members there are.
+    Raises ConfigError unless --initial-cluster lists exactly the existing members.
     """
     where = ",".join(url for member in existing.members for url in member.peer_urls)
     if len(cluster) != len(existing.members):
@@ -176,8 +181,7 @@ async def match_members(
 
 
 def check_versions(found: dict[int, Versions | None]) -> None:
-    """Raise ConfigError when a member says that its cluster is of a version that we cannot join,
-    or none of them says anything."""
+    """Raise ConfigError if the peers report an incompatible version, or none reports a version."""
     clusters = [versions.cluster for versions in found.values() if versions is not None]
     decided = [version for version in clusters if version != "not_decided"]
     if not decided or not all(is_joinable(version) for version in decided):

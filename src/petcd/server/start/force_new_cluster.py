@@ -1,13 +1,15 @@
-"""--force-new-cluster: from one member's data to a cluster of that member alone.
+"""--force-new-cluster: turns one member's data into a single-member cluster.
 
-    log    1 .. applied .. commit | uncommitted          the others may have more, and never will
-           1 .. applied .. commit | add or promote us | remove others | our peer URLs
+    before   1 .. applied .. commit | uncommitted      entries that only peers have are lost
+    after    1 .. applied .. commit | add or promote self | remove peers | set own peer URLs
 
-What is not known to be committed is dropped, unless this member was alone before: then nobody else
-had a say, and its whole log is. Changes that leave it alone are put behind the rest and counted as
-committed. The data stays, and so do the ids of cluster and member;
-the others' ids are removed for good. Never do this while a member of the old cluster lives.
-Source: etcd's restart of a standalone node.
+Entries that are not known to be committed are dropped from the Raft log, unless this member was
+already the only voter, in which case all its entries count as committed. Configuration changes that
+remove the other members are appended and marked as committed. The data, cluster ID and member ID
+are preserved. The other members' IDs are removed permanently. Never use this flag while another
+member of the old cluster is running.
+
+Source: etcd's restart as a standalone node.
 """
 
 from collections.abc import Iterable, Sequence
@@ -24,11 +26,11 @@ def leave_alone(
     local_id: int,
     peer_urls: Sequence[str],
 ) -> tuple[list[Entry], list[Entry], HardState]:
-    """The log that leaves `local_id` as the only member.
+    """Rewrite the Raft log so that `local_id` becomes the only member.
 
-    `applied`: index and configuration as of the store; `peer_urls` are given to a member that was
-    in no configuration, as one made from a backup. Returns (all entries, those of them that are
-    new and are to be written, hard state).
+    `applied` is the database's applied index and Raft configuration. `peer_urls` are used if the
+    member is not in the configuration, as after a backup. Returns (all entries, the new entries to
+    write to the WAL, the hard state).
     """
     kept = [entry for entry in entries if entry.index <= hard_state.commit]
     members, voters = _members_at(applied[1], (e for e in kept if e.index > applied[0]))
@@ -46,7 +48,7 @@ def leave_alone(
 
 
 def _members_at(applied: ConfState, entries: Iterable[Entry]) -> tuple[list[int], set[int]]:
-    """Everybody in the configuration behind these entries; and those of them who vote."""
+    """Return all member IDs and the voter IDs in the configuration after `entries`."""
     voters, learners = {*applied.voters, *applied.voters_outgoing}, {*applied.learners}
     for entry in entries:
         change = decode_conf_change(entry)
@@ -64,11 +66,13 @@ def _members_at(applied: ConfState, entries: Iterable[Entry]) -> tuple[list[int]
 def _changes(
     members: Sequence[int], voters: Sequence[int], local_id: int, peer_urls: Sequence[str]
 ) -> Iterable[ConfChange]:
-    """We come first, since no configuration may be without voters. Our URLs come last, since a
-    member that goes may have had them.
+    """Yield the configuration changes that leave only the local member.
 
-    `voters` are those of the store. Who became one behind it is promoted in vain, which is refused
-    and changes nothing.
+    The local member is added or promoted first, because a configuration must always have a voter.
+    Its peer URLs are set last, because a removed member may have been using them.
+
+    `voters` are the voters recorded in the database. If a later entry already promoted the local
+    member, the redundant promotion is rejected on apply and changes nothing.
     """
     if local_id not in members:
         placeholder = f"http://{format_id(local_id)}.invalid:2380"
@@ -88,5 +92,5 @@ def _add(member_id: int, body: bytes) -> ConfChange:
 
 
 def _id_of(member_id: int) -> int:
-    """A request id that nobody waits for, and not 0, which marks founders."""
+    """Return a request ID that no client waits for. It is never 0, which marks initial members."""
     return member_id | 1

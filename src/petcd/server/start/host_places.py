@@ -1,7 +1,7 @@
-"""Where hosts are, to find out whether two URLs lead to the same place.
+"""Resolves hostnames to check whether two URLs refer to the same address.
 
-When a whole cluster starts, its names may come into DNS later than its members: each is looked up
-again until it is found, or the time is up. Source: etcd's netutil.
+When a whole cluster starts at once, its names may appear in DNS later than the members start. Each
+lookup is therefore retried until it succeeds or times out. Source: etcd's netutil.
 """
 
 import asyncio
@@ -11,20 +11,20 @@ from urllib.parse import urlsplit
 
 from petcd.transport.name_lookups import NameLookups
 
-# For all names together; etcd's.
+# Total timeout for all names. Same as etcd.
 RESOLVE_TIMEOUT_S = 30.0
-# Between two look-ups of a name; etcd's.
+# Interval between lookups of one name. Same as etcd.
 RETRY_S = 1.0
 
 
 class Log(Protocol):
-    """Where operators read what the start waits for."""
+    """The server log, which reports the lookups that are delaying startup."""
 
     def warn(self, message: str, **fields: object) -> None: ...
 
 
 async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) -> dict[str, str]:
-    """The lowest address of each host; those that were not found in time are left out."""
+    """Map each host to its lowest IP address. Hosts that do not resolve in time are omitted."""
     found: dict[str, str] = {}
 
     async def look_up(host: str) -> None:
@@ -47,7 +47,7 @@ async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) ->
 
 
 async def look_up_urls(urls: Collection[str], lookups: NameLookups, log: Log) -> dict[str, str]:
-    """The URLs whose host was found, with its address in the place of its name."""
+    """Map each URL whose host resolves to the same URL with an IP address as its host."""
     hosts = {url: host for url in urls if (host := _host_to_find(url)) is not None}
     places = await look_up_hosts(hosts.values(), lookups, log)
     found = {}
@@ -59,7 +59,7 @@ async def look_up_urls(urls: Collection[str], lookups: NameLookups, log: Log) ->
 
 
 def _host_to_find(url: str) -> str | None:
-    """None for `localhost`, which is another place on each machine, and for socket files."""
+    """Return the host to resolve, or None for Unix sockets and the machine-specific `localhost`."""
     parts = urlsplit(url)
     if parts.scheme.startswith("unix") or parts.port is None or parts.hostname == "localhost":
         return None
@@ -67,7 +67,7 @@ def _host_to_find(url: str) -> str | None:
 
 
 def are_same_urls(ours: Sequence[str], theirs: Sequence[str], found: Mapping[str, str]) -> bool:
-    """Whether both lead to the same places. `found` is what `look_up_urls` says of some of them."""
+    """Return whether both URL lists are equal, given `found`, a result of `look_up_urls`."""
     return sorted(found.get(url, url) for url in ours) == sorted(
         found.get(url, url) for url in theirs
     )

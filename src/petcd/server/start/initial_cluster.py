@@ -1,6 +1,6 @@
-"""The first members of a cluster, as --initial-cluster names them.
+"""Parses --initial-cluster into the initial members of a cluster.
 
-Every founder is given the same flag and token, and so finds the same ids without asking anybody.
+All initial members get the same flag value and token, so each derives the same IDs independently.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,14 +13,14 @@ from petcd.wire.internal import Metadata
 
 
 def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
-    """Peer URLs by member name from name=URL,name=URL; a name may come several times.
+    """Parse `name=URL,name=URL` into peer URLs by member name. A name may be repeated.
 
     Raises ConfigError.
     """
     found: dict[str, list[str]] = {}
     for part in filter(None, (piece.strip() for piece in text.split(","))):
         name, equals, url = part.partition("=")
-        if not equals or not url:  # the name of a member that has not started is empty
+        if not equals or not url:  # The name may be empty: an unstarted member has none.
             raise ConfigError(f'--initial-cluster: expected name=URL, not "{part}"')
         found.setdefault(name, []).append(_checked(url.removesuffix("/")))
     urls = [url for of_member in found.values() for url in of_member]
@@ -37,7 +37,7 @@ def _checked(url: str) -> str:
 
 
 def initial_members(config: ServerConfig) -> dict[str, tuple[str, ...]]:
-    """Peer URLs by name as the flags have them, the local member among them. Raises ConfigError."""
+    """Return peer URLs by member name. Raises ConfigError if the local member is not listed."""
     cluster = parse_initial_cluster(config.initial_cluster)
     if config.name not in cluster:
         raise ConfigError(
@@ -47,7 +47,7 @@ def initial_members(config: ServerConfig) -> dict[str, tuple[str, ...]]:
 
 
 def founding_members(config: ServerConfig) -> list[MemberInfo]:
-    """The first members of a new cluster. Raises ConfigError."""
+    """Return the initial members of a new cluster, with their IDs. Raises ConfigError."""
     token = config.initial_cluster_token
     return [
         MemberInfo(member_id(urls, token), urls, name)
@@ -56,7 +56,7 @@ def founding_members(config: ServerConfig) -> list[MemberInfo]:
 
 
 def check_advertised(config: ServerConfig, local: Sequence[str]) -> None:
-    """Raise ConfigError unless the advertised peer URLs are those of the initial cluster."""
+    """Raise ConfigError unless the advertised peer URLs match those in --initial-cluster."""
     advertised = sorted(config.initial_advertise_peer_urls)
     missing = [f"{config.name}={url}" for url in local if url not in advertised]
     if missing:
@@ -73,8 +73,10 @@ def check_advertised(config: ServerConfig, local: Sequence[str]) -> None:
 
 
 def is_outdated(config: ServerConfig, members: Iterable[MemberInfo]) -> bool:
-    """Whether --initial-cluster names other peer URLs than the members of a cluster that ran have.
-    It counts at the first start only."""
+    """Return whether --initial-cluster differs from the peer URLs of the current members.
+
+    The flag only has an effect on the first start.
+    """
     try:
         given = parse_initial_cluster(config.initial_cluster)
     except ConfigError:
@@ -84,13 +86,13 @@ def is_outdated(config: ServerConfig, members: Iterable[MemberInfo]) -> bool:
 
 
 def identity_of(config: ServerConfig, members: Sequence[MemberInfo]) -> Metadata:
-    """Who the local one of the founding members is, and in which cluster."""
+    """Return the local member ID and the cluster ID, given the initial members."""
     local = next(member.id for member in members if member.name == config.name)
     return Metadata(NodeID=local, ClusterID=cluster_id(member.id for member in members))
 
 
 def founders_of(config: ServerConfig, identity: Metadata) -> list[MemberInfo]:
-    """The founding members, if this member is one of them by its flags; else none."""
+    """Return the initial members if the flags produce `identity`, or else an empty list."""
     if config.initial_cluster_state != "new":
         return []
     members = founding_members(config)

@@ -1,17 +1,17 @@
-"""Makes the data directory of a member out of a state, for restored snapshots and for backups.
+"""Creates a member's data directory from existing data, for `snapshot restore` and `backup`.
 
 ::
 
-    buckets + members + position in the log  -->  <data dir>/member/snap/db    rows, who is a member
-                                                  <data dir>/member/wal        identity, snapshot
-                                                                               record
-    then:  etcd --data-dir <data dir>            starts from it, whatever its founding flags say
+    buckets + members + Raft position  -->  <data dir>/member/snap/db    rows, membership
+                                            <data dir>/member/wal        identity, snapshot record
 
-The directory ``member`` gets its name when everything in it is complete and synced, so a member
-never starts from a half of it. Members that are made from the same buckets, members and position
-are one cluster.
+    then:  etcd --data-dir <data dir>       starts from it and ignores the --initial-* flags
 
-It does not do: reading snapshots or other directories (see `restore`), serving.
+The ``member`` directory is renamed into place only when it is complete and synced, so a member
+never starts from a partial directory. Members created from the same buckets, members and position
+form one cluster.
+
+Reading the source data is left to `restore` and `backup`.
 """
 
 import os
@@ -34,7 +34,7 @@ from petcd.wire.internal import Metadata
 
 @dataclass(frozen=True, slots=True)
 class Position:
-    """Where a state stands in the log: the last entry applied to it, and raft's configuration."""
+    """A position in the Raft log: the last applied entry and the Raft configuration after it."""
 
     index: int
     term: int
@@ -43,7 +43,7 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class Tail:
-    """Entries behind a position, in order, and up to which index they are committed."""
+    """The entries after a `Position`, in order, and the commit index."""
 
     entries: Sequence[Entry] = ()
     commit: int = 0
@@ -61,15 +61,19 @@ def write_member_dir(
     position: Position,
     tail: Tail = NO_TAIL,
 ) -> None:
-    """Make `data_dir`, or fill it if it is empty; `wal_dir` "" keeps the WAL inside it.
+    """Create `data_dir`, or fill it if it is empty.
 
-    `buckets`: the rows by bucket (`storage.snapshot_file.read_buckets`); what they say of members
-    and position is replaced. `identity`: NodeID and ClusterID of the member. `tail`: what the WAL
-    holds behind the position. Raises StorageFailed, WalExists, DataDirUnusable and what `buckets`
-    raises.
+    Args:
+        wal_dir: The WAL directory, or "" for the default inside `data_dir`.
+        buckets: Rows by bucket, as from `storage.snapshot_file.read_buckets`. Their membership and
+            position are replaced by `records` and `position`.
+        identity: The member ID and cluster ID.
+        tail: WAL entries to write after `position`.
+
+    Raises StorageFailed, WalExists, DataDirUnusable, and any error from iterating `buckets`.
     """
     unfinished = os.path.join(data_dir, UNFINISHED)
-    shutil.rmtree(unfinished, ignore_errors=True)  # of one that was killed
+    shutil.rmtree(unfinished, ignore_errors=True)  # Left over from a killed process.
     try:
         make_directory(os.path.join(unfinished, "snap"))
         write_format(unfinished)
@@ -90,8 +94,11 @@ def write_state(
     position: Position,
     wal_start: tuple[int, int] | None = None,
 ) -> None:
-    """Make the database `path`; see `write_member_dir`. `wal_start`: (index, term) of the snapshot
-    record that the log is to be read from, unless that is the position itself."""
+    """Create the database at `path`, with the given membership and position.
+
+    `wal_start` is (index, term) of the snapshot record from which to read the WAL. It defaults to
+    `position`.
+    """
     write_database(path, buckets)
     backend = LmdbBackend(path)
     try:

@@ -1,7 +1,7 @@
-"""What can be said of a member's files while it is stopped, and of saved snapshots.
+"""Offline checks of a stopped member's files and of saved snapshots.
 
-Nothing is changed: the databases that are read here are never committed, and a snapshot is read
-into a database beside the temporary files of this machine.
+No data is modified: the databases opened here are never committed, and a snapshot is loaded into a
+database in the system's temporary directory.
 """
 
 from __future__ import annotations
@@ -29,13 +29,15 @@ from petcd.storage.wal_reader import read_wal, valid_snapshots
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
-# What etcd itself writes by requests of API 2; etcd 3.6 still understands these.
+# Paths that etcd itself writes with v2 requests. etcd 3.6 still understands these requests.
 _OF_MEMBERS: Final = re.compile(r"/0/members/[0-9a-f]{1,16}/attributes|/0/version")
 
 
 class Verified(NamedTuple):
-    """A member's files that are whole. `applied`: the last entry in the database, `last_index`: in
-    the log."""
+    """The result of verifying a member's files.
+
+    `applied` is the database's applied index, and `last_index` is the last index in the WAL.
+    """
 
     member_id: str
     keys: int
@@ -45,8 +47,10 @@ class Verified(NamedTuple):
 
 
 def hash_snapshot(path: str, revision: int) -> HashKV:
-    """HashKV of a saved snapshot, as its member would answer. Raises BoltDamaged, StorageError,
-    MvccError, OSError."""
+    """Return the HashKV that a member would report for a saved snapshot.
+
+    Raises BoltDamaged, StorageError, MvccError, OSError.
+    """
     with TemporaryDirectory(prefix="etcdutl-") as folder:
         database = os.path.join(folder, "db")
         with BoltFile(path) as file:
@@ -68,7 +72,7 @@ def _load(backend: LmdbBackend) -> Store:
 
 
 def verify(data_dir: str, wal_dir: str) -> Verified:
-    """Read all of a stopped member's files. Raises DataUnusable, StorageError, OSError."""
+    """Read and check all files of a stopped member. Raises DataUnusable, StorageError, OSError."""
     if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
         raise DataUnusable(f"no member data in {data_dir}; check --data-dir")
     check_data(data_dir)
@@ -97,8 +101,10 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
 
 
 def find_v2_content(data_dir: str, wal_dir: str) -> tuple[bool, bool]:
-    """Whether clients have left keys of API 2 in the store of a stopped member of etcd, and
-    whether its log still has requests for such. Raises NotTakenOver, StorageError, OSError."""
+    """Return whether a stopped etcd member has v2 client data: (in its store, in its WAL).
+
+    Raises NotTakenOver, StorageError, OSError.
+    """
     member, log = places(data_dir, wal_dir)
     snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(log))
     replay = read_wal(log, (snapshot.index, snapshot.term))

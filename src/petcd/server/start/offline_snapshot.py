@@ -1,7 +1,8 @@
-"""A snapshot file out of the data directory of a stopped member, as a running one would send it.
+"""Saves a stopped member's data as a snapshot file, in the format that a running member sends.
 
-Any etcd restores it, so this is the way from petcd's data to etcd's when no member runs. What the
-log has behind the database is not in the file: a member that was killed is started once more first.
+etcd can restore the file, so this converts petcd's data to etcd's without a running member. The
+file would lack WAL entries that are not yet in the database, so a member that was killed must first
+be started and stopped cleanly.
 """
 
 import hashlib
@@ -20,7 +21,7 @@ _READ_BYTES = 1 << 20
 
 
 def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
-    """Write the file `path`; returns its size. It gets its name when it is whole and on the disk.
+    """Write the snapshot to `path` atomically and durably, and return its size in bytes.
 
     Raises DataUnusable, StorageError, OSError.
     """
@@ -40,7 +41,7 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
 
 
 def _check_log(backend: LmdbBackend, wal_dir: str) -> None:
-    """Raise DataUnusable when the log has more than the database."""
+    """Raise DataUnusable if the WAL has committed entries that are not in the database."""
     start = wal_start(backend, wal_dir)
     replay = read_wal(wal_dir, start)
     applied, _ = load_applied(backend)

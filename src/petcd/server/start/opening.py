@@ -1,11 +1,11 @@
-"""From an open WAL and backend to a member: founded, joined, or as it was when it stopped.
+"""Builds a member from an open WAL and backend.
 
-    found     raft entries for all first members, the same on each of them
-    join      an empty WAL: what the member needs to know comes from the leader
-    reopen    backend (as of its applied index) + log entries behind it
+    new cluster   one Raft entry per initial member, identical on all of them
+    join          an empty WAL; the member receives all its state from the leader
+    restart       the backend as of its applied index, plus the later WAL entries
 
-Order on a restart: leases before keys, since a key attaches itself to its lease while the index is
-built; then raft, which hands out again what the backend has not seen.
+On a restart, leases are loaded before keys, because each key is attached to its lease while the key
+index is built. Raft starts last and redelivers the entries that the backend has not applied.
 """
 
 from collections.abc import Callable, Sequence
@@ -34,19 +34,19 @@ from petcd.storage.wal_reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
 
 HEARTBEAT_TICKS = 1
-# Bytes of entries in one append, and appends under way to one follower: etcd's values.
+# Limits on the entry bytes per append and on in-flight appends per follower. Same as etcd.
 MESSAGE_BYTES_MAX = 1024 * 1024
 INFLIGHT_MESSAGES_MAX = 512
-# Bytes of committed entries handed out for applying at once; bounds the work of one turn.
+# Limit on the committed entry bytes applied at once. It bounds the work of one Raft cycle.
 COMMITTED_BYTES_MAX = 64 * 1024 * 1024
 
 
 class DataUnusable(Exception):
-    """What is in the data directory cannot be started from; the message says why."""
+    """The member cannot start from this data directory. The message says why."""
 
 
 class WriteAheadLog(Protocol):
-    """The write-ahead log as a member uses it; `petcd.storage.wal.Wal` is one."""
+    """The WAL interface that a member uses. `petcd.storage.wal.Wal` implements it."""
 
     @property
     def bytes_written(self) -> int: ...
@@ -66,9 +66,13 @@ class WriteAheadLog(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """A member that is ready to run, and what it stands on. `is_repaired`: its database is a copy
-    of the leader's, and nobody has compared it yet. `unrepaired`: why there is none, though the
-    alarm CORRUPT is about this member."""
+    """A member that is ready to run, with its storage.
+
+    Attributes:
+        is_repaired: The database was just copied from the leader, and its hash has not been
+            compared with the peers' yet.
+        unrepaired: Why the database was not repaired although the CORRUPT alarm names this member.
+    """
 
     member: Member
     wal: WriteAheadLog
@@ -81,7 +85,7 @@ class Opened:
 
 
 class Opening:
-    """Puts members together. `progress` is told the rows read while the index is built."""
+    """Assembles members. `progress` receives the number of rows read while the index is built."""
 
     def __init__(
         self,
@@ -100,13 +104,13 @@ class Opening:
         identity: Metadata,
         members: Sequence[MemberInfo],
     ) -> Opened:
-        """A first member of a new cluster; every one of them is given the same members."""
+        """Build an initial member of a new cluster. `members` must be equal on all of them."""
         member, quota = self._assemble(backend, MemoryStorage(), identity)
         bootstrap(member, members)
         return Opened(member, wal, backend, quota, 0, True)
 
     def join(self, wal: WriteAheadLog, backend: Backend, identity: Metadata) -> Opened:
-        """A member that a running cluster has added."""
+        """Build a member that has been added to a running cluster."""
         member, quota = self._assemble(backend, MemoryStorage(), identity)
         return Opened(member, wal, backend, quota, 0, True)
 
@@ -118,9 +122,11 @@ class Opening:
         backend: Backend,
         members: Callable[[Metadata], Sequence[MemberInfo]],
     ) -> Opened:
-        """A member that ran before; `start` is (index, term) of the snapshot record that the
-        replay begins at. `members` gives the founders in case that the process died before it
-        wrote its first entries; none when it did not found the cluster.
+        """Build a member that has run before.
+
+        `start` is (index, term) of the snapshot record at which `replay` begins. `members` is
+        called if the process died before writing its first entries. It returns the initial members,
+        or nothing if this member joined an existing cluster.
 
         Raises DataUnusable.
         """
@@ -135,8 +141,8 @@ class Opening:
         storage = MemoryStorage()
         conf_state = load_conf_state(backend)
         identity = Metadata.decode(replay.metadata)
-        # The commit index is not synced for its own sake, so the disk may know less of it than
-        # the store; what is applied was committed.
+        # A change of the commit index alone is not synced, so the WAL's value can be lower than the
+        # database's applied index. Every applied entry was committed.
         held = replay.hard_state
         commit = max(held.commit, applied_index)
         entries, hard_state = replay.entries, _of_its_entries(held, replay.entries, commit)
@@ -151,9 +157,11 @@ class Opening:
         storage.append(entries)
         storage.set_hard_state(hard_state)
         member, quota = self._assemble(backend, storage, identity)
-        # Only now: a log whose database cannot be read stays as it is, a torn end included.
+        # Write only now, so that the WAL (including a torn tail) stays untouched if the database
+        # turns out to be unreadable.
         if self._config.force_new_cluster or hard_state.term > held.term:
-            wal.save(hard_state, added)  # what is promised in this term must find it on the disk
+            # The term must be durable before this member votes or acknowledges entries in it.
+            wal.save(hard_state, added)
             wal.sync()
         is_new = not replay.entries and not conf_state.voters and held.is_empty()
         founders = members(identity) if is_new else ()
@@ -164,7 +172,7 @@ class Opening:
     def _assemble(
         self, backend: Backend, storage: MemoryStorage, identity: Metadata
     ) -> tuple[Member, Quota]:
-        """Load the state machines and put the raft node on top."""
+        """Load the state machines and create the Raft node."""
         config = self._config
         election_ticks = config.election_ms // config.heartbeat_ms
         lessor = Lessor(backend=backend, ttl_s_min=ttl_s_min(election_ticks, config.heartbeat_ms))
@@ -220,10 +228,11 @@ class Opening:
 
 
 def _of_its_entries(held: HardState, entries: Sequence[Entry], commit: int) -> HardState:
-    """The hard state, in the term of the last entry at least.
+    """Return the hard state, with its term raised to that of the last entry if necessary.
 
-    A torn write may have left entries of a new term without the hard state behind them. Nothing
-    was promised in that term yet, no vote either: that would have been synced before.
+    A torn write can leave entries of a new term without the hard state that followed them. The
+    member cannot have voted or acknowledged anything in that term, because it syncs the hard state
+    first.
     """
     if entries and entries[-1].term > held.term:
         return HardState(entries[-1].term, 0, commit)
@@ -231,9 +240,9 @@ def _of_its_entries(held: HardState, entries: Sequence[Entry], commit: int) -> H
 
 
 def wal_start(backend: Backend, directory: str, files: Files | None = None) -> tuple[int, int]:
-    """(index, term) of the newest snapshot record of the WAL that the backend has seen.
+    """Return (index, term) of the newest WAL snapshot record that the backend has reached.
 
-    Raises what `valid_snapshots` raises.
+    Raises the errors of `valid_snapshots`.
     """
     noted = load_wal_start(backend)
     if noted is not None:
@@ -244,6 +253,6 @@ def wal_start(backend: Backend, directory: str, files: Files | None = None) -> t
 
 
 def bootstrap(member: Member, members: Sequence[MemberInfo]) -> None:
-    """Put the founding members into the raft log, each as an entry of its own."""
+    """Append one configuration entry per initial member to the Raft log."""
     by_id = sorted(members, key=lambda info: info.id)
     member.node.bootstrap([Peer(info.id, info.to_json()) for info in by_id])

@@ -1,31 +1,35 @@
-"""A member whose database is damaged takes the leader's, before it serves anybody.
+"""Replaces a corrupt database with a copy of the leader's, before the member serves any request.
 
-    log read from end to end --> members asked --> most have the same data --> the leader's state
-        --> staged beside the damaged database --> put in its place, the damaged one kept aside
+    verify the whole WAL --> check that a majority has the same hash --> download from the leader
+        --> stage the copy --> swap it in and keep the corrupt file
 
-Why this is safe, by what Raft relies on:
+Why this preserves Raft's safety:
 
-* A member must remember its **term, its vote and every entry that it acknowledged**. All of them
-  are in the log, none in the database. So the log must be without damage, or this member may have
-  forgotten a vote, or an entry that was committed thanks to it. Nothing that it could copy tells:
-  it must never vote again, and is replaced under a new id.
-* A **torn end** of the log was never synced, so nothing in it was promised. But a crash damages no
-  database, unless the disk loses synced writes. Where the database is damaged and the log is torn,
-  the disk may have lost promises, too: then this member is to be replaced as well. So that every
-  start sees it, the torn end stays until the database has been read and the member goes on.
-* A log that ends before what the database had **applied** has lost entries, torn or not. Only where
-  pages are damaged can nobody tell how far that was.
-* The **database is what the committed entries made of it**. The leader's is the same thing, as of
-  an index that most members have just confirmed. If our log has the same entry there, it goes on
-  behind it, as after any restart.
-* If our log ends before that index, or has another entry there, then nothing behind can ever have
-  been committed. It begins anew at the index, as with a snapshot that a leader sends. The record of
-  that is on the disk before the database is, so a crash in between only means another repair.
-* The leader's own database may be the damaged one. So **most members, the leader among them, must
-  have the same hash**. Where they do not, or too few of them run, nothing is changed.
+* A member must remember its **term, its vote and every entry that it acknowledged**. All of these
+  are in the WAL, not in the database. If the WAL is corrupt, the member may have forgotten a vote
+  or an entry that counted toward a commit, and no copy can restore that. Such a member must never
+  vote again and has to be replaced under a new ID.
+* A **torn tail** of the WAL was never synced, so nothing in it was acknowledged. However, a crash
+  cannot corrupt the database unless the disk loses synced writes. If the database is corrupt and
+  the WAL is torn, the disk may also have lost acknowledged writes, so the member has to be
+  replaced. The torn tail is truncated only after the database has been read successfully, so that
+  every start attempt sees it.
+* A WAL that ends before the database's **applied index** has lost entries, whether or not it is
+  torn. This check is impossible only if corrupt pages make the applied index unreadable.
+* The **database is the result of applying the committed entries**. The leader's database is that
+  result at an index that a majority has just confirmed. If the local WAL has the same entry at that
+  index, the member continues from there, as after any restart.
+* If the local WAL ends before that index or has a different entry there, none of its later entries
+  can have been committed. The WAL then restarts at that index, as for a snapshot sent by the
+  leader. The snapshot record is synced before the database is replaced, so a crash in between only
+  causes another repair.
+* The leader's database could be the corrupt one. Therefore **a majority that includes the leader
+  must have the same hash**. If the hashes differ or too few members are running, nothing is
+  changed.
 
-It does not do: finding damage (`storage.lmdb_pages`, `server.corruption_check`), replacing members
-(`etcdctl member replace`). Members of etcd have no state to give, but their hashes count.
+`storage.lmdb_pages` and `server.corruption_check` detect corruption, and `etcdctl member replace`
+replaces members. etcd members cannot send a database for repair, but their hashes count toward the
+majority.
 """
 
 import asyncio
@@ -66,28 +70,32 @@ from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
 
 STATE_PATH: Final = "/members/state"
-"""Where the peer port has it; see `server.state_for_repair`."""
+"""The path on the peer port that serves the database (`server.state_for_repair`)."""
 
-# The others may just elect a leader, or repair another member.
+# Retry, because the peers may be electing a leader or repairing another member.
 TRIES: Final = 10
 PAUSE_S: Final = 1.0
-# No further try after this time: who is only blamed may be healthy, and is missed meanwhile.
+# Stop retrying after this time if the CORRUPT alarm is the only evidence. The member may be
+# healthy, and it is unavailable to the cluster in the meantime.
 BLAMED_TRIES_S: Final = 30.0
-# To read a history of millions of revisions takes a member some seconds.
+# Hashing a history of millions of revisions takes a member several seconds.
 HASH_TIMEOUT_S: Final = 60.0
-# Without a byte of the state.
+# The download fails if no data arrives for this long.
 STALL_S: Final = 60.0
-# So many times as long between head and first byte: the leader writes all of it to its disk.
+# Multiple of STALL_S allowed between the response headers and the first body byte, while the leader
+# writes the whole snapshot to its disk.
 PREPARING_STALLS: Final = 30
 
 
 class Unrepaired(Exception):
-    """Why a damaged database stays as it is."""
+    """The database was not repaired. The message says why."""
 
 
 class Blamed(Exception):
-    """The alarm CORRUPT is raised about this member, whose database has applied the log up to
-    `applied_index`. `peer_urls`: of the others."""
+    """The CORRUPT alarm names this member.
+
+    `applied_index` is the database's applied index, and `peer_urls` are the other members' URLs.
+    """
 
     def __init__(self, peer_urls: Sequence[str], applied_index: int) -> None:
         super().__init__("the CORRUPT alarm names this member")
@@ -96,23 +104,23 @@ class Blamed(Exception):
 
 
 class WholeLog(NamedTuple):
-    """A log without damage, read behind `start`, its newest snapshot record (index, term)."""
+    """An intact WAL, read after `start`, the (index, term) of its newest snapshot record."""
 
     start: tuple[int, int]
     replay: Replay
 
     @property
     def identity(self) -> Metadata:
-        """Whose log it is."""
+        """The member ID and cluster ID recorded in the WAL."""
         return Metadata.decode(self.replay.metadata)
 
     @property
     def last_index(self) -> int:
-        """Where it ends."""
+        """The index of the last entry, or of the snapshot record if no entry follows it."""
         return self.replay.entries[-1].index if self.replay.entries else self.start[0]
 
     def has(self, index: int, term: int) -> bool:
-        """Whether this very entry is in it."""
+        """Return whether the WAL has an entry with this index and term."""
         entries, place = self.replay.entries, index - self.start[0] - 1
         if place == -1:
             return term == self.start[1]
@@ -120,12 +128,12 @@ class WholeLog(NamedTuple):
 
 
 def is_blamed(member: Member) -> bool:
-    """Whether the alarm CORRUPT is raised about this member."""
+    """Return whether the CORRUPT alarm names this member."""
     return any(alarm.memberID == member.id for alarm in member.alarms.get(AlarmType.CORRUPT))
 
 
 def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
-    """Raise Blamed when the database says so, before anything is made of it."""
+    """Raise Blamed if the database has a CORRUPT alarm for this member. Call before loading it."""
     alarms = AlarmStore(backend)
     alarms.load()
     blamed = {alarm.memberID for alarm in alarms.get(AlarmType.CORRUPT)}
@@ -134,7 +142,7 @@ def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
     own = Metadata.decode(read_metadata(wal_path))
     if own.NodeID in blamed:
         membership = Membership(backend=backend, cluster_id=own.ClusterID, local_id=own.NodeID)
-        with suppress(ValueError):  # the rows may be what is damaged
+        with suppress(ValueError):  # The membership rows may be corrupt.
             membership.load()
         others = [member for member in membership.members() if member.id != own.NodeID]
         peer_urls = [url for member in others for url in member.peer_urls]
@@ -142,8 +150,10 @@ def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
 
 
 def whole_log(directory: str, applied_index: int = 0) -> WholeLog:
-    """Read the log. Raises Unrepaired when a part of it may be lost; `applied_index`: how far the
-    database certainly was."""
+    """Read the whole WAL. Raises Unrepaired if part of it may have been lost.
+
+    `applied_index` is an index that the database is known to have reached.
+    """
     try:
         records = valid_snapshots(directory)
         start = (records[-1].index, records[-1].term) if records else (0, 0)
@@ -163,11 +173,12 @@ def whole_log(directory: str, applied_index: int = 0) -> WholeLog:
 async def repair(
     config: ServerConfig, data_dir: DataDir, client: HttpClient, blame: Blamed | None = None
 ) -> str:
-    """Put the leader's state in the place of the database; returns where the damaged one is now.
-    With `blame` its structure is sound.
+    """Replace the database with the leader's, and return the new path of the corrupt file.
 
-    Raises Unrepaired while all is as it was; StorageFailed and OSError after that, and then nobody
-    may go on with what is there before the next start has settled it.
+    `blame` is given if the database is structurally intact but named by the CORRUPT alarm.
+
+    Raises Unrepaired if nothing has been changed. StorageFailed or OSError means that files may
+    have changed, and they must not be used until the next start has recovered them.
     """
     log = whole_log(data_dir.wal_path, blame.applied_index if blame else 0)
     others = sorted({*(blame.peer_urls if blame else ()), *known_urls(config, log)})
@@ -192,11 +203,11 @@ async def repair(
     return put_in_place(data_dir)
 
 
-# -- the others -------------------------------------------------------------------------------
+# -- peers -----------------------------------------------------------------------------------------
 
 
 def known_urls(config: ServerConfig, log: WholeLog) -> list[str]:
-    """Peer URLs of others: the database that has them is damaged, but flags and log tell some."""
+    """Collect the peers' URLs from the flags and the WAL, since the database is unreadable."""
     urls: set[str] = set()
     with suppress(ConfigError):
         urls.update(
@@ -212,7 +223,7 @@ def known_urls(config: ServerConfig, log: WholeLog) -> list[str]:
 
 
 async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: str) -> None:
-    """Save the leader's state. Raises Unrepaired."""
+    """Download the leader's database to `path`. Raises Unrepaired."""
     found = await clusters_at(client, urls, own.ClusterID)
     clusters = [cluster for cluster in found if cluster.cluster_id == own.ClusterID]
     if not clusters:
@@ -233,7 +244,7 @@ async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: s
 
 
 async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> list[MemberInfo]:
-    """Members with the same data, if they are most of all that vote. Raises Unrepaired."""
+    """Return a majority of the voters that have the same hash. Raises Unrepaired if none exists."""
     voters = [member for member in cluster.members if not member.is_learner]
     others = [member for member in voters if member.id != own_id]
     asked = ClusterMembers(client, cluster.cluster_id)
@@ -259,7 +270,7 @@ def _is_same(one: PeerHash, other: PeerHash | None) -> bool:
 
 
 class _Download:
-    """A sink that writes an answer into a file."""
+    """A response sink that writes the body to a file."""
 
     def __init__(self, file: BinaryIO, cluster_id: int) -> None:
         self.done: asyncio.Future[None] = asyncio.get_running_loop().create_future()
@@ -300,7 +311,7 @@ class _Download:
 
 
 async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> None:
-    """Raises ExchangeFailed, OSError."""
+    """Download a peer's database to `path`. Raises ExchangeFailed, OSError."""
     with open(path, "wb") as file:
         sink = _Download(file, own.ClusterID)
         headers = Identity(own.NodeID, own.ClusterID).headers()
@@ -320,13 +331,14 @@ async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> N
             sink.done.cancel()
 
 
-# -- the files --------------------------------------------------------------------------------
+# -- files -----------------------------------------------------------------------------------------
 
 
 def stage(data_dir: DataDir, log: WholeLog, path: str) -> None:
-    """Make a database of the state in the file `path`, and the log fit to it; see above.
+    """Convert the downloaded snapshot at `path` to a staged database, and align the WAL with it.
 
-    Raises Unrepaired while the log is as it was, also for a full disk; after that StorageFailed.
+    Raises Unrepaired for any failure before the WAL is modified, including a full disk. Raises
+    StorageFailed after that.
     """
     staged = os.path.join(data_dir.snap_path, STAGED)
     try:
@@ -342,8 +354,10 @@ def stage(data_dir: DataDir, log: WholeLog, path: str) -> None:
 
 
 def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
-    """Note in the copy where the log is to be read from, and return where each of them begins.
-    Raises Unrepaired, StorageError."""
+    """Record in the staged database where to start reading the WAL.
+
+    Returns the database's position and that starting point. Raises Unrepaired, StorageError.
+    """
     backend = LmdbBackend(staged)
     try:
         position = Position(*load_applied(backend), load_conf_state(backend))
@@ -352,7 +366,7 @@ def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
         is_there = log.has(position.index, position.term)
         start = log.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)
-        mark_noted(backend)  # by who has a state to give
+        mark_noted(backend)  # Any member that can send its database has written all v2 notes.
         backend.commit()
     finally:
         backend.close()
@@ -360,7 +374,7 @@ def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
 
 
 def _begin_anew(directory: str, log: WholeLog, position: Position) -> None:
-    """Have the log go on behind a snapshot. Term and vote stay, unless the snapshot's is newer."""
+    """Restart the WAL at a snapshot. Keep the term and vote unless the snapshot's term is newer."""
     held = log.replay.hard_state
     term, vote = (held.term, held.vote) if held.term >= position.term else (position.term, 0)
     wal, _ = Wal.open(directory, log.start, background=False)
@@ -373,11 +387,10 @@ def _begin_anew(directory: str, log: WholeLog, position: Position) -> None:
 
 
 def put_in_place(data_dir: DataDir) -> str:
-    """What is staged becomes the database; returns where the damaged one is. There is a database at
-    any moment.
+    """Atomically replace the database with the staged one, and return the corrupt file's path.
 
-    Of several damaged ones the first is kept: a bad disk, and a system that starts us again and
-    again, would fill the disk.
+    Only the first corrupt database is retained. Otherwise a faulty disk and a supervisor that keeps
+    restarting the member would fill the disk.
     """
     kept = glob(f"{escape(data_dir.db_path)}.damaged-*")
     moment = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")
@@ -385,7 +398,7 @@ def put_in_place(data_dir: DataDir) -> str:
     if not kept:
         try:
             os.link(data_dir.db_path, aside)
-        except OSError:  # not every file system has links
+        except OSError:  # Some file systems have no hard links.
             shutil.copyfile(data_dir.db_path, aside)
     replace_database(os.path.join(data_dir.snap_path, STAGED), data_dir.db_path)
     return aside

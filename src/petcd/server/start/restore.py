@@ -1,10 +1,10 @@
-"""`snapshot restore`: a snapshot file becomes the data directory of one member of a new cluster.
+"""`snapshot restore`: creates the data directory of one member of a new cluster from a snapshot.
 
-The members and their ids are those that `--initial-cluster` and the token make, as in a founding;
-what the snapshot says of its old cluster's members is forgotten. A member that is restored under
-another token can never talk to the old cluster by mistake; under the same one it has the old ids,
-and its first start looks whether that cluster still runs (`first_start`). Restored with the same
-flags, each with its own name, the members begin as one cluster at the same position of the log.
+The members and their IDs are derived from `--initial-cluster` and the token, as when bootstrapping.
+The membership stored in the snapshot is discarded. A member restored with a different token can
+never talk to the old cluster by mistake. With the same token it has the old IDs, so its first start
+checks whether that cluster is still running (`first_start`). Members restored with the same flags,
+each under its own name, start as one cluster at the same Raft log position.
 
 Source: the rules of etcdutl 3.5.
 """
@@ -30,19 +30,20 @@ from petcd.wire.internal import Metadata
 
 
 class RestoreRefused(Exception):
-    """The place is taken, or the snapshot of a later etcd, or the bump too large: see the text."""
+    """The target is not empty, the snapshot format is too new, or the revision bump is too large.
+    """
 
 
 def restore(
     snapshot: str, config: ServerConfig, skip_digest: bool, bump: int = 0
 ) -> tuple[Metadata, list[MemberInfo]]:
-    """Make the data directory that `config` names from the file `snapshot`; returns the identity of
-    its member and all members.
+    """Create the data directory from the file `snapshot`. Return its identity and all members.
 
-    Of `config` count: data and log directory, name, initial cluster, token, advertised peer URLs.
-    `bump`: by how much later the store's revision is, see `revision_bump`; 0 leaves it.
-    Raises ConfigError, RestoreRefused, BoltDamaged, OSError and what `write_member_dir`
-    raises.
+    Uses these settings from `config`: data and WAL directories, name, initial cluster, token and
+    advertised peer URLs. `bump` is added to the store's revision (`revision_bump`), and 0 leaves
+    the revision unchanged.
+
+    Raises ConfigError, RestoreRefused, BoltDamaged, OSError and the errors of `write_member_dir`.
     """
     members = sorted(founding_members(config), key=lambda member: member.id)
     local = next(member for member in members if member.name == config.name)
@@ -84,7 +85,7 @@ def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
 
 
 def _is_new(wal_dir: str) -> bool:
-    """A disk of its own may be there, with nothing on it."""
+    """Return whether `wal_dir` is missing or empty, like the mount point of a dedicated disk."""
     try:
         return set(os.listdir(wal_dir)) <= {"lost+found"}
     except FileNotFoundError:
@@ -94,7 +95,7 @@ def _is_new(wal_dir: str) -> bool:
 
 
 def _is_empty(path: str) -> bool:
-    """What a restore left that was killed does not count."""
+    """Return whether the directory is empty, ignoring leftovers from a killed restore."""
     try:
         return set(os.listdir(path)) <= {UNFINISHED}
     except OSError:

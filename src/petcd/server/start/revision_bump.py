@@ -1,19 +1,19 @@
-"""Let a restored store begin at a later revision: `snapshot restore --bump-revision`.
+"""Starts a restored store at a higher revision: `snapshot restore --bump-revision`.
 
 ::
 
     revision   1 ........ last of the snapshot ........ last + bump
-                                                        | an empty row holds the place
+                                                        | an empty placeholder row
                |<----- compacted, as far as clients see ----->|
 
-After a plain restore the store counts on from the snapshot's last revision. So it gives numbers
-again that the old cluster gave after the snapshot, and clients that keep what they read (the
-caches of Kubernetes) take old data for new. With a bump above all that the old cluster can have
-written every new revision is higher than any that a client has seen; and as everything before it
-is marked as compacted, a watch that goes on from an old revision is canceled, and its client reads
-again. The rows that the compaction drops go after the start.
+After a plain restore, revisions continue from the snapshot's last revision. The store then reuses
+numbers that the old cluster issued after the snapshot, and clients with caches (such as Kubernetes)
+mistake stale data for current data. If the bump exceeds the number of revisions that the old
+cluster can have written, every new revision is higher than any that a client has seen. All earlier
+revisions are marked as compacted, so a watch that resumes from an old revision is canceled and its
+client reloads. The compacted rows are deleted after the member starts.
 
-It does not do: finding out how far the old cluster was. Source: etcdutl 3.5.33.
+The operator must choose a large enough bump. Source: etcdutl 3.5.33.
 """
 
 from collections.abc import Iterator
@@ -24,12 +24,12 @@ from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key, unpack_row
 from petcd.storage.snapshot_file import Bucket
 
 REVISION_MAX = (1 << 63) - 1
-# Above this a store would soon be at the end of all numbers: no cluster counts so far by itself.
+# Leaves room to grow before the revision overflows. No cluster reaches this in normal use.
 BUMPED_MAX = REVISION_MAX >> 1
 
 
 class BumpTooLarge(Exception):
-    """No store can go on from such a revision."""
+    """The bumped revision would exceed BUMPED_MAX."""
 
     def __init__(self, latest: int, bump: int) -> None:
         super().__init__(
@@ -39,11 +39,11 @@ class BumpTooLarge(Exception):
 
 
 def bump_revision(buckets: Iterator[Bucket], bump: int) -> Iterator[Bucket]:
-    """The buckets of a snapshot, in order of their names, `bump` revisions later.
+    """Yield a snapshot's buckets, which must be in name order, with the revision raised by `bump`.
 
-    Raises BumpTooLarge when it comes to the end of the keys.
+    BumpTooLarge is raised only when iteration reaches the end of the key bucket.
     """
-    bumped = bump + 1  # of an empty store
+    bumped = bump + 1  # The result for an empty store.
 
     def longer(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
         nonlocal bumped
@@ -58,7 +58,7 @@ def bump_revision(buckets: Iterator[Bucket], bump: int) -> Iterator[Bucket]:
         if name == KEY_BUCKET:
             yield name, longer(chunks)
         elif name == META_BUCKET:
-            assert KEY_BUCKET < META_BUCKET  # so the last revision is known
+            assert KEY_BUCKET < META_BUCKET  # The key bucket came first, so `bumped` is final.
             rows = dict(row for chunk in chunks for row in chunk)
             rows[SCHEDULED_COMPACT] = row_key(bumped, 0)
             yield name, iter([sorted(rows.items())])

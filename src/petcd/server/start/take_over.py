@@ -1,19 +1,21 @@
-"""`--take-over`: the data directory of a stopped member of etcd becomes petcd's.
+"""`--take-over`: converts a stopped etcd member's data directory to petcd's format.
 
 ::
 
-    <data dir>/member/snap/db   --rows as they are-----> .member.part/snap/db      then the two
-    <data dir>/member/wal       --byte by byte---------> .member.part/wal          change names:
-    <data dir>/member.etcd      what etcd left, untouched
+    <data dir>/member/snap/db   --rows unchanged-------> .member.part/snap/db      then the two
+    <data dir>/member/wal       --byte for byte--------> .member.part/wal          are swapped
+    <data dir>/member.etcd      etcd's original, unmodified
 
-The log is copied from the newest snapshot on, for petcd writes the same format. So the member keeps
-its ids, term and vote, and what the log has behind the database is applied by the first start.
+petcd uses etcd's WAL format, so the WAL is simply copied from the newest snapshot on. The member
+keeps its IDs, term and vote. The first start applies the WAL entries that are not yet in the
+database.
 
-`member` is etcd's until all is complete and synced, and petcd's from then on. A take-over that was
-killed is repeated from the beginning; etcd may run in between. A log elsewhere (`--wal-dir`) stays
-where it is and is petcd's from then on; its copy, `member.etcd.wal`, is what etcd left.
+`member` holds etcd's data until the conversion is complete and synced, and petcd's data afterwards.
+An interrupted take-over restarts from the beginning, and etcd may run in between. A WAL in a
+separate `--wal-dir` stays in place and is used by petcd. A copy of the original is saved as
+`member.etcd.wal`.
 
-It does not do: keys of the v2 API, which etcd keeps apart (`etcdctl import`).
+etcd stores v2 keys separately, and they are not converted. `etcdctl import` migrates them.
 """
 
 import fcntl
@@ -43,7 +45,7 @@ from petcd.storage.name_swap import exchange
 from petcd.storage.snapshot_file import read_buckets
 from petcd.storage.wal_segment import list_segments, select_segments
 
-# What the copy of a log elsewhere is called until `member` is petcd's.
+# Temporary name of the copy of a separate WAL, until `member` holds petcd's data.
 _LOG_COPY = UNFINISHED + ".wal"
 _COPY_BYTES = 1 << 20
 
@@ -52,10 +54,10 @@ Progress = Callable[[int], None]
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What a take-over will do, or did.
+    """What a take-over will do, or has done.
 
-    `segments`: paths of the log's files that are needed. `bytes_needed` and `bytes_free`: on the
-    disk of the data directory.
+    `segments` are the paths of the WAL segments to copy. `bytes_needed` and `bytes_free` refer to
+    the disk of the data directory.
     """
 
     member: EtcdMember
@@ -65,7 +67,7 @@ class Plan:
 
 
 def needs_take_over(data_dir: str) -> bool:
-    """Whether a member of etcd left the directory. Ends what a killed take-over had begun."""
+    """Return whether the directory holds etcd's data. Recovers from an interrupted take-over."""
     member, kept = os.path.join(data_dir, "member"), os.path.join(data_dir, KEPT)
     if not os.path.exists(member) and is_etcds(kept):
         os.rename(kept, member)
@@ -78,7 +80,7 @@ def needs_take_over(data_dir: str) -> bool:
 
 
 def plan(data_dir: str, wal_dir: str) -> Plan:
-    """Look, and change nothing. Raises NotTakenOver, StorageError, OSError."""
+    """Plan a take-over without modifying anything. Raises NotTakenOver, StorageError, OSError."""
     member_dir = os.path.join(data_dir, "member")
     log_dir = wal_dir or os.path.join(member_dir, "wal")
     for name in (KEPT, KEPT_LOG):
@@ -96,9 +98,10 @@ def plan(data_dir: str, wal_dir: str) -> Plan:
 
 
 def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: None) -> Plan:
-    """Do it; `wal_dir` "" for a log inside. `progress` is told the rows converted so far.
+    """Convert the data directory. `wal_dir` is "" if the WAL is inside the data directory.
 
-    Raises NotTakenOver, StorageError, OSError; then etcd's directory is as it was.
+    `progress` receives the number of rows converted so far. Raises NotTakenOver, StorageError or
+    OSError, leaving etcd's directory unchanged.
     """
     member, part = os.path.join(data_dir, "member"), os.path.join(data_dir, UNFINISHED)
     with _kept_from_starting(data_dir):
@@ -109,7 +112,8 @@ def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: Non
                 f"the take-over needs {done.bytes_needed} bytes of disk space, but only "
                 f"{done.bytes_free} are free; free up space, then retry",
             )
-        for leftover in (UNFINISHED, _LOG_COPY, KEPT):  # the last one is ours, or `plan` refused
+        # `plan` has verified that KEPT, if it exists, is left over from an interrupted take-over.
+        for leftover in (UNFINISHED, _LOG_COPY, KEPT):
             shutil.rmtree(os.path.join(data_dir, leftover), ignore_errors=True)
         try:
             make_directory(os.path.join(part, "snap"))
@@ -128,7 +132,7 @@ def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: Non
 
 
 def describe_plan(plan: Plan, data_dir: str) -> dict[str, Any]:
-    """What an operator wants to know of it, for a line of the log or a list."""
+    """Return a summary of the plan, for the server log or command output."""
     member = plan.member
     return {
         "member_id": format_id(member.identity.NodeID),
@@ -143,7 +147,7 @@ def describe_plan(plan: Plan, data_dir: str) -> dict[str, Any]:
 
 @contextmanager
 def _kept_from_starting(data_dir: str) -> Iterator[None]:
-    """Hold the lock that etcd takes on its database. Raises DataDirLocked when it has it."""
+    """Hold the lock that etcd takes on its database. Raises DataDirLocked if etcd is running."""
     fd = os.open(os.path.join(data_dir, "member", "snap", "db"), os.O_RDONLY | os.O_CLOEXEC)
     try:
         fcntl.flock(fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -155,7 +159,7 @@ def _kept_from_starting(data_dir: str) -> Iterator[None]:
 
 
 def _convert(member: EtcdMember, path: str, progress: Progress) -> None:
-    """Write the rows of etcd's database into one of ours."""
+    """Copy the rows of etcd's bbolt database into a new LMDB database."""
     rows = 0
 
     def counted(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
@@ -187,7 +191,7 @@ def _new_file(directory: str, path: str) -> int:
 
 
 def _give(directory: str, owner: os.stat_result) -> None:
-    """Let everything belong to the user that etcd ran as, if we are another one (root, then)."""
+    """Change the owner of all files to the user that etcd ran as, when running as root instead."""
     if os.geteuid() == owner.st_uid:
         return
     for path, _, names in os.walk(directory):
@@ -196,7 +200,7 @@ def _give(directory: str, owner: os.stat_result) -> None:
 
 
 def _is_ours(path: str) -> bool:
-    """Whether a take-over made the directory, and was killed before it had its final name."""
+    """Return whether an interrupted take-over left this directory under a temporary name."""
     return os.path.exists(os.path.join(path, "format"))
 
 
@@ -206,13 +210,13 @@ def _keep_log(data_dir: str) -> None:
 
 
 def _change_names(data_dir: str, part: str, member: str) -> None:
-    """`part` becomes `member`, and `member` the one that is kept."""
+    """Rename `part` to `member`, and the original `member` to KEPT."""
     kept = os.path.join(data_dir, KEPT)
     os.rename(part, kept)
     sync_directory(data_dir)
     if not exchange(member, kept):
         os.rename(kept, part)
-        os.rename(member, kept)  # killed here, `needs_take_over` takes it back
+        os.rename(member, kept)  # After a crash here, `needs_take_over` undoes this rename.
         try:
             os.rename(part, member)
         except OSError:

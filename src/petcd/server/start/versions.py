@@ -1,10 +1,10 @@
-"""Which versions of members and clusters go together.
+"""Compatibility rules for member and cluster versions.
 
-The version of a cluster is major.minor.0 of its oldest member. A member works in clusters from
+The cluster version is major.minor.0 of the oldest member. A member can run in clusters from
 `CLUSTER_VERSION_MIN` up to its own version. Source: etcd 3.5.
 
-From 3.6 on etcd writes into its database which version can read it, as soon as all members of a
-cluster are of that version; no version before knows what else may have changed then.
+Starting with 3.6, etcd records a storage version in its database once all members run that version.
+Older versions cannot know what else has changed in such a database.
 """
 
 import re
@@ -15,19 +15,19 @@ from petcd.version import CLUSTER_VERSION
 
 CLUSTER_VERSION_MIN = "3.0.0"
 MEMBER_VERSION_MIN = (3, 5)
-"""Of the members of etcd that a new member of petcd may come to."""
+"""The oldest etcd members whose cluster a new petcd member can join."""
 _STORAGE_VERSION = b"storageVersion"
 _VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
 
 def major_minor(version: str) -> tuple[int, int] | None:
-    """What counts of a version; None when the text is none."""
+    """Return (major, minor), or None if `version` is not a valid version."""
     match = _VERSION.fullmatch(version)
     return (int(match[1]), int(match[2])) if match else None
 
 
 def is_joinable(cluster_version: str) -> bool:
-    """Whether this member can work in a cluster of that version."""
+    """Return whether this member can run in a cluster of the given version."""
     found = major_minor(cluster_version)
     lowest, highest = major_minor(CLUSTER_VERSION_MIN), major_minor(CLUSTER_VERSION)
     assert lowest is not None and highest is not None
@@ -35,13 +35,16 @@ def is_joinable(cluster_version: str) -> bool:
 
 
 def has_older_members(cluster_version: str | None) -> bool:
-    """Whether members before 3.5 may be there. A cluster whose members have not found each other
-    yet is of `CLUSTER_VERSION_MIN`, whatever they are."""
+    """Return whether the cluster may have members older than 3.5.
+
+    A cluster whose members have not all connected yet reports `CLUSTER_VERSION_MIN` regardless of
+    their versions, so that value gives False.
+    """
     found, lowest = major_minor(cluster_version or ""), major_minor(CLUSTER_VERSION_MIN)
     assert lowest is not None
     return found is not None and lowest < found < MEMBER_VERSION_MIN
 
 
 def newer_storage_version(database: Lookup) -> str:
-    """The version that etcd 3.6 or a later one gave its database; "" when we can read it."""
+    """Return the storage version written by etcd 3.6 or later, or "" if petcd can read the data."""
     return (database.get(META, _STORAGE_VERSION) or b"").decode(errors="replace")
