@@ -1,14 +1,15 @@
-"""Connect to the first endpoint that answers.
+"""Connects to the first endpoint that responds.
 
-The endpoints are tried in the given order, each at all its addresses.  One that refuses is left at
-once; one that stays silent, or whose name is not found yet, is kept while the next is started
-(`STAGGER_S`), and whoever connects first wins.  So a dead member in front costs a quarter of a
-second, not a timeout.  With TLS an endpoint is connected when its handshake is done.  Without, the
-kernel takes connections for a process that hangs, too, so callers that have a `hello` to say wait
-until it is answered.
+Endpoints are tried in order, each at all of its addresses. A refused connection moves on to the
+next address immediately. An attempt that is silent, or still resolving its name, continues while
+the next attempt starts after `STAGGER_S`, and the first to connect wins. A dead first member
+therefore costs a quarter of a second instead of a timeout.
 
-Texts of failures are Go's, since users search for them:
-`dial tcp 127.0.0.1:2379: connect: connection refused`.
+A TLS endpoint counts as connected when its handshake completes. The kernel accepts plaintext
+connections even for a hung process, so a caller can pass a `hello` that the server must respond to.
+
+Error messages are Go's, because users search for them: `dial tcp 127.0.0.1:2379: connect:
+connection refused`.
 """
 
 from __future__ import annotations
@@ -32,21 +33,21 @@ else:
     from petcd.client import sockets as socket
 
 LOOK_S = 0.1
-"""So often it is asked whether a connection is still wanted."""
+"""How often the `wanted` callback is polled."""
 STAGGER_S = 0.25
-"""Head start of an address before the next is tried beside it (RFC 8305 advises as much)."""
+"""The delay before the next address is tried in parallel, as RFC 8305 recommends."""
 
 Clock = Callable[[], float]
 
 _Address = tuple[int, "Any", str]
-"""Family, socket address, and what people call it."""
+"""Address family, socket address, and the address as shown in messages."""
 
 
 class DialError(Exception):
-    """No endpoint can be connected; the text is the last failure's.
+    """No endpoint could be connected. The message is that of the last failure.
 
-    `in_handshake`: the server was there, and its TLS or ours did not fit.  `connected`: it was
-    there, and went away or said something odd.
+    `in_handshake` means that the server was reached and the TLS handshake failed. `connected` means
+    that the server was reached and then closed the connection or sent something unexpected.
     """
 
     def __init__(
@@ -58,11 +59,11 @@ class DialError(Exception):
 
 
 class DialTimeout(DialError):
-    """Time was up.  The text is the last failure's, empty when there was none."""
+    """The deadline passed. The message is that of the last failure, or empty."""
 
 
 class _Target:
-    """An endpoint that is tried; `error` is what its first address said, or a failed handshake."""
+    """An endpoint being tried. `error` is its first failure, or its first handshake failure."""
 
     __slots__ = ("endpoint", "error")
 
@@ -71,20 +72,23 @@ class _Target:
         self.error: DialError | None = None
 
     def refused(self, reason: str, *, in_handshake: bool = False) -> DialError:
-        """What to say of the endpoint after one more failure."""
+        """Record a failure, and return the error to report for this endpoint."""
         if self.error is None or (in_handshake and not self.error.in_handshake):
             self.error = DialError(reason, in_handshake=in_handshake)
         return self.error
 
 
 class _Attempt:
-    """One address being connected. `shaking`: the connection is there, its handshake is not.
-    `greeting`: the server has been greeted."""
+    """A connection attempt to one address.
+
+    `in_handshake` is true once the TLS handshake has started, and `sent_hello` once the caller's
+    `hello` has been sent.
+    """
 
     __slots__ = ("address", "family", "greeting", "shaking", "shown", "sock", "target")
 
     def __init__(self, target: _Target, family: int, address: Any, shown: str) -> None:
-        """`shown` is what people call the address."""
+        """`shown` is the address as it appears in messages."""
         self.target = target
         self.family = family
         self.address = address
@@ -94,7 +98,7 @@ class _Attempt:
         self.greeting = False
 
     def start(self) -> bool:
-        """True when connected already. Raises DialError."""
+        """Start connecting, and return whether that already succeeded. Raises DialError."""
         try:
             self.sock = socket.socket(self.family, socket.SOCK_STREAM)
         except OSError as error:  # a system without IPv6
@@ -104,7 +108,7 @@ class _Attempt:
         return False if code == errno.EINPROGRESS else self._is_connected(code)
 
     def finish(self) -> bool:
-        """True; after the socket became writable. Raises DialError."""
+        """Finish connecting after the socket became writable. Returns True or raises DialError."""
         assert self.sock is not None
         return self._is_connected(self.sock.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
 
@@ -116,7 +120,10 @@ class _Attempt:
         raise self.target.refused(f"dial {self.shown}: {reason}")
 
     def shake_hands(self, tls: ClientTls) -> int:
-        """Begin the handshake or go on; the event it waits for, 0 when done. Raises DialError."""
+        """Start or advance the TLS handshake. Raises DialError.
+
+        Returns the poll event to wait for, or 0 when the handshake is complete.
+        """
         assert self.sock is not None
         endpoint = self.target.endpoint
         try:
@@ -138,8 +145,11 @@ class _Attempt:
 
 
 class _LookUp:
-    """A name being looked up, in a thread that nobody waits for when time is up: without an answer
-    the system's resolver blocks for ten seconds and more. `done` is readable at the end."""
+    """A DNS lookup in a thread. The socket `done` becomes readable when the lookup ends.
+
+    The thread is abandoned at the deadline, because the system's resolver can block for more than
+    ten seconds.
+    """
 
     __slots__ = ("_host", "_port", "_signal", "done", "found", "target")
 
@@ -159,7 +169,7 @@ class _LookUp:
         try:
             self._signal.send(b"!")
         except OSError:
-            pass  # nobody listens any more
+            pass  # the lookup was abandoned
         finally:
             self._signal.close()
 
@@ -168,14 +178,14 @@ class _LookUp:
 
 
 def error_text(code: int) -> str:
-    """The operating system's text as Go prints it."""
+    """The message for an errno value, as Go prints it."""
     return os.strerror(code).lower()
 
 
 def _addresses(host: str, port: str, flags: int = 0) -> list[_Address]:
-    """All addresses of a host. Raises DialError."""
+    """Resolve all addresses of a host. Raises DialError."""
     try:
-        # bytes, because a str would load the codec of international names
+        # Pass bytes, because a str would import the slow `idna` codec.
         found = socket.getaddrinfo(
             os.fsencode(host) or b"localhost",
             os.fsencode(port),
@@ -195,7 +205,7 @@ def _addresses(host: str, port: str, flags: int = 0) -> list[_Address]:
 
 
 class _Race:
-    """What is under way, by file descriptor, and what waits to be begun."""
+    """The attempts and lookups in progress, by file descriptor, and those not yet started."""
 
     def __init__(
         self,
@@ -246,7 +256,7 @@ class _Race:
         return max(min(times) - now, 0.0) * 1000 + 1 if times else None
 
     def _try(self, step: Callable[[Any], _Attempt | None], what: Any) -> _Attempt | None:
-        """Take a step; after a failure the next in line need not wait."""
+        """Run a step. After a failure, the next attempt starts without delay."""
         try:
             return step(what)
         except DialError as error:
@@ -265,7 +275,7 @@ class _Race:
         return None
 
     def _find(self, target: _Target) -> None:
-        """Find an endpoint's addresses, now or later."""
+        """Resolve an endpoint's addresses: immediately if numeric, otherwise in a thread."""
         endpoint = target.endpoint
         if endpoint.network == "unix":
             self._found(target, [(socket.AF_UNIX, endpoint.address, f"unix {endpoint.address}")])
@@ -281,7 +291,7 @@ class _Race:
             self._watch(look_up, look_up.done, select.POLLIN)
 
     def _found(self, target: _Target, addresses: Sequence[_Address]) -> None:
-        """They are the next in line."""
+        """Put the addresses at the front of the queue."""
         self.waiting.extendleft(_Attempt(target, *each) for each in reversed(addresses))
         self.next_start = self.clock()
 
@@ -297,7 +307,7 @@ class _Race:
         return None
 
     def _connected(self, attempt: _Attempt) -> _Attempt | None:
-        """The attempt when it can be used; with TLS its handshake comes first."""
+        """Return the attempt if it is usable, or None while its handshake or `hello` is pending."""
         if not attempt.target.endpoint.tls:
             if self.hello:
                 self._greet(attempt)
@@ -316,7 +326,7 @@ class _Race:
         try:
             attempt.sock.send(self.hello)
         except OSError:
-            pass  # reading will tell
+            pass  # the next read reports the error
         self._watch(attempt, attempt.sock, select.POLLIN)
 
     def _watch(self, what: _Attempt | _LookUp, sock: socket.socket, event: int) -> None:
@@ -337,11 +347,12 @@ def connect_any(
     *,
     wanted: Callable[[], bool] | None = None,
 ) -> tuple[Endpoint, socket.socket]:
-    """The endpoint that won and its non-blocking socket.
+    """Return the first endpoint that connects, and its non-blocking socket.
 
-    `until` is a time of `clock`, None for ever; `tls` is for endpoints that want it.  `hello` is
-    short, is sent to those without TLS, and has an answer that can be read then.
-    `wanted` is asked now and then: whether somebody still needs it.
+    `until` is a deadline on `clock`, or None for no deadline. `tls` is used for TLS endpoints.
+    `hello` is a short message for plaintext endpoints; such an endpoint wins only when its response
+    is readable. `wanted` is polled, and dialing stops when it returns False.
+
     Raises DialTimeout or DialError.
     """
     race = _Race(endpoints, clock=clock, tls=tls, hello=hello, wanted=wanted)

@@ -1,8 +1,8 @@
-"""The standard library's `socket`; before anybody has imported that, its part written in C.
+"""A fast-loading stand-in for the standard library's `socket` module.
 
-The rest of `socket` is enumerations of its constants, and importing them would take a quarter of
-the time that `etcdctl get` needs. Where it is there it is used, for programs may have replaced what
-it holds (gevent). So names are looked up when they are used:
+`socket` is the C module `_socket` plus enumerations of its constants, and importing those would
+take a quarter of the run time of `etcdctl get`. If the application has already imported `socket`,
+that module is used, because gevent may have patched it. Names are therefore looked up on each use:
 
     from petcd.client import sockets as socket
 """

@@ -1,11 +1,9 @@
-"""TLS for connections that are dialled: who is trusted, and what a failure means.
+"""TLS for the client's connections: configuration, and error messages in Go's wording.
 
-A `ClientTls` wraps the sockets of `connect_any`, which does the handshake while it waits for other
-endpoints. The stream it makes behaves like a plain socket: BlockingIOError when it has to wait, and
-OSError with a readable text when the peer ends it.
+`ClientTls` wraps the sockets of `connect_any`, which runs the handshake while it waits for other
+endpoints. The wrapped socket is a `TlsStream`, which behaves like a plain non-blocking socket.
 
-Texts are Go's, since users search for them. This module loads `ssl`, so nobody imports it before
-there is an endpoint with TLS.
+This module imports `ssl`, so `etcdctl` imports it only when an endpoint uses TLS.
 """
 
 from __future__ import annotations
@@ -25,7 +23,7 @@ __all__ = ["ClientTls", "TlsError", "text_of"]
 _UNTRUSTED = (2, 18, 19, 20, 21)
 _OUT_OF_DATE = (9, 10)
 _OTHER_NAME = (62, 64)
-"""OpenSSL's results of checking a chain, a time, and a host name or address."""
+"""OpenSSL's X509_V_ERR codes for an untrusted chain, a wrong time, and a wrong host."""
 _PLAIN_PEER = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH")
 
 
@@ -39,11 +37,11 @@ class _Contexts(tls_contexts.ClientTls):
 
 
 class ClientTls:
-    """One client's side of any number of connections.
+    """The TLS configuration of one client, shared by all of its connections.
 
-    `protocol` is what is spoken inside, `h2` or `http/1.1`. Without `ca_file` the system's
-    authorities are trusted. Certificates must be for `server_name`, else for the host dialled.
-    Files that have changed are read again; `on_fault` gets a line when they cannot be used.
+    `protocol` is the ALPN protocol, `h2` or `http/1.1`. Without `ca_file`, the system's CAs are
+    trusted. Server certificates must be valid for `server_name`, or else for the endpoint's host.
+    Changed files are reloaded, and `on_fault` receives a message if they are unusable.
     """
 
     def __init__(
@@ -57,7 +55,7 @@ class ClientTls:
         server_name: str = "",
         on_fault: Callable[[str], None] = lambda why: None,
     ) -> None:
-        """Raises TlsError."""
+        """Raises TlsError if a file cannot be loaded."""
         if bool(cert_file) != bool(key_file):
             both = f"key: {key_file}, cert: {cert_file}"
             raise TlsError(f"KeyFile and CertFile must both be present[{both}]")
@@ -67,11 +65,11 @@ class ClientTls:
 
     @property
     def context(self) -> ssl.SSLContext:
-        """For one more connection."""
+        """The context for a new connection."""
         return self._contexts.context()
 
     def name_of(self, endpoint: Endpoint) -> str:
-        """What the certificate of an endpoint must be for."""
+        """The host that the endpoint's certificate must be valid for."""
         if self._server_name:
             return self._server_name
         if endpoint.network == "unix":
@@ -79,19 +77,19 @@ class ClientTls:
         return split_host_port(endpoint.address)[0] or "localhost"
 
     def wrap(self, sock: socket.socket, endpoint: Endpoint) -> ssl.SSLSocket:
-        """The stream on a connected socket, whose handshake is still to be done."""
+        """Wrap a connected socket. The caller runs the handshake."""
         name = self.name_of(endpoint)
         return self.context.wrap_socket(sock, server_hostname=name, do_handshake_on_connect=False)
 
     @staticmethod
     def awaited(error: OSError) -> int:
-        """The event that a handshake waits for; 0 when it has failed."""
+        """The poll event that a handshake waits for after this error, or 0 if it has failed."""
         if isinstance(error, ssl.SSLWantReadError):
             return select.POLLIN
         return select.POLLOUT if isinstance(error, ssl.SSLWantWriteError) else 0
 
     def reason(self, error: OSError, endpoint: Endpoint) -> str:
-        """Why a handshake failed."""
+        """Describe a failed handshake in Go's wording."""
         if isinstance(error, ssl.SSLCertVerificationError):
             return f"x509: {self._distrust(error, endpoint)}"
         if isinstance(error, ssl.SSLEOFError | ConnectionResetError):

@@ -1,4 +1,4 @@
-"""What a proxy shows, and whom it trusts, on each of its sides."""
+"""A proxy's TLS configuration, toward members and toward clients."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ from petcd.transport.tls.contexts import ServerTls
 
 
 class ProxyTls(NamedTuple):
-    """None where TLS is not spoken."""
+    """The TLS of each kind of connection. None means plaintext."""
 
     calls: ClientTls | None = None
-    """gRPC to members."""
+    """For gRPC calls to members."""
     http: tls_contexts.ClientTls | None = None
-    """HTTP/1.1 to their client URLs."""
+    """For HTTP/1.1 requests to members' client URLs."""
     peers: tls_contexts.ClientTls | None = None
-    """HTTP/1.1 to their peer URLs, where they tell who is in the cluster."""
+    """For HTTP/1.1 requests to members' peer URLs, which serve the member list."""
     clients: ServerTls | None = None
 
 

@@ -1,11 +1,11 @@
-"""The TLS of a member's two roles, which share nothing: one for clients, one among members.
+"""Builds a member's TLS from its configuration. The client and peer roles share nothing.
 
---cert-file, --key-file              clients' and metrics ports
---peer-cert-file, --peer-key-file    the peer port, and connections to the other members
---auto-tls, --peer-auto-tls          without files: certificates of our own (`self_signed`)
+    --cert-file, --key-file              the client and metrics ports
+    --peer-cert-file, --peer-key-file    the peer port, and connections to other members
+    --auto-tls, --peer-auto-tls          self-signed certificates instead of files
 
-A proxy has the first for its clients and towards the members' client URLs, the second towards
-their peer URLs.
+A proxy uses the client settings for its own clients and for members' client URLs, and the peer
+settings for members' peer URLs.
 """
 
 import contextlib
@@ -27,7 +27,7 @@ from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsError, TlsSett
 
 
 def tls_for(config: ServerConfig, log: LogLines) -> ServerTls | None:
-    """The TLS of the clients' and the metrics ports, when one asks for it. Raises ConfigError."""
+    """The TLS of the client and metrics ports, or None if no URL uses TLS. Raises ConfigError."""
     urls = config.listen_client_urls + config.listen_client_http_urls + config.listen_metrics_urls
     return _served_tls(config, log, urls, "fixtures/client")
 
@@ -35,8 +35,8 @@ def tls_for(config: ServerConfig, log: LogLines) -> ServerTls | None:
 def proxy_tls_for(config: ServerConfig, log: LogLines) -> ProxyTls:
     """The TLS of a proxy. Raises ConfigError.
 
-    With --auto-tls it trusts every member unless it knows an authority: their certificates are of
-    the same kind.
+    With --auto-tls and no trusted CA file, the proxy trusts every member, because the members'
+    certificates are presumably self-signed too.
     """
     report, files = _report_to(log), config.proxy.tls
     verify = bool(files.trusted_ca_file) or not config.auto_tls
@@ -72,16 +72,15 @@ class PeerTls(NamedTuple):
     """The TLS between members."""
 
     port: ServerTls | None
-    """None when no URL asks for it."""
+    """For the peer port. None if no peer listen URL uses TLS."""
     dialling: ClientTls
-    """Shows the member's own certificate to the others."""
+    """For connections to other members."""
 
 
 def peer_tls_for(config: ServerConfig, log: LogLines) -> PeerTls:
     """Both sides of the TLS between members. Raises ConfigError.
 
-    With certificates that members made for themselves nobody can tell who is who: what they send
-    is encrypted, and that is all, as in etcd.
+    As in etcd, --peer-auto-tls encrypts the traffic but does not authenticate members.
     """
     report, urls = _report_to(log), config.listen_peer_urls
     with _as_config_errors():
@@ -128,7 +127,7 @@ def check_own_certificates(config: ServerConfig, log: LogLines) -> None:
 def _own(
     config: ServerConfig, settings: TlsSettings, folder: str, urls: Iterable[str]
 ) -> TlsSettings:
-    """The settings with a certificate of our own for the hosts of these URLs."""
+    """The settings with a self-signed certificate for the hosts of these URLs."""
     hosts = dict.fromkeys(urlsplit(url).hostname or "localhost" for url in urls)
     where = os.path.join(config.data_dir, folder)
     cert, key = self_signed(where, list(hosts), config.self_signed_years)

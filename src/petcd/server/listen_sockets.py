@@ -1,10 +1,10 @@
-"""Sockets to listen on, made of URLs.
+"""Binds the sockets for listen URLs.
 
     http://ADDRESS:PORT     TCP
-    unix:///PATH            a socket file; also unix://PATH, from the directory of the process
-    https://, unixs://      the same with TLS
+    unix:///PATH            a Unix socket; unix://PATH is relative to the working directory
+    https://, unixs://      TCP or a Unix socket, with TLS
 
-A socket file that a server left behind is taken over; one that somebody listens on is not.
+A stale socket file is replaced. A socket file that another process listens on is not.
 """
 
 import contextlib
@@ -20,7 +20,7 @@ from petcd.server.config.flag_values import is_secure
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import bind_tcp
 
-# A caller whose machine went away without a word is found out by the system; etcd's period.
+# TCP keepalive detects clients whose machine vanished. The period is etcd's.
 KEEPALIVE_S = 30
 
 
@@ -33,7 +33,7 @@ class ClientPort(NamedTuple):
 
 
 class Sockets:
-    """Bound sockets and their files, until `close`."""
+    """Owns bound sockets and their socket files until `close`."""
 
     def __init__(self, reuse_port: bool) -> None:
         self._reuse_port = reuse_port
@@ -41,7 +41,7 @@ class Sockets:
         self._files: list[str] = []
 
     def bind(self, urls: Iterable[str]) -> list[socket.socket]:
-        """A socket for each URL. Raises ConfigError when that is not possible."""
+        """Bind one socket for each URL. Raises ConfigError on failure."""
         listed = list(urls)
         return [self._bind(url, _is_beside_other_family(url, listed)) for url in listed]
 
@@ -71,7 +71,7 @@ class Sockets:
         return bound
 
     def close(self) -> None:
-        """Let all of them go."""
+        """Close all sockets and remove their socket files."""
         for bound in self._bound:
             bound.close()
         for path in self._files:
@@ -82,13 +82,13 @@ class Sockets:
 
 
 def address_of(bound: socket.socket) -> tuple[str, int]:
-    """Host and port, or the path of a socket file and 0."""
+    """The host and port of a socket, or the path of a Unix socket and 0."""
     name = bound.getsockname()
     return (name, 0) if isinstance(name, str) else name[:2]
 
 
 def _is_beside_other_family(url: str, listed: Iterable[str]) -> bool:
-    """Whether one URL of the list is for IPv4 and another for IPv6 at the same port."""
+    """Whether another listed URL has the same port as this URL and the other IP version."""
     parts = urlsplit(url)
     others = [other for other in map(urlsplit, listed) if not other.scheme.startswith("unix")]
     return not parts.scheme.startswith("unix") and any(
@@ -102,7 +102,7 @@ def _bind_port(host: str, port: int, reuse_port: bool, own_family: bool) -> sock
         bound = bind_tcp(host, port, reuse_port=reuse_port, own_family=own_family)
     except OSError as error:
         raise _refusal(f"tcp {host}:{port}", error) from None
-    keep_alive(bound, KEEPALIVE_S)  # and what it accepts
+    keep_alive(bound, KEEPALIVE_S)  # accepted sockets inherit the setting
     return bound
 
 

@@ -1,10 +1,10 @@
-"""Certificates that a member makes for itself, in the files where etcd has them.
+"""Generates self-signed certificates, in the same files as etcd.
 
     DATA-DIR/fixtures/client/   cert.pem, key.pem     for --auto-tls
     DATA-DIR/fixtures/peer/     cert.pem, key.pem     for --peer-auto-tls
 
-A pair is made once and used until it has expired; the first start after that makes a new one. The
-certificate is written last: without it there is no pair, whenever the process was killed.
+A certificate is reused until it expires; the next start then generates a new certificate and key.
+The certificate is removed first and written last, so a crash never leaves a mismatched pair.
 """
 
 import contextlib
@@ -25,8 +25,10 @@ YEAR = datetime.timedelta(days=365)
 
 
 def self_signed(folder: str, hosts: Sequence[str], years: int) -> tuple[str, str]:
-    """The files of the certificate and its key, made for these names and addresses if there are
-    none that are valid. Raises TlsError."""
+    """Return the paths of the certificate and its key. Raises TlsError.
+
+    If they are missing or expired, generates them for these host names and IP addresses.
+    """
     cert, key = (os.path.abspath(os.path.join(folder, name)) for name in ("cert.pem", "key.pem"))
     now = datetime.datetime.now(datetime.UTC)
     try:
@@ -43,8 +45,8 @@ def self_signed(folder: str, hosts: Sequence[str], years: int) -> tuple[str, str
 
 
 def _has_expired(path: str, now: datetime.datetime) -> bool:
-    """An unreadable certificate has not: whoever uses it says what is wrong with it."""
-    from cryptography import x509  # slow to import, and few need it
+    """An unparsable certificate counts as valid: loading it later reports the real problem."""
+    from cryptography import x509  # slow to import, and rarely needed
 
     with open(path, "rb") as file, contextlib.suppress(ValueError):
         return x509.load_pem_x509_certificate(file.read()).not_valid_after_utc <= now
@@ -52,7 +54,7 @@ def _has_expired(path: str, now: datetime.datetime) -> bool:
 
 
 def alternative_names(hosts: Sequence[str]) -> "x509.SubjectAlternativeName":
-    """What a certificate for these addresses and host names says."""
+    """The subject alternative names for these host names and IP addresses."""
     from cryptography import x509
 
     names: list[x509.GeneralName] = []
@@ -67,8 +69,7 @@ def alternative_names(hosts: Sequence[str]) -> "x509.SubjectAlternativeName":
 def _make(
     hosts: Sequence[str], begin: datetime.datetime, end: datetime.datetime
 ) -> tuple[bytes, bytes]:
-    """Certificate and key as PEM; as etcd's but for the curve: with P-521 a handshake would take
-    twice as long."""
+    """Return a new certificate and key as PEM. etcd uses P-521; P-256 halves the handshake time."""
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import ec

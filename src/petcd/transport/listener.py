@@ -1,12 +1,12 @@
-"""The asyncio side: sockets, time, one write per connection and turn.
+"""The asyncio layer of a server: accepts sockets, runs timers, and batches writes.
 
-A `Listener` makes a `ServerConnection` for each socket that it accepts. Output that appears while
-bytes are handled leaves at the end of that `data_received`; output from elsewhere (a commit batch,
-a watch) leaves once per connection through `flush`, which the listener schedules with `call_soon`
-and which the caller may also run at once.
+A `Listener` creates a `ServerConnection` for each accepted socket. Output produced while input is
+handled is written at the end of that `data_received` call. Other output, such as responses to a
+commit batch or watch events, is written by `flush`, with one write per connection. The listener
+schedules `flush` with `call_soon`, and callers may also run it directly.
 
-Time: one timer for all deadlines, and a sweep each second for keepalive and the limits against slow
-clients. It decides nothing about HTTP itself.
+One timer serves all call deadlines. A sweep each second handles keepalive and the limits on slow
+clients. The HTTP engines make all protocol decisions.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from petcd.transport.tls.server_socket import TlsSocket
 from petcd.transport.tls.source_addresses import SourceAddresses
 
 _DEADLINE_TICK_S = 0.02
-"""New deadlines are looked at this often; one timer serves a listener."""
+"""The timer checks new deadlines within this time."""
 DEADLINE_GRACE_S = 0.05
 """How long after its deadline a call is ended with DEADLINE_EXCEEDED.
 
@@ -41,24 +41,27 @@ _TIMER_SLACK_S = 0.002
 _SWEEP_S = 1.0
 _BACKLOG = 1024
 _REASONS_MAX = 10
-"""Reasons why connections are rejected, of which a second's report tells."""
+"""The most distinct rejection reasons that are reported per second."""
 _SILENT_S = 0.5
-"""How long a graceful stop waits for clients that have connected and have still to say something:
-their first call may be on its way already."""
+"""How long a graceful stop waits for connected clients that have sent nothing yet. Their first call
+may already be in transit."""
 _LAST_WORDS_S = 0.1
-"""How long clients may take to read how their calls ended when a graceful stop gives up."""
+"""How long clients get to read their calls' final status after the grace period."""
 
 
 class Listener:
-    """Sockets that serve a `Router`'s methods over gRPC and an `HttpHandler` over HTTP.
+    """Serves a `Router`'s methods over gRPC, and an `HttpHandler` over HTTP, on any number of
+    sockets.
 
-    Made inside a running event loop. `on_failure(what, error)` learns of exceptions in handlers.
-    `after_receive()` is called when the bytes that a socket brought are handled, before answers go
-    out: the place to finish work that gathers them. Each second `on_refused(count)` learns how many
-    connections were dropped because there are too many, and `on_rejected(why, peer, count)`, for
-    each reason, how many came to no request for a fault of their own, with the first one's address.
-    `open_sink` may take the body of an HTTP/1.1 request in pieces.
-    Byte counters, for the metrics: `message_bytes_received` and `message_bytes_sent` of gRPC.
+    Create it inside a running event loop. The owner may set these callbacks:
+
+    * `on_failure(what, error)` receives exceptions from handlers.
+    * `after_receive()` runs after the input of one socket read is handled and before responses are
+      written, so that batched work can be finished.
+    * `on_refused(count)` reports, once a second, the connections dropped at the connection limit.
+    * `on_rejected(why, peer, count)` reports, once a second for each reason, the connections
+      rejected before their first request. `peer` is the first such client's address.
+    * `open_sink` can stream the body of an HTTP/1.1 request.
     """
 
     def __init__(
@@ -81,9 +84,9 @@ class Listener:
         self.connections: set[ServerConnection] = set()
         self.handshakes = Handshakes(self.loop)
         self.sources = SourceAddresses()
-        """Tells where TLS clients may connect from, if that is to be checked."""
+        """DNS lookups for the check of TLS clients' source addresses."""
         self.receiving: ServerConnection | None = None
-        """Whose bytes `after_receive` is called for: it asks for no flush, since it makes one."""
+        """The connection that `after_receive` runs for. It flushes itself afterwards."""
         self._dirty: list[ServerConnection] = []
         self._timed: set[ServerConnection] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -95,16 +98,16 @@ class Listener:
         self._all_gone: asyncio.Future[None] | None = None
         self.held = False
         self.is_closed = False
-        """A socket that was accepted just before comes a turn or two later, and must go too."""
+        """Also checked by sockets that were accepted just before `close` and arrive later."""
         self.farewell = ""
-        """Why it stops, once it does."""
+        """The reason for a graceful stop in progress, or empty."""
         self._date = b""
         self._date_at = 0
 
     # -- start and stop --------------------------------------------------------------------------
 
     async def start(self, host: str, port: int, tls: ServerTls | None = None) -> tuple[str, int]:
-        """Listen on an address; returns the one really bound (port 0 picks a free one). Raises
+        """Listen on an address and return the bound address. Port 0 picks a free port. Raises
         OSError."""
         factory = self._factory(tls)
         server = await self.loop.create_server(factory, host, port, backlog=_BACKLOG)
@@ -121,9 +124,12 @@ class Listener:
         *,
         allow_plaintext: bool = False,
     ) -> None:
-        """Listen on a socket that is bound already, for a part of what is served if there is an
-        `offer`. Raises OSError."""
-        # Two sockets may be bound to one port as long as neither listens; uvloop would not tell.
+        """Listen on an already bound socket. Raises OSError.
+
+        `offer` restricts what the socket serves. With `allow_plaintext`, a TLS socket also serves
+        clients that do not use TLS.
+        """
+        # Two sockets can bind one port until one of them listens, and uvloop hides that error.
         try:
             bound.listen(_BACKLOG)
         except OSError as error:
@@ -141,7 +147,7 @@ class Listener:
             self._sweeper = self.loop.call_later(_SWEEP_S, self._sweep)
 
     def protocol_factory(self) -> asyncio.Protocol:
-        """A protocol for one more accepted socket."""
+        """Create the protocol for an accepted plaintext socket."""
         return ServerConnection(self)
 
     def _factory(
@@ -154,10 +160,10 @@ class Listener:
         return self.protocol_factory if offer is None else lambda: ServerConnection(self, offer)
 
     async def stop(self, grace_s: float, reason: str = "the server is stopping") -> None:
-        """Graceful stop: nothing new is taken, what is in flight gets `grace_s`, then `close`.
+        """Stop gracefully: accept no new work, give calls in flight `grace_s`, then `close`.
 
-        gRPC streams that would go on for ever end at once, UNAVAILABLE with the `reason`; calls
-        that are not answered in time end so as well.
+        Open-ended gRPC streams end immediately with UNAVAILABLE and `reason`. Calls that do not
+        finish within `grace_s` end with the same status.
         """
         for server in self._servers:
             server.close()
@@ -181,17 +187,17 @@ class Listener:
                 connection.transport.abort()
 
     def hold(self) -> None:
-        """Look at nothing that clients send, as if the process was stopped, until `go_on`."""
+        """Ignore all client input, like a suspended process, until `go_on` is called."""
         self.held = True
 
     def go_on(self) -> None:
-        """Look at what has come meanwhile, and go on."""
+        """Undo `hold`, and process the input that arrived meanwhile."""
         self.held = False
         for connection in list(self.connections):
             connection.go_on()
 
     async def close(self) -> None:
-        """Stop listening and cut every connection."""
+        """Stop listening and abort every connection."""
         self.is_closed = True
         for server in self._servers:
             server.close()
@@ -205,23 +211,24 @@ class Listener:
                 connection.transport.abort()
         self._servers.clear()
         self.tell_of_refused()
-        await asyncio.sleep(0)  # lets the transports tell their protocols
+        await asyncio.sleep(0)  # lets the transports call `connection_lost`
 
     # -- output ----------------------------------------------------------------------------------
 
     def schedule(self, connection: ServerConnection) -> None:
-        """A connection has output: flush it at the end of this turn."""
+        """Flush a connection's new output at the end of this loop iteration."""
         if not self._dirty:
             self.loop.call_soon(self.flush)
         self._dirty.append(connection)
 
     def has_lone_answer(self) -> bool:
-        """Within `after_receive`: whether the bytes were one call, which is answered already."""
+        """During `after_receive`: whether the input was a single call that already has its
+        response."""
         engine = None if self.receiving is None else self.receiving.engine
         return isinstance(engine, Http2ServerEngine) and engine.has_lone_answer()
 
     def flush(self) -> None:
-        """Write what connections have gathered, now."""
+        """Write the pending output of all connections now."""
         if self.receiving is not None:
             receiving, self.receiving = self.receiving, None
             receiving.flush()
@@ -248,7 +255,7 @@ class Listener:
     # -- called by connections -------------------------------------------------------------------
 
     def forget(self, connection: ServerConnection) -> None:
-        """A socket is gone."""
+        """Remove a closed connection, and keep its byte counts."""
         if connection in self.connections:
             self.connections.discard(connection)
             self._timed.discard(connection)
@@ -261,7 +268,7 @@ class Listener:
             self._all_gone.set_result(None)
 
     def rejected(self, peer: str, why: str) -> None:
-        """A connection was turned away before its first request; part of the next report."""
+        """Count a connection that was rejected before its first request, for the next report."""
         if why in self._rejections or len(self._rejections) < _REASONS_MAX:
             first, count = self._rejections.get(why, (peer, 0))
             self._rejections[why] = (first, count + 1)
@@ -275,7 +282,7 @@ class Listener:
         )
 
     def date(self) -> bytes:
-        """The value of a Date header, made once a second."""
+        """The value of the Date header, cached for a second."""
         second = int(time.time())
         if second != self._date_at:
             self._date_at = second
@@ -285,7 +292,7 @@ class Listener:
     # -- time ------------------------------------------------------------------------------------
 
     def note_deadline(self, connection: ServerConnection, at: float) -> None:
-        """A call with a deadline began on a connection."""
+        """Register a call on the connection whose deadline is the loop time `at`."""
         self._timed.add(connection)
         self._set_timer(min(at + DEADLINE_GRACE_S, self.loop.time() + _DEADLINE_TICK_S))
 
@@ -310,7 +317,8 @@ class Listener:
                 self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
 
     def tell_of_refused(self) -> None:
-        """Part of each second's sweep."""
+        """Pass the counts of dropped and rejected connections to their callbacks, and reset the
+        counts."""
         if self.refused and self.on_refused is not None:
             self.on_refused(self.refused)
         self.refused = 0

@@ -1,13 +1,13 @@
-"""One accepted socket: bytes to the engine of its protocol, the engine's output back, in one write.
+"""One accepted socket: passes input to an HTTP engine, and writes the engine's output in batches.
 
 ```
   data_received -> HTTP/2 or HTTP/1.1?  (by ALPN under TLS, else by the first bytes)
                 -> engine.receive -> flush -> transport.write
 ```
 
-It also keeps what only a socket can tell: whether the client still takes what is sent, and the ways
-in which a connection ends (closed, heard out after a refusal, reset). It decides nothing about HTTP
-itself; the `Listener` has the timers.
+This module also handles socket-level matters: whether the client is still reading, and how a
+connection ends (a close, a lingering close after a rejection, or a reset). The engines make all
+protocol decisions, and the `Listener` runs the timers.
 """
 
 from __future__ import annotations
@@ -31,18 +31,18 @@ if TYPE_CHECKING:
     from petcd.transport.listener import Listener
 
 _SOCKET_BUFFER_BYTES = 256 << 10
-"""A socket with more unsent bytes is full: `pause_writing`."""
+"""With more unsent bytes than this, the transport calls `pause_writing`."""
 _LINGER_S = 1.0
-"""A client that broke a rule may go on sending for so long after our last byte."""
+"""After a protocol error, input is still read for this long after the server's last byte."""
 _CLOSE_TIMEOUT_S = 5.0
-"""A closed connection whose client takes none of the last bytes for so long is cut off."""
+"""A closing connection is aborted if its client reads nothing for this long."""
 _TLS_HANDSHAKE = b"\x16"
-"""The first byte of a client that speaks TLS."""
+"""The first byte that a TLS client sends."""
 _NO_TLS = "the client speaks TLS (https://), this port does not (http://)"
 _TELLING_BYTES = 3
-"""`PRI` begins HTTP/2's preface and no HTTP/1.1 request that we serve."""
+"""`PRI` starts the HTTP/2 preface, and no supported HTTP/1.1 request."""
 _NO_LINGER = struct.pack("ii", 1, 0)
-"""Makes the system reset a connection that is closed."""
+"""With this SO_LINGER value, closing a socket resets the connection."""
 _ACKNOWLEDGED = slice(120, 128)
 """`tcpi_bytes_acked` in Linux's `struct tcp_info`."""
 
@@ -52,17 +52,17 @@ def _no_http(request: HttpRequest, respond: HttpResponder) -> None:
 
 
 class Offer(NamedTuple):
-    """What is served on a socket; what is not there gets the answers for unknown things."""
+    """What one socket serves. Anything else is reported as an unknown method or path."""
 
     router: Router
     http_handler: HttpHandler | None
 
 
 class ServerConnection(asyncio.Protocol):
-    """One accepted socket; `engine` is None until it has shown its protocol."""
+    """One accepted socket. `engine` is None until the client's protocol is known."""
 
     def __init__(self, listener: Listener, offer: Offer | None = None) -> None:
-        """Without an `offer` all of the listener's is served."""
+        """Without an `offer`, the socket serves everything that the listener has."""
         self.listener = listener
         self.offer: Offer | Listener = listener if offer is None else offer
         self.time = listener.loop.time
@@ -71,13 +71,14 @@ class ServerConnection(asyncio.Protocol):
         self.peer = ""
         self.first = b""
         self.kept = b""
-        """What came while the listener was held."""
+        """Input that arrived during `Listener.hold`."""
         self.since = 0.0
         self.paused = False
         self.closing = self.draining = False
         self.reading = True
         self.taken = 0
-        """What `_taken_bytes` said at the last sweep, while the socket is full or closing."""
+        """The value of `_delivered_bytes` at the last sweep, while the socket is full or closing.
+        """
 
     # -- asyncio's callbacks ---------------------------------------------------------------------
 
@@ -141,7 +142,7 @@ class ServerConnection(asyncio.Protocol):
         engine, transport = self.engine, self.transport
         assert transport is not None
         if not isinstance(engine, Http1ServerEngine) or transport.get_extra_info("ssl_object"):
-            return False  # TLS knows no connection that is half closed
+            return False  # half-closed TLS connections are not supported
         if engine.half_close():
             return True
         if not self.closing:
@@ -190,7 +191,7 @@ class ServerConnection(asyncio.Protocol):
         return engine
 
     def _common_name(self) -> str:
-        """Of the client's verified certificate."""
+        """The CN of the client's verified certificate, or empty."""
         assert self.transport is not None
         tls = self.transport.get_extra_info("ssl_object")
         return "" if tls is None else str(tls.common_name())
@@ -204,7 +205,7 @@ class ServerConnection(asyncio.Protocol):
     # -- output and time -------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Write what the engine has, as long as the socket takes it."""
+        """Write the engine's output until the socket is full."""
         engine, transport = self.engine, self.transport
         if engine is None or transport is None or self.closing:
             return
@@ -232,7 +233,8 @@ class ServerConnection(asyncio.Protocol):
             self.transport.close()
 
     def _reset(self) -> None:
-        """End the connection so that the client cannot take it for the end of an answer."""
+        """Reset the connection, so that the client cannot mistake a truncated response for a
+        complete response."""
         assert self.transport is not None
         self.closing = True
         sock = self.transport.get_extra_info("socket")
@@ -250,7 +252,7 @@ class ServerConnection(asyncio.Protocol):
             self.transport.pause_reading()
 
     def go_on(self) -> None:
-        """See `Listener.go_on`."""
+        """Process the input that arrived during `Listener.hold`."""
         kept, self.kept = self.kept, b""
         if kept and self.transport is not None and not self.transport.is_closing():
             if self.reading:
@@ -258,7 +260,7 @@ class ServerConnection(asyncio.Protocol):
             self.data_received(kept)
 
     def sweep(self, now: float) -> None:
-        """What passing time asks for."""
+        """Enforce timeouts. The listener calls this once a second."""
         engine, transport = self.engine, self.transport
         assert transport is not None
         if self.closing or self.paused:
@@ -282,7 +284,7 @@ class ServerConnection(asyncio.Protocol):
                 self.flush()
 
     def refuse(self, why: str) -> None:
-        """Answer whatever comes with a refusal, and close."""
+        """Reject the connection with HTTP 403 or an HTTP/2 GOAWAY, and close it."""
         if self.engine is None:
             self.engine = self._http1()
         if isinstance(self.engine, Http2ServerEngine):
@@ -292,8 +294,8 @@ class ServerConnection(asyncio.Protocol):
         self.flush()
 
     def drain(self, reason: str) -> None:
-        """Graceful stop of this connection, once the client has said something; see
-        `Listener.stop`."""
+        """Start this connection's part of `Listener.stop`. Does nothing until the client's protocol
+        is known."""
         engine = self.engine
         if engine is None or self.draining:
             return
@@ -305,21 +307,21 @@ class ServerConnection(asyncio.Protocol):
         self.flush()
 
     def give_up(self) -> None:
-        """The time of a graceful stop is over."""
+        """End the remaining gRPC calls when the grace period of a stop is over."""
         if isinstance(self.engine, Http2ServerEngine):
             self.engine.give_up()
             self.flush()
 
 
 def _taken_bytes(transport: asyncio.Transport) -> int:
-    """Grows whenever the other side takes something.
+    """A number that grows whenever the client receives data.
 
-    The transport's own buffer is a poor witness: the kernel asks for more only when a third of
-    its megabytes is free, and under TLS it is another transport that waits.
+    The transport's buffer size is only a fallback: the kernel accepts more data only when a third
+    of its own multi-megabyte buffer is free.
     """
     sock = transport.get_extra_info("socket")
     if sys.platform == "linux" and sock is not None and sock.family != socket.AF_UNIX:
-        with contextlib.suppress(OSError):  # the socket is gone
+        with contextlib.suppress(OSError):  # the socket is closed
             info = sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _ACKNOWLEDGED.stop)
             if len(info) == _ACKNOWLEDGED.stop:  # Linux 4.1 and later
                 return int.from_bytes(info[_ACKNOWLEDGED], sys.byteorder)

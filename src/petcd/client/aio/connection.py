@@ -1,4 +1,4 @@
-"""One connection for asyncio, shared by any number of calls.
+"""One asyncio connection, shared by any number of calls.
 
 ```
 await connection.unary(path, request, timeout_s)        -> response bytes, or ClientError
@@ -6,16 +6,16 @@ stream = connection.stream(path)
 stream.send(message); await stream.receive(timeout_s)   -> message, None at the end, or ClientError
 ```
 
-Under it is the sans-IO engine on a transport, which proxies use directly:
+It connects the sans-IO HTTP/2 engine to a transport. Proxies use the engine directly:
 
 ```
-  engine.open, call.send ... -> on_output -> one write a turn, more for many calls
+  engine.open, call.send ... -> on_output -> one write per loop iteration, more for many calls
   data_received -> engine.receive -> callbacks of the calls
 ```
 
-A connection with open calls that hears nothing for `KEEPALIVE_S` pings, and counts as lost when
-nothing comes back for `KEEPALIVE_TIMEOUT_S`: a server that hangs is found out like one that is
-gone. Choosing endpoints and opening another connection is the channel's business.
+A connection with open calls sends a ping after `KEEPALIVE_S` of silence, and counts as lost if
+nothing arrives within `KEEPALIVE_TIMEOUT_S`. A hung server is thus detected like a dead server. The
+channel chooses endpoints and reconnects.
 """
 
 from __future__ import annotations
@@ -39,24 +39,24 @@ from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
 
 KEEPALIVE_S = 10.0
-"""Shortest interval that grpc-go's clients allow themselves; servers punish one below 5 s."""
+"""The shortest interval that grpc-go clients allow. Servers close connections below 5 s."""
 KEEPALIVE_TIMEOUT_S = 10.0
 KEPT_BYTES_MAX = 4 << 20
-"""Bytes of a stream's messages that wait to be taken before the server is held back."""
+"""With more unread bytes than this in a stream, flow control pauses the server."""
 GOODBYE_S = 0.5
-"""So long the last bytes may take when a connection is closed."""
+"""How long a closing connection may take to send its last bytes."""
 LOOK_PAUSE_S = 2e-6
-"""For each open call a deadline may be found out so much later, which bounds the work of looking:
-10 ms with 5,000 calls."""
+"""The delay between deadline scans, per open call, which bounds their cost: 10 ms with 5,000 calls.
+"""
 SOCKET_BUFFER_BYTES = 256 << 10
-"""Unsent bytes beyond this make the engine hold streams back."""
+"""With more unsent bytes than this, the engine pauses its streams."""
 PIECES_MAX = 256
-"""Output of about 64 calls: it leaves before the turn ends, so that the server begins with them
-while more are made."""
+"""The output of about 64 calls. It is written before the loop iteration ends, so that the server
+can start while more calls are created."""
 
 
 class Connection(asyncio.Protocol):
-    """Made by `connect`. `endpoint` and `era` are the channel's notes."""
+    """An HTTP/2 connection, created by `connect`. The channel sets `endpoint` and `era`."""
 
     def __init__(
         self,
@@ -72,21 +72,21 @@ class Connection(asyncio.Protocol):
         self._keepalive_timeout_s = keepalive_timeout_s
         self.is_left = False
         self.pings_idle = False
-        """Whether silence is looked into while no calls are open; servers of etcd forbid it."""
+        """Whether to ping while no calls are open. etcd servers forbid that."""
         self._gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._paused = False
         self._heard_at = 0.0
         self.greeted: asyncio.Future[None] = self._loop.create_future()
-        """Done when the server has sent something, which it does without being asked."""
+        """Done when the server has sent its first bytes, which it does unprompted."""
         self._pinged = False
         self._timer: asyncio.TimerHandle | None = None
         self._look: asyncio.TimerHandle | None = None
         self._look_at = inf
-        """When deadlines are looked at next."""
+        """The loop time of the next deadline scan."""
         self._look_from = 0.0
-        """Not before."""
+        """The earliest loop time for the next deadline scan."""
         engine.on_output = self._schedule
 
     @property
@@ -103,13 +103,16 @@ class Connection(asyncio.Protocol):
         timeout_s: float | None = None,
         metadata: Metadata = (),
     ) -> bytes:
-        """The response's bytes. Raises ClientError; DeadlineExceeded is local when time is up."""
+        """Make a unary call and return the encoded response.
+
+        Raises ClientError. After `timeout_s`, that error is a DeadlineExceeded marked as local.
+        """
         engine = self.engine
         call = engine.unary(path, request, metadata, timeout_s)
         if len(engine.out) >= PIECES_MAX:
             self.flush()
         if call.status is None:
-            if timeout_s is not None:  # one timer serves all: most calls end before it
+            if timeout_s is not None:  # one shared timer: most calls finish before it fires
                 call.until = self._loop.time() + timeout_s
                 if call.until < self._look_at:
                     self._look_later(call.until)
@@ -136,7 +139,7 @@ class Connection(asyncio.Protocol):
         self._look = self._loop.call_at(self._look_at, self._end_late)
 
     def _end_late(self) -> None:
-        """Cancel the calls whose time is up, and come again for the next."""
+        """Cancel the calls whose deadline has passed, and schedule the next scan."""
         now = self._loop.time()
         calls = [*self.engine.streams.values(), *self.engine.waiting]
         first = inf
@@ -152,11 +155,11 @@ class Connection(asyncio.Protocol):
             self._look_later(first)
 
     def stream(self, path: bytes, metadata: Metadata = ()) -> Stream:
-        """A stream both sides may write to."""
+        """Open a bidirectional stream."""
         return Stream(self, self.engine.open(path, metadata))
 
     def leave(self) -> None:
-        """Close once the last call has ended; others may still be under way."""
+        """Close the connection when its last open call has ended."""
         self.is_left = True
         if not self.engine.streams and not self.engine.waiting:
             self.close()
@@ -164,7 +167,7 @@ class Connection(asyncio.Protocol):
     # -- the socket --------------------------------------------------------------------------------
 
     def flush(self) -> None:
-        """Write what the engine has, as long as the socket takes it."""
+        """Write the engine's output until the socket is full."""
         transport = self._transport
         if transport is None:
             return
@@ -177,13 +180,13 @@ class Connection(asyncio.Protocol):
             transport.close()
 
     def close(self) -> None:
-        """Say goodbye and close; open calls end."""
+        """Send GOAWAY and close. Open calls end."""
         if not self.engine.closed:
             self.engine.finish()
         self.flush()
 
     async def end(self) -> None:
-        """Close, and wait until the socket is closed, too; a peer that takes nothing is left."""
+        """Close and wait for the socket to close. Abort it if the server stops reading."""
         self.close()
         if self._transport is not None:
             await asyncio.wait([self._gone], timeout=GOODBYE_S)
@@ -215,7 +218,7 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._paused = False
         self.engine.resume_writing()
-        self._schedule()  # asyncio is amid a write: one that fails here would end it twice
+        self._schedule()  # asyncio is inside a write; a failure here would close it twice
 
     def connection_lost(self, exc: Exception | None) -> None:
         for timer in (self._timer, self._look):
@@ -230,7 +233,7 @@ class Connection(asyncio.Protocol):
             self.greeted.set_exception(_Silent(f"error reading from server: {reason}"))
         self.engine.connection_lost(f"error reading from server: {reason}")
 
-    # -- the turn and time -------------------------------------------------------------------------
+    # -- flushing and keepalive --------------------------------------------------------------------
 
     def _schedule(self) -> None:
         self._loop.call_soon(self.flush)
@@ -258,7 +261,7 @@ class Connection(asyncio.Protocol):
 
 
 class Stream:
-    """One streaming call. When its messages are not taken the server has to wait."""
+    """One streaming call. If its messages are not read, flow control pauses the server."""
 
     __slots__ = ("_kept_bytes", "_waiter", "call", "connection")
 
@@ -271,12 +274,14 @@ class Stream:
         call.on_end = self.interrupt
 
     def send(self, message: bytes, last: bool = False) -> None:
-        """Queue a message; it leaves at the end of the turn."""
+        """Queue a message, which is written at the end of this loop iteration."""
         self.call.send(message, last)
 
     async def ready(self, timeout_s: float | None = None) -> bool:
-        """Wait for a message or the end, one task at a time; False when there is neither in time or
-        `interrupt` was called."""
+        """Wait for a message or the end of the stream. Only one task may wait at a time.
+
+        Returns False after a timeout or a call of `interrupt`.
+        """
         if not self.call.messages and self.call.status is None:
             loop = asyncio.get_running_loop()
             assert self._waiter is None, "another task waits for this stream"
@@ -291,10 +296,10 @@ class Stream:
         return bool(self.call.messages) or self.call.status is not None
 
     async def receive(self, timeout_s: float | None = None) -> bytes | None:
-        """The next message, None when the stream ended well.
+        """Return the next message, or None if the stream ended successfully.
 
-        Raises ClientError when it ended otherwise, DeadlineExceeded (local) when nothing came in
-        time; the stream stays open then.
+        Raises ClientError if the stream failed. After `timeout_s`, raises a DeadlineExceeded marked
+        as local, and the stream stays open.
         """
         if not await self.ready(timeout_s):
             raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
@@ -311,7 +316,7 @@ class Stream:
         self.interrupt()
 
     def take(self) -> bytes | None:
-        """A message that is there already, without waiting."""
+        """Return a message that has already arrived, or None. Does not wait."""
         if not self.call.messages:
             return None
         message = self.call.messages.popleft()
@@ -321,19 +326,19 @@ class Stream:
         return message
 
     def ended(self) -> bool:
-        """Whether the server ended the stream; raises ClientError if not with success."""
+        """Whether the server has ended the stream. Raises ClientError if the stream failed."""
         if self.call.status is None:
             return False
         raise_end(self.call)
         return True
 
     def interrupt(self) -> None:
-        """Whoever waits for the stream goes on."""
+        """Wake the task that waits for this stream."""
         if self._waiter is not None and not self._waiter.done():
             self._waiter.set_result(None)
 
     def cancel(self) -> None:
-        """Give the stream up, ended or not: nothing more comes, and nobody waits for it."""
+        """Cancel the stream, even if it has ended. No further messages arrive."""
         self.call.cancel()
         if self.connection.is_left:
             self.connection.leave()
@@ -348,15 +353,15 @@ async def connect_any(
     keepalive_s: float,
     keepalive_timeout_s: float,
 ) -> Connection:
-    """A connection to whichever endpoint speaks first; each has a small head start of the next.
+    """Connect to the first endpoint that responds. Attempts start in order, slightly staggered.
 
-    `until` is a time of `time.monotonic`, None for ever. Raises DialTimeout or DialError.
+    `until` is a deadline on `time.monotonic`, or None. Raises DialTimeout or DialError.
     """
     last = DialError()
 
     async def attempt(endpoint: Endpoint) -> Connection:
         nonlocal last
-        assert tls is not None or not endpoint.tls, endpoint.text  # never in plain text instead
+        assert tls is not None or not endpoint.tls, endpoint.text  # never fall back to plaintext
         try:
             connection = await connect(
                 endpoint,
@@ -382,7 +387,7 @@ async def connect_any(
 
 
 def _dial_error(endpoint: Endpoint, error: OSError | AddressError) -> DialError:
-    """In Go's words, as the blocking client says it."""
+    """Convert an error to Go's wording, which the blocking client also uses."""
     if isinstance(error, _HandshakeFailed):
         return DialError(str(error), in_handshake=True)
     if isinstance(error, _Silent):
@@ -397,7 +402,7 @@ def _dial_error(endpoint: Endpoint, error: OSError | AddressError) -> DialError:
 
 
 class _Silent(ConnectionResetError):
-    """The connection ended before the server had said anything."""
+    """The connection closed before the server sent anything."""
 
 
 class _HandshakeFailed(ConnectionError):
@@ -415,9 +420,11 @@ async def connect(
     keepalive_s: float = KEEPALIVE_S,
     keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S,
 ) -> Connection:
-    """Dial an endpoint, with TLS if `tls` is given, and wait until it speaks: the kernel takes
-    connections for a process that hangs, too. Raises OSError (TimeoutError when it stays silent)
-    and AddressError."""
+    """Dial an endpoint, with TLS if `tls` is given, and wait for the server's first bytes.
+
+    The wait is needed because the kernel accepts connections even for a hung process. Raises
+    AddressError and OSError, including TimeoutError if the server stays silent.
+    """
     engine = Http2ClientEngine(authority=endpoint.authority.encode(), user_agent=user_agent)
 
     def make() -> Connection:

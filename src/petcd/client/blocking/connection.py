@@ -1,17 +1,17 @@
-"""One connection, used by blocking: unary calls and streams over the sans-IO engine.
+"""One blocking connection: unary calls and streams over the sans-IO HTTP/2 engine.
 
 ```
 connection.unary(path, request, timeout_s)        -> response bytes, or ClientError
 stream = connection.stream(path)
 stream.send(message); stream.receive(timeout_s)   -> message, None at the end, or ClientError
-connection.turn(until, beside=fd)                 one wait and what it brought
+connection.turn(until, beside=fd)                 poll the socket once and process the input
 ```
 
-Every call drives the whole connection: while one waits, messages of the others gather in their
-streams.  Single-threaded; no call may be made from a callback of the engine.
+Every call drives the whole connection: while one call waits, messages for other calls are queued in
+their streams. Only one thread may use a connection at a time, and the engine's callbacks must not
+make calls.
 
-A connection that went away ends its calls with Unavailable and stays `closed`. Opening another is
-the channel's business.
+A lost connection ends its calls with Unavailable and stays `closed`. The channel reconnects.
 """
 
 from __future__ import annotations
@@ -38,20 +38,20 @@ if TYPE_CHECKING:
 
 READ_BYTES: Final = 64 << 10
 UNSENT_PAUSE_BYTES: Final = 256 << 10
-"""Output beyond this that the socket has not taken makes the engine hold streams back."""
+"""With more unsent bytes than this, the engine pauses its streams."""
 RECEIVE_S: Final = 0.1
-"""So long `recv` itself waits for an answer: one system call instead of two. Then it is polled."""
+"""How long `recv` blocks for a response before `poll` takes over. This saves a system call."""
 KEEPALIVE_MIN_S: Final = 10.0
-"""Pings go out no more often, as grpc-go; servers punish more than one in five seconds."""
+"""The shortest ping interval, as in grpc-go. Servers close connections below 5 s."""
 
 
 class Connection:
-    """An open socket and the engine on it.
+    """An open socket and its HTTP/2 engine.
 
-    `endpoint` and `era` are the channel's notes, `thread` (who uses it) and `on_free` (called when
-    a stream is given up) the pool's.
-    `keepalive_s`: silence after which a connection with open calls is pinged (0: never);
-    `keepalive_timeout_s`: it counts as lost when nothing came back for this long.
+    The channel sets `endpoint` and `era`. The pool sets `thread`, the current user, and `on_free`,
+    which is called when a stream is cancelled. A connection with open calls is pinged after
+    `keepalive_s` of silence (0 disables pings), and counts as lost if nothing arrives within
+    `keepalive_timeout_s`.
     """
 
     __slots__ = (
@@ -96,12 +96,12 @@ class Connection:
         self.keepalive_s = max(keepalive_s, KEEPALIVE_MIN_S) if keepalive_s > 0 else 0.0
         self.keepalive_timeout_s = keepalive_timeout_s
         self.heard = False
-        """Whether the peer ever sent a byte: before that it may be anything."""
+        """Whether the server has sent anything. Until then it may not speak HTTP/2."""
         self.fault = ""
         """Why the connection was lost."""
         self._unsent: bytes | memoryview = b""
         self._at_once = _let_wait(sock)
-        """The flag for a read or write that must not wait; 0 where none ever does."""
+        """The flag for a non-blocking read or write, or 0 if the socket never blocks."""
         self._read_at = clock()
         self._pinged_at: float | None = None
         self._writing = False
@@ -112,22 +112,22 @@ class Connection:
 
     @property
     def closed(self) -> bool:
-        """No new call can be made."""
+        """Whether the connection accepts no new calls."""
         return self.engine.closed or self.engine.goaway is not None
 
     @property
     def usable(self) -> bool:
-        """Whether a new call can be made. What came while nobody called is read first, without
-        waiting: a server that stopped said so."""
+        """Whether a new call can be made. First reads pending input without blocking, because a
+        stopping server may have sent GOAWAY."""
         if self.closed:
             return False
-        if self._at_once and not self._poll.poll(0):  # a read that finds nothing costs far more
+        if self._at_once and not self._poll.poll(0):  # cheaper than a failing read
             return True
         self._read(self._at_once)
         return not self.closed
 
     def greet(self, until: float | None, *, has_said_hello: bool) -> str:
-        """Wait until the server speaks; why it does not, empty when it does."""
+        """Wait for the server's first bytes. Returns why none came, or an empty string."""
         if has_said_hello:
             self.engine.take_output()
         while not self.heard and not self.closed:
@@ -145,7 +145,10 @@ class Connection:
         timeout_s: float | None = None,
         metadata: Metadata = (),
     ) -> bytes:
-        """The response's bytes.  Raises ClientError; DeadlineExceeded is local when time is up."""
+        """Make a unary call and return the encoded response.
+
+        Raises ClientError. After `timeout_s`, that error is a DeadlineExceeded marked as local.
+        """
         until = None if timeout_s is None else self.clock() + timeout_s
         call = self.engine.unary(path, request, metadata, timeout_s)
         if call.status is None and (timeout_s is None or timeout_s > RECEIVE_S):
@@ -153,7 +156,7 @@ class Connection:
             if self._at_once and not self._writing and not self.engine.closed:
                 if self._quick is not None:
                     self._quick.wait()
-                self._read(0)  # all of the answer mostly
+                self._read(0)  # usually returns the whole response
         if call.status is None:
             self._run(call, until)
         if call.status == 0 and call.messages:
@@ -162,7 +165,7 @@ class Connection:
         raise error_of(13, "server closed the stream without an answer")
 
     def stream(self, path: bytes, metadata: Metadata = ()) -> Stream:
-        """A stream both sides may write to."""
+        """Open a bidirectional stream."""
         return Stream(self, self.engine.open(path, metadata))
 
     def _run(self, call: ClientCall, until: float | None) -> None:
@@ -171,14 +174,14 @@ class Connection:
                 call.cancel(DEADLINE_EXCEEDED, CONTEXT_DEADLINE)
                 self._write()
                 raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
-            self._exchange(until)  # answers to pings leave with the next call: one packet less
+            self._exchange(until)  # ping ACKs go out with the next call, saving a packet
 
     # -- the socket --------------------------------------------------------------------------------
 
     def turn(self, until: float | None = None, beside: int = -1) -> bool:
-        """Write what is to be written, wait until something comes or `until`, read it.
+        """Write pending output, wait for input until the deadline `until`, and process the input.
 
-        `beside` is a further file descriptor to wait for; True when it can be read.
+        `beside` is another file descriptor to wait for. Returns whether it is readable.
         """
         ready = self._exchange(until, beside)
         self._write()
@@ -206,7 +209,8 @@ class Connection:
         return ready
 
     def _receive(self, until: float | None) -> bool:
-        """Read what comes within a moment; False when nothing did, or that has to be polled for."""
+        """Block in `recv` for up to `RECEIVE_S`. Returns False if the caller has to poll instead.
+        """
         if not self._at_once or self._writing:
             return False
         if until is not None and until - self.clock() < RECEIVE_S:
@@ -250,7 +254,7 @@ class Connection:
             self.engine.resume_writing()
 
     def _read(self, flags: int) -> bool:
-        """Read what is there; False when nothing is."""
+        """Read and process the available input. Returns False if there is none."""
         try:
             data = self.sock.recv(READ_BYTES, flags)
         except BlockingIOError:
@@ -270,7 +274,7 @@ class Connection:
         return True
 
     def freed(self) -> None:
-        """Nobody uses it now."""
+        """Flush, and tell the pool that the connection is no longer in use."""
         self._write()
         if self.on_free is not None:
             self.on_free(self)
@@ -283,7 +287,7 @@ class Connection:
     # -- keepalive ---------------------------------------------------------------------------------
 
     def _silence_due(self) -> float | None:
-        """When to look again at a silent connection."""
+        """When the next keepalive check is due, or None."""
         if not self.keepalive_s or not self.engine.streams:
             return None
         if self._pinged_at is not None:
@@ -301,23 +305,26 @@ class Connection:
             self._lost("keepalive ping failed to receive ACK within timeout")
 
     def close(self) -> None:
-        """Say goodbye and close the socket; open calls end."""
+        """Send GOAWAY and close the socket. Open calls end."""
         if not self.engine.closed:
             self.engine.finish()
             self._write()
         self.sock.close()
 
     def abort(self) -> None:
-        """End its calls, from any thread: whoever waits for one finds the connection lost."""
+        """Make all waiting calls fail with a lost connection. Safe to call from any thread."""
         try:
             sockets.socket.shutdown(self.sock, sockets.SHUT_RDWR)  # leaves the TLS state alone
         except OSError:
-            pass  # it is closed already
+            pass  # the socket is already closed
 
 
 def _let_wait(sock: socket.socket) -> int:
-    """Let reads wait for `RECEIVE_S`, and return the flag for those that must not. Only the
-    system's own sockets can: TLS has a layer between, and gevent lets others go on."""
+    """Make reads block for up to `RECEIVE_S`, and return the flag for a non-blocking call.
+
+    Returns 0 and changes nothing for TLS sockets, which buffer data, and for gevent sockets, which
+    must yield to other greenlets.
+    """
     if type(sock).__module__ not in ("socket", "_socket"):
         return 0
     try:
@@ -330,12 +337,12 @@ def _let_wait(sock: socket.socket) -> int:
 
 
 def hello() -> bytes:
-    """What a client says first, the same on every connection."""
+    """The HTTP/2 preface and settings, which are identical on every connection."""
     return Http2ClientEngine(authority=b"").take_output()
 
 
 def _why_http1(answer: bytes) -> str:
-    """What it means that a server answers like this before it speaks HTTP/2."""
+    """Explain an HTTP/1 response to the HTTP/2 preface."""
     if b"HTTPS" in answer:
         return "the server speaks TLS, its URL begins with https://"
     return "the server speaks no HTTP/2: " + answer.partition(b"\r\n")[0].decode("latin-1")
@@ -351,11 +358,11 @@ class Stream:
         self.call = call
 
     def send(self, message: bytes, last: bool = False) -> None:
-        """Queue a message; it leaves with the connection's next turn."""
+        """Queue a message, which is written when the connection is next polled."""
         self.call.send(message, last)
 
     def ready(self, timeout_s: float | None = None) -> bool:
-        """Wait for a message or the end; False when there is neither in time."""
+        """Wait for a message or the end of the stream. Returns False after a timeout."""
         clock = self.connection.clock
         until = None if timeout_s is None else clock() + timeout_s
         while not self.call.messages and self.call.status is None:
@@ -365,10 +372,10 @@ class Stream:
         return True
 
     def receive(self, timeout_s: float | None = None) -> bytes | None:
-        """The next message, None when the stream ended well.
+        """Return the next message, or None if the stream ended successfully.
 
-        Raises ClientError when it ended otherwise, DeadlineExceeded (local) when nothing came in
-        time; the stream stays open then.
+        Raises ClientError if the stream failed. After `timeout_s`, raises a DeadlineExceeded marked
+        as local, and the stream stays open.
         """
         if not self.ready(timeout_s):
             raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
@@ -378,21 +385,21 @@ class Stream:
         return message
 
     def take(self) -> bytes | None:
-        """A message that is there already, without waiting."""
+        """Return a message that has already arrived, or None. Does not wait."""
         return self.call.messages.popleft() if self.call.messages else None
 
     def ended(self) -> bool:
-        """Whether the server ended the stream; raises ClientError if not with success."""
+        """Whether the server has ended the stream. Raises ClientError if the stream failed."""
         if self.call.status is None:
             return False
         raise_end(self.call)
         return True
 
     def interrupt(self) -> None:
-        """Whoever waits for the stream goes on: it has ended. From any thread."""
+        """Abort the connection, to wake a thread that waits for this stream. Thread-safe."""
         self.connection.abort()
 
     def cancel(self) -> None:
-        """Give the stream up, ended or not: nothing more comes, and nobody waits for it."""
+        """Cancel the stream, even if it has ended. No further messages arrive."""
         self.call.cancel()
         self.connection.freed()

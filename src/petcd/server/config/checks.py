@@ -1,4 +1,4 @@
-"""What a configuration must fulfil before a member or proxy starts with it."""
+"""Validates a configuration before a member or proxy starts."""
 
 from urllib.parse import urlsplit
 
@@ -18,7 +18,8 @@ COMPACTION_MODES = ("periodic", "revision")
 
 
 def refuse_unsupported(settings: Settings) -> list[str]:
-    """Raise ConfigError for a setting that must not be ignored; notes for those that may."""
+    """Raise ConfigError for an unsupported flag that is unsafe to ignore. Return warnings about the
+    other unsupported flags."""
     notes = []
     for name in sorted(settings.given):
         flag = FLAGS[name]
@@ -32,7 +33,7 @@ def refuse_unsupported(settings: Settings) -> list[str]:
 
 
 def check(settings: Settings) -> None:
-    """The checks of etcd at start, with its texts."""
+    """Run etcd's startup checks. Raises ConfigError with etcd's messages."""
     for name in ("heartbeat-interval", "election-timeout"):
         if settings.value(name) == 0:
             raise ConfigError(f"--{name} must be >0 (set to 0ms)")
@@ -110,7 +111,7 @@ def _check_tracing(settings: Settings) -> None:
 
 
 def _check_bootstrap(settings: Settings) -> None:
-    """One way to find the first members, and all that it needs."""
+    """At most one bootstrap method may be set, and v3 discovery needs both of its flags."""
     if bool(settings.text("discovery-token")) != bool(settings.text("discovery-endpoints")):
         raise ConfigError("both --discovery-token and --discovery-endpoints need to be set")
     ways = ("discovery", "discovery-endpoints", "discovery-srv")
@@ -123,6 +124,6 @@ def _check_bootstrap(settings: Settings) -> None:
 
 
 def _may_be_proxy(settings: Settings) -> bool:
-    """A proxy advertises nothing."""
+    """Whether the process may run as a proxy, which needs no advertised client URLs."""
     falls_back = settings.text("discovery") and settings.text("discovery-fallback") == "proxy"
     return bool(falls_back) or settings.text("proxy") != "off"

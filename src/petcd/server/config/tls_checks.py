@@ -1,12 +1,11 @@
-"""What the flags of TLS must fulfil together. Flags for members are those for clients with `peer-`
-before them."""
+"""Validates combinations of TLS flags. Peer flags are the client flags prefixed with `peer-`."""
 
 from petcd.server.config.flag_texts import ConfigError, Settings
 from petcd.server.config.flag_values import is_secure
 from petcd.transport.tls.cipher_suites import warnings_about
 
 YEARS_MAX = 1000
-"""Certificates cannot name years after 9999."""
+"""X.509 dates end with the year 9999."""
 _BESIDE_THEM = ("listen-client-http-urls", "listen-metrics-urls")
 _NEED_AN_AUTHORITY = (
     "peer-trusted-ca-file",
@@ -17,14 +16,14 @@ _NEED_AN_AUTHORITY = (
 
 
 def makes_certificates(settings: Settings, role: str) -> bool:
-    """Whether the member is to make its certificate for a role ("" or "peer-") itself."""
+    """Whether the member generates a self-signed certificate for a role ("" or "peer-")."""
     given = settings.text(f"{role}cert-file") or settings.text(f"{role}key-file")
     return bool(settings.value(f"{role}auto-tls")) and not given
 
 
 def notes_on_tls(settings: Settings) -> list[str]:
-    """Notes on ports that stay open to everybody although there are certificates, and on flags
-    that count for nothing beside others."""
+    """Warnings about ignored cipher suites, about plaintext URLs despite TLS flags, and about flags
+    that other flags override."""
     notes = warnings_about(settings.value("cipher-suites"))
     for role, listen in (("", "listen-client-urls"), ("peer-", "listen-peer-urls")):
         flags = (f"{role}cert-file", f"{role}client-cert-auth", f"{role}auto-tls")
@@ -40,7 +39,7 @@ def notes_on_tls(settings: Settings) -> list[str]:
 
 
 def check_tls(settings: Settings) -> None:
-    """Raise ConfigError when a URL with TLS cannot be served, or as safely as it is asked for."""
+    """Raise ConfigError if a TLS URL cannot be served, or not as securely as configured."""
     for name in ("listen-peer-urls", "listen-client-urls", *_BESIDE_THEM):
         for url in filter(is_secure, settings.value(name)):
             _check_url(settings, name, url)

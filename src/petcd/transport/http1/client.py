@@ -1,15 +1,16 @@
-"""HTTP/1.1 requests to members: streams that stay open, short requests over kept connections.
+"""An HTTP/1.1 client for requests to members, with a connection pool.
 
-A short request is one call of `fetch`. `open` begins a GET whose answer goes on and on, piece by
-piece into a sink. `post` sends a body that is made piece by piece. `begin` sends ready-made bytes
-and gives the rest to the caller. Kept connections wait at most `IDLE_MAX_S`, less than the five
-seconds after which a peer port cuts a silent one.
+* `fetch` makes a short request and returns the whole response.
+* `open` starts a GET whose response streams into a sink indefinitely.
+* `post` sends a body that is produced in chunks.
+* `begin` sends a request that is already encoded, and leaves the rest to the caller.
 
-URLs `unix://PATH` and `unixs://PATH` lead to a socket file, also with a path like `127.0.0.1:2380`,
-as etcd has it.
+An idle connection is reused for at most `IDLE_MAX_S`, because a peer port closes idle connections
+after five seconds. As in etcd, `unix://PATH` and `unixs://PATH` name a Unix socket, even if the
+path looks like `127.0.0.1:2380`.
 
-No redirects, no proxies, no names looked up for longer than the dial time-out. TLS: give the
-constructor a context, or a `ClientTls` whose files are read again when they change.
+The client follows no redirects and uses no proxies. DNS lookups count toward the dial timeout. For
+TLS, pass an `ssl.SSLContext`, or a `ClientTls`, which reloads its files when they change.
 """
 
 from __future__ import annotations
@@ -30,27 +31,27 @@ from petcd.transport.tls.contexts import ClientTls, TlsError
 from petcd.transport.tls.handshake_errors import reason_of
 
 IDLE_MAX_S = 4.5
-"""A kept connection is not used again after this."""
+"""A connection that has been idle for longer is not reused."""
 IDLE_CONNECTIONS_MAX = 128
-"""Kept connections to one address. A member renews the leases of its clients over them, one at a
-time on each, and a leader may be a tenth of a second away, or its disk be as slow."""
+"""Idle connections per address. A member forwards lease renewals over these connections, one at a
+time on each, and the leader's network or disk latency may be 100 ms."""
 ANSWER_BYTES_MAX = 16 << 20
-"""The longest answer to a short request; member lists and errors have hundreds of bytes."""
+"""The largest response to a short request. Member lists and errors take hundreds of bytes."""
 KEEPALIVE_S = 30
-"""TCP's, for watches and streams that are quiet; etcd's."""
+"""TCP keepalive period for quiet watches and streams, as in etcd."""
 SOCKET_BUFFER_BYTES = 256 << 10
-"""Unsent bytes of a body after which the sender waits."""
+"""A sender waits when this many bytes of a body are unsent."""
 
 Address = tuple[str, int, bool]
-"""Host, port and whether TLS is spoken; or the path of a socket file and 0 instead of a port."""
+"""Host, port and whether to use TLS. For a Unix socket, the host is the path and the port is 0."""
 
 
 class Unreachable(ExchangeFailed):
-    """Nobody answers at the URL, or not in time."""
+    """The URL is invalid, or its server does not respond in time."""
 
 
 class Response:
-    """A short answer."""
+    """The complete response to a short request."""
 
     __slots__ = ("_head", "body", "duration_s")
 
@@ -58,7 +59,7 @@ class Response:
         self._head = head
         self.body = body
         self.duration_s = duration_s
-        """From sending the request until the answer was complete."""
+        """The time from sending the request to the end of the response."""
 
     @property
     def status(self) -> int:
@@ -66,12 +67,12 @@ class Response:
         return self._head.status
 
     def header(self, name: bytes) -> bytes | None:
-        """The first value of a header (lower-case name), None when it is absent."""
+        """The first value of the header with this lower-case name, or None."""
         return self._head.header(name)
 
 
 class _Gathering:
-    """A sink that gathers a short answer."""
+    """A sink that buffers a short response."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.done: asyncio.Future[tuple[ResponseHead, bytes]] = loop.create_future()
@@ -97,7 +98,7 @@ class _Gathering:
 
 
 class Stream:
-    """A GET whose answer goes into a sink until `close`."""
+    """A GET whose response streams into a sink until `close`."""
 
     def __init__(self, client: HttpClient, url: str, request: bytes, sink: ResponseSink) -> None:
         self._client = client
@@ -115,14 +116,14 @@ class Stream:
         connection.begin(request, self._sink)
 
     def close(self) -> None:
-        """Cut it; the sink hears nothing more."""
+        """Abort the request. The sink receives no further calls."""
         self._task.cancel()
         if self._connection is not None:
             self._connection.close()
 
 
 class HttpClient:
-    """Connections to servers, kept while they are of use. Made inside a running loop."""
+    """Makes requests over pooled connections. Create it inside a running event loop."""
 
     def __init__(
         self,
@@ -139,14 +140,17 @@ class HttpClient:
         self._addresses: dict[Connection, Address] = {}
 
     def open(self, url: str, target: str, headers: Sequence[Header], sink: ResponseSink) -> Stream:
-        """Begin a stream; what goes wrong, the sink is told."""
+        """Start a streaming GET. Failures are reported to the sink."""
         return Stream(self, url, _request_head("GET", url, target, headers), sink)
 
     async def begin(
         self, url: str, request: bytes, sink: ResponseSink, bodiless: bool = False
     ) -> tuple[Connection, bool]:
-        """Send a whole request as it is; the answer goes into the sink. Returns the connection and
-        whether it was a kept one. Raises `OSError` and `Unreachable`."""
+        """Send an encoded request, and stream the response into the sink.
+
+        Returns the connection and whether it came from the pool. Raises `OSError` and
+        `Unreachable`.
+        """
         address = address_of(url)
         kept = self._take_idle(address)
         connection = kept or await self.connect(address)
@@ -162,7 +166,7 @@ class HttpClient:
         body: bytes = b"",
         timeout_s: float = 5.0,
     ) -> Response:
-        """A short request. Raises `ExchangeFailed` or `OSError` when there is no answer in time."""
+        """Make a short request. Raises `ExchangeFailed` or `OSError` without a timely response."""
         length = [(b"content-length", b"%d" % len(body))] if body or method == "POST" else []
         request = _request_head(method, url, target, [*headers, *length]) + body
         gathering = _Gathering(self.loop)
@@ -171,7 +175,7 @@ class HttpClient:
             async with asyncio.timeout(timeout_s):
                 address = address_of(url)
                 connection = self._take_idle(address) or await self.connect(address)
-                began = perf_counter()  # the loop's time stands still within a turn
+                began = perf_counter()  # the loop's time is constant within an iteration
                 connection.begin(request, gathering)
                 head, answer = await gathering.done
         except TimeoutError:
@@ -191,10 +195,11 @@ class HttpClient:
         stall_s: float,
         answer_s: float,
     ) -> Response:
-        """Send a body of `length` bytes piece by piece over a connection of its own.
+        """POST a body of `length` bytes in chunks, over a dedicated connection.
 
-        Gives up when the socket takes nothing for `stall_s`, or the answer does not come within
-        `answer_s` of the last piece. Raises like `fetch`, and what `pieces` raises.
+        Fails if the socket accepts no data for `stall_s`, or if the response takes longer than
+        `answer_s` after the last chunk. Raises the exceptions of `fetch` and of the chunk
+        generator.
         """
         announced = [*headers, (b"content-length", b"%d" % length)]
         gathering = _Gathering(self.loop)
@@ -204,7 +209,7 @@ class HttpClient:
             connection.begin(_request_head("POST", url, target, announced), gathering)
             async with aclosing(pieces):
                 async for piece in pieces:
-                    if gathering.done.done():  # refused, or lost
+                    if gathering.done.done():  # rejected, or the connection was lost
                         break
                     connection.write(piece)
                     async with asyncio.timeout(stall_s):
@@ -214,17 +219,17 @@ class HttpClient:
         except ConnectionLost:
             if not gathering.done.done():
                 raise
-            head, answer = gathering.done.result()  # it was refused before it was complete
+            head, answer = gathering.done.result()  # the server rejected the body before its end
         except TimeoutError:
             raise Unreachable(f"{url} takes no data") from None
         finally:
             connection.close()
             if not gathering.done.cancel():
-                gathering.done.exception()  # known by now, or of no interest
+                gathering.done.exception()  # mark the exception as retrieved
         return Response(head, answer, perf_counter() - began)
 
     async def close(self) -> None:
-        """Cut every connection."""
+        """Abort every connection."""
         for connection in list(self._addresses):
             connection.close()
         self._idle.clear()
@@ -233,7 +238,7 @@ class HttpClient:
     # -- connections -------------------------------------------------------------------------------
 
     async def connect(self, address: Address) -> Connection:
-        """A new connection. Raises `OSError` and `Unreachable`."""
+        """Open a new connection. Raises `OSError`, `Unreachable` and `TlsFailed`."""
         host, port, secure = address
         shown = f"https://{host}:{port}" if port else f"unixs://{host}"
         if secure and self._tls is None:
@@ -306,15 +311,14 @@ class HttpClient:
 
 
 def address_of(url: str) -> Address:
-    """Where a URL leads. Raises `Unreachable` when that is not said, or the host is a name that
-    cannot be looked up."""
+    """The address of a URL. Raises `Unreachable` if the URL or its host name is invalid."""
     try:
         parts = urlsplit(url)
         if parts.scheme in ("unix", "unixs") and (path := parts.netloc + parts.path):
             return path, 0, parts.scheme == "unixs"
         host, port, secure = parts.hostname, parts.port, parts.scheme == "https"
         if host is not None:
-            host.encode("idna")  # so begins the look-up; labels are neither empty nor long
+            host.encode("idna")  # as a lookup would; rejects empty and overlong labels
     except ValueError:
         host = None
     if not host or parts.scheme not in ("http", "https"):
@@ -323,7 +327,7 @@ def address_of(url: str) -> Address:
 
 
 def _host_in(path: str) -> str:
-    """What the certificate at a socket file must be for: the host in a path like `m1:2380`."""
+    """The host to verify for a Unix socket: `m1` for a path like `m1:2380`, otherwise localhost."""
     host, colon, port = path.rpartition(":")
     return host if colon and port.isdigit() and "/" not in host else "localhost"
 

@@ -1,11 +1,11 @@
-"""An HTTP/1.1 connection to a server: one request after the other, answers in pieces.
+"""An HTTP/1.1 connection to a server. Requests are sequential, and responses are streamed.
 
 ```
   HttpClient -> Connection.begin(request, sink) -> sink.head, sink.body*, sink.end
                                                     or sink.failed, once, at any time
 ```
 
-`write` adds to a request whose body is sent in pieces; `writable` waits while the socket is full.
+To send a request body in chunks, call `write`, and await `writable` while the socket is full.
 """
 
 from __future__ import annotations
@@ -25,31 +25,34 @@ from petcd.transport.tls.handshake_errors import reason_of
 
 
 class ConnectionLost(ExchangeFailed):
-    """The connection ended before the answer did."""
+    """The connection closed before the response was complete."""
 
 
 class TlsFailed(ExchangeFailed):
-    """Somebody is there, and one side does not trust the other or speaks no TLS."""
+    """The server is reachable, but one side does not trust the other or does not use TLS."""
 
 
 class ResponseSink(Protocol):
-    """Who takes an answer."""
+    """Receives one response."""
 
     def head(self, head: ResponseHead) -> None:
-        """Status and headers are there."""
+        """Receive the status and the headers."""
 
     def body(self, data: bytes) -> None:
-        """Some of the body."""
+        """Receive the next chunk of the body."""
 
     def end(self) -> None:
-        """The answer is complete."""
+        """The response is complete. This is the last call."""
 
     def failed(self, error: Exception) -> None:
-        """There is no (complete) answer: the last call, as `end` is otherwise."""
+        """The response is missing or incomplete. This is the last call."""
 
 
 class Connection(asyncio.Protocol):
-    """A socket to a server; idle while it has no sink. `on_idle` and `on_gone` are its owner's."""
+    """A socket to a server. It is idle while it has no sink.
+
+    `on_idle` is called when the connection can be reused, and `on_gone` when it has closed.
+    """
 
     def __init__(
         self,
@@ -67,8 +70,10 @@ class Connection(asyncio.Protocol):
         self._writable.set()
 
     def begin(self, request: bytes, sink: ResponseSink, bodiless: bool = False) -> None:
-        """Send a request (head, and body or its beginning) on an idle connection; `bodiless` when
-        it asks for the head of an answer only."""
+        """Send a request's headers and all or part of its body on an idle connection.
+
+        `bodiless` means that the response will have no body, as for a HEAD request.
+        """
         assert self._sink is None and self._transport is not None
         self._sink = sink
         self._reader = ResponseReader(bodiless)
@@ -76,28 +81,28 @@ class Connection(asyncio.Protocol):
         self._transport.write(request)
 
     def write(self, data: bytes) -> None:
-        """More of the request's body."""
+        """Send the next chunk of the request body."""
         if self._transport is not None:
             self._transport.write(data)
 
     async def writable(self) -> None:
-        """Returns when the socket takes more. Raises `ConnectionLost`."""
+        """Wait until the socket accepts more data. Raises `ConnectionLost`."""
         await self._writable.wait()
         if self._transport is None or self._sink is None:
             raise ConnectionLost("connection lost while sending")
 
     def pause_reading(self) -> None:
-        """The sink takes no more for now."""
+        """Stop reading from the socket while the sink is full."""
         if self._transport is not None:
             self._transport.pause_reading()
 
     def resume_reading(self) -> None:
-        """It does again."""
+        """Resume reading after `pause_reading`."""
         if self._transport is not None:
             self._transport.resume_reading()
 
     def close(self) -> None:
-        """Cut it; the sink hears nothing more."""
+        """Abort the connection. The sink receives no further calls."""
         self._sink = None
         if self._transport is not None:
             self._transport.abort()
@@ -109,7 +114,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         sink, reader = self._sink, self._reader
-        if sink is None:  # nobody asked
+        if sink is None:  # data without a request
             self.close()
             return
         try:
@@ -135,7 +140,7 @@ class Connection(asyncio.Protocol):
         self._transport = None
         self._writable.set()
         self._on_gone(self)
-        if isinstance(exc, ssl.SSLError):  # TLS 1.3 refuses certificates this late
+        if isinstance(exc, ssl.SSLError):  # TLS 1.3 rejects a client certificate this late
             exc = TlsFailed(reason_of(exc, "the server"))
         sink = self._sink
         if sink is None:
@@ -154,7 +159,7 @@ class Connection(asyncio.Protocol):
         assert head is not None
         if self._transport is not None:
             if head.keep_alive and not self._reader.surplus:
-                self._transport.resume_reading()  # its sink may have paused it, and is through
+                self._transport.resume_reading()  # the finished sink may have paused reading
                 self._on_idle(self)
             else:
                 self._transport.close()

@@ -1,9 +1,9 @@
-"""TLS handshakes under way: how many, how long, and how much of a turn they may take.
+"""Limits TLS handshakes: their number, their duration, and their share of the event loop.
 
-A handshake is a millisecond or two of arithmetic, a request some microseconds. When all clients of
-a server connect at once, as after a restart, their handshakes would keep everybody else waiting for
-seconds, and a leader from its heartbeats. So they wait in a line, which gets a third of the loop's
-time, and in one turn no more than `TURN_MAX_S`.
+A handshake takes a millisecond or two of CPU time, and a request takes microseconds. When all
+clients connect at once, as after a restart, their handshakes would delay other requests and the
+leader's heartbeats for seconds. Handshake steps therefore wait in a queue, which gets a third of
+the loop's time and at most `BUDGET_MAX_S` per loop iteration.
 """
 
 from __future__ import annotations
@@ -16,36 +16,36 @@ from typing import Protocol
 TIMEOUT_S = 10.0
 """Handshakes that take longer are dropped (GHSA-6vch-q96h-7gc3: etcd had no limit)."""
 HANDSHAKES_MAX = 1000
-"""Handshakes under way at the same time."""
+"""The most handshakes in progress at one time."""
 TURN_MIN_S = 0.002
 TURN_MAX_S = 0.02
-"""After this the rest of the line waits for the next turn."""
+"""After this much work, the rest of the queue waits for the next loop iteration."""
 _TOO_SLOW = "the TLS handshake took too long"
 
 
 class Handshaking(Protocol):
-    """One connection."""
+    """A connection whose handshake is in progress."""
 
     def step(self) -> None:
-        """Take the next step with what has come."""
+        """Advance the handshake with the input received so far."""
 
     def time_out(self, why: str) -> None:
-        """End it, and report why."""
+        """Close the connection and report the reason."""
 
     def abort(self) -> None:
-        """End it."""
+        """Close the connection without a report."""
 
 
 class Handshakes:
-    """Belongs to one event loop."""
+    """The handshakes in progress on one listener. Not thread-safe."""
 
     def __init__(
         self, loop: asyncio.AbstractEventLoop, clock: Callable[[], float] = perf_counter
     ) -> None:
-        """`clock` goes on within a turn."""
+        """Unlike the loop's time, `clock` must advance within a loop iteration."""
         self._loop = loop
         self._clock = clock
-        self._begun: dict[Handshaking, float] = {}  # the oldest first
+        self._begun: dict[Handshaking, float] = {}  # start times, oldest first
         self._waiting: dict[Handshaking, None] = {}
         self._scheduled_at: float | None = None
 
@@ -53,29 +53,29 @@ class Handshakes:
         return len(self._begun)
 
     def begin(self, connection: Handshaking) -> None:
-        """A client is to show that it speaks TLS. Of too many the one that has taken longest goes,
-        for an honest one takes milliseconds."""
+        """Track a new connection. At the limit, the oldest handshake is dropped: a normal handshake
+        takes milliseconds."""
         if len(self._begun) >= HANDSHAKES_MAX:
             next(iter(self._begun)).time_out(_TOO_SLOW)
         self._begun[connection] = self._loop.time()
 
     def queue(self, connection: Handshaking) -> None:
-        """Something has come for the next step."""
+        """Schedule the next step of a connection that has received input."""
         self._waiting[connection] = None
         self._schedule()
 
     def end(self, connection: Handshaking) -> None:
-        """It is over, or the client is gone."""
+        """Stop tracking a connection whose handshake finished or whose client left."""
         self._begun.pop(connection, None)
         self._waiting.pop(connection, None)
 
     def end_slow(self, now: float) -> None:
-        """Drop those that began too long before this time of the loop."""
+        """Drop handshakes that started more than `TIMEOUT_S` before the loop time `now`."""
         for connection in [one for one, at in self._begun.items() if now - at > TIMEOUT_S]:
             connection.time_out(_TOO_SLOW)
 
     def cut(self) -> None:
-        """Drop all."""
+        """Abort every handshake in progress."""
         for connection in list(self._begun):
             connection.abort()
 

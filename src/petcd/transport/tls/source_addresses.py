@@ -1,15 +1,16 @@
-"""Whether a client's certificate is for the address that the client connects from.
+"""Checks that a client's certificate is valid for the client's source address, as etcd does for
+peers.
 
-| the certificate names | it is |
+| the certificate lists | result |
 | --- | --- |
-| no address and no host | for every address |
-| this address | for it |
-| hosts | for it if one of them has this address, or this address one of their names |
-| other addresses only | not |
+| no IP address and no host name | valid for every address |
+| the source address | valid |
+| host names | valid if a name resolves to the address, or the address resolves to a name |
+| only other IP addresses | invalid |
 
-A host may be `*.DOMAIN`, which only the names of the address can answer. Names are looked up in a
-thread, once for all who ask the same. A yes counts for `KEPT_S`, a no for `NO_KEPT_S`: name servers
-learn late where a member went. Source: etcd's check of its peers.
+A wildcard name such as `*.example.com` can match only by reverse lookup. Lookups run in a thread,
+and identical concurrent lookups are shared. A match is cached for `MATCH_TTL_S`. A mismatch is
+cached only for `MISMATCH_TTL_S`, because DNS may lag after a member has moved.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ from petcd.transport.tls.identity import Identity
 KEPT_S = 60.0
 NO_KEPT_S = 1.0
 KEPT_MAX = 1024
-"""Answers that are kept; a cluster has some dozens."""
+"""The most cached results. A cluster needs a few dozen."""
 
 Hosts = tuple[str, ...]
 Question = tuple[str, Hosts]
-"""An address, and the hosts one of which it is to be."""
+"""A source address and the host names of a certificate."""
 
 
 def hosts_to_resolve(identity: Identity, address: str) -> Hosts | None:
@@ -41,7 +42,7 @@ def hosts_to_resolve(identity: Identity, address: str) -> Hosts | None:
 
 
 def is_one_of(address: str, hosts: Hosts) -> bool:
-    """Ask the system's resolver. Blocks."""
+    """Whether the system's resolver links the address to one of the host names. Blocks."""
     domains = tuple(host[1:] for host in hosts if host.startswith("*."))
     if any(name in hosts or name.endswith(domains) for name in _names_of(address)):
         return True
@@ -49,15 +50,15 @@ def is_one_of(address: str, hosts: Hosts) -> bool:
 
 
 class SourceAddresses:
-    """Belongs to one event loop."""
+    """Runs and caches the DNS lookups for one event loop."""
 
     def __init__(self, look_up: Callable[[str, Hosts], bool] = is_one_of) -> None:
-        """`look_up` runs in a thread."""
+        """`look_up` may block: it runs in a thread."""
         self._look_up = look_up
         self._asked: dict[Question, tuple[asyncio.Future[bool], float]] = {}
 
     def is_one_of(self, address: str, hosts: Hosts) -> asyncio.Future[bool]:
-        """Whether one of the hosts has this address."""
+        """A future that tells whether the address belongs to one of the host names."""
         question, now = (address, hosts), asyncio.get_running_loop().time()
         answer, asked_at = self._asked.get(question, (None, 0.0))
         if answer is None or (answer.done() and now - asked_at >= _kept_s(answer)):
@@ -74,7 +75,7 @@ def _kept_s(answer: asyncio.Future[bool]) -> float:
 
 
 def _plain(address: str) -> str:
-    """An address as it compares: IPv4 ones also come in the form of IPv6, and with an interface."""
+    """Normalize an address for comparison: drop its zone, and unmap an IPv4-mapped address."""
     with suppress(ValueError):
         read = ipaddress.ip_address(address.strip().partition("%")[0])
         mapped = read.ipv4_mapped if isinstance(read, ipaddress.IPv6Address) else None
