@@ -1,11 +1,11 @@
-"""The way to the other members: connections to them, and the port at which they knock.
+"""The peer port and the outgoing connections to other members.
 
-    PeerNetwork   what this member sends and dials                 petcd.peer
-    PortHandler          what the peer port serves of raft                petcd.peer
-    routes        /members, /version, hashes, and what only a leader answers
-    ask           a short request to another member's peer port
+    PeerNetwork   outgoing Raft messages and connections           petcd.peer
+    PortHandler   the Raft endpoints of the peer port              petcd.peer
+    routes        /members, /version, hashes, and requests that only the leader serves
+    ask           sends a short request to another member's peer port
 
-It is there before the member is ready, since nobody becomes ready without the others.
+The peer port opens before the member is ready, because a member needs its peers to become ready.
 """
 
 import asyncio
@@ -47,27 +47,27 @@ _PROTOBUF: Header = (b"content-type", b"application/protobuf")
 
 
 class IgnoredPeerEvents:
-    """Hears the peers until there is a member to tell."""
+    """A `PeerEvents` that discards all events. Used until the engine exists."""
 
     def received(self, message: Message) -> None:
-        """Raft sends it again."""
+        """Drop the message. Raft resends it."""
 
     def unreachable(self, member_id: int) -> None:
-        """Nobody was sent anything."""
+        """Do nothing: no message has been sent yet."""
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
-        """Nobody was sent anything."""
+        """Do nothing: no snapshot has been sent yet."""
 
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
-        """Raft sends it again."""
+        """Drop the snapshot. Raft resends it."""
 
     def is_removed(self, member_id: int) -> bool:
-        """Nobody is known."""
+        """Return False: the membership is not known yet."""
         return False
 
 
 class PeerPort:
-    """Made inside a running loop; `connect` once the engine is there, then `start`."""
+    """Create it in a running event loop. Call `connect` once the engine exists, then `start`."""
 
     def __init__(
         self,
@@ -84,7 +84,7 @@ class PeerPort:
         self._tls = tls.port
         self._snap_directory = Path(snap_directory)
         self._tasks: set[asyncio.Task[None]] = set()
-        self._request_limits: dict[int, asyncio.Semaphore] = {}  # to ask a member something
+        self._request_limits: dict[int, asyncio.Semaphore] = {}  # by member ID, see `_ask`
         self._engine: Engine | None = None
         self._listener: Listener | None = None
         self.network = PeerNetwork(
@@ -103,13 +103,16 @@ class PeerPort:
         self._cluster: Header = (CLUSTER_ID, format_id(identity.ClusterID).encode())
 
     def connect(self, engine: Engine, removed: Callable[[], None]) -> None:
-        """Tell this member what the peers say; `removed` when they say that it is none."""
+        """Deliver peer events to `engine`.
+
+        `removed` is called if a peer reports that this member has been removed from the cluster.
+        """
         self._engine = engine
         self.network.context.events = engine.mailbox
         self.network.on_removed = removed
 
     async def start(self, sockets: Sequence[socket.socket]) -> None:
-        """Open the door: a socket for each URL to listen on."""
+        """Start serving on `sockets`, one for each URL of `--listen-peer-urls`."""
         engine = self._engine
         assert engine is not None
         port_handler = PortHandler(self.network, self._snap_directory)
@@ -155,7 +158,7 @@ class PeerPort:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """See PeerCalls."""
+        """Send a POST request to a member and call `done(HTTP status, body)`; 0 if no response."""
         self._begin(self._ask(member_id, target, body, timeout_s, done))
 
     async def _ask(
@@ -166,8 +169,10 @@ class PeerPort:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """Only as many at a time as there are kept connections: a client with thousands of leases
-        renews them all at once."""
+        """Send the request, with concurrency per member limited to the connection pool's size.
+
+        The limit matters because a client with thousands of leases may renew them all at once.
+        """
         limit = self._request_limits.setdefault(member_id, asyncio.Semaphore(IDLE_CONNECTIONS_MAX))
         answer: Response | None = None
         with suppress(TimeoutError):
@@ -181,11 +186,12 @@ class PeerPort:
     async def _fetch(
         self, member_id: int, target: str, body: bytes, timeout_s: float
     ) -> Response | None:
-        """The answer of a member that is certainly of our cluster.
+        """Try each of a member's peer URLs, and return a response verified to be from this cluster.
 
-        Members of etcd, and petcd's that are older, do not say so when they are asked for a lease.
-        They are believed at the URL where they have opened a stream for us: who did that has
-        compared cluster and member id, and runs still.
+        etcd members and older petcd members omit the cluster ID header from lease responses. Such a
+        response is accepted only from a URL with an open Raft stream to this member. The stream
+        proves that the process at that URL has checked the cluster and member IDs, and is still
+        running.
         """
         engine = self._engine
         member = engine.member.membership.get(member_id) if engine is not None else None
@@ -196,7 +202,9 @@ class PeerPort:
                     url, target, method="POST", headers=headers, body=body, timeout_s=timeout_s
                 )
             except (ExchangeFailed, OSError) as error:
-                self._log.debug("a peer did not answer", url=url, target=target, error=str(error))
+                self._log.debug(
+                    "a peer did not answer", url=url, target=target, error=str(error)
+                )
                 continue
             if answer.header(CLUSTER_ID) is not None or self.network.hears(member_id, url):
                 return answer
@@ -206,7 +214,7 @@ class PeerPort:
     def ask_versions(
         self, members: Sequence[MemberInfo], done: Callable[[Mapping[int, str | None]], None]
     ) -> None:
-        """See `petcd.server.cluster_version.AskVersions`."""
+        """Request the members' versions. Implements `petcd.server.cluster_version.AskVersions`."""
 
         async def asking() -> None:
             found = await self._members.versions(members)
@@ -220,7 +228,7 @@ class PeerPort:
         task.add_done_callback(self._tasks.discard)
 
     async def stop(self) -> None:
-        """Close every connection and the door."""
+        """Cancel pending requests, and close all connections and the listener."""
         for task in list(self._tasks):
             task.cancel()
         await self.network.stop()
@@ -229,12 +237,12 @@ class PeerPort:
 
 
 def peer_dial_timeout_s(config: ServerConfig) -> float:
-    """How long a connection to a peer may take: etcd's second and an election time-out."""
+    """Return the timeout for connecting to a peer. As in etcd: 1 s plus the election timeout."""
     return 1.0 + config.election_ms / 1000
 
 
 def version_handler(cluster: Callable[[], str | None]) -> HttpHandler:
-    """Serves `/version`; by its last field the members of one cluster know petcd from etcd."""
+    """Return the handler for `/version`. Its `petcd` field lets peers tell petcd from etcd."""
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
         if request.method != "GET":
@@ -251,8 +259,10 @@ def version_handler(cluster: Callable[[], str | None]) -> HttpHandler:
 
 
 def downgrade_handler(cluster_id: int) -> HttpHandler:
-    """Serves `/downgrade/enabled`, which joining etcd members ask: whether the cluster is going
-    down to an older version, which no petcd cluster does."""
+    """Return the handler for `/downgrade/enabled`, which joining etcd members query.
+
+    The response is always `false`, because a petcd cluster is never in a downgrade.
+    """
     headers: list[Header] = [
         (b"x-etcd-cluster-id", format_id(cluster_id).encode()),
         (b"content-type", b"text/plain"),

@@ -1,13 +1,13 @@
-"""A running member: opened data, the runtime on the loop, services on the listeners.
+"""A running member: wires the opened data, the engine and the services to the listeners.
 
-The only place where everything is put together. Start and stop in order:
+Startup and shutdown happen in this order:
 
-    bind client and peer ports (a taken port must not leave a new data directory behind)
-    a new member: find the others, when that is left to discovery
-    open the data, take turns until this member leads and has published itself
-    accept clients, say that it is ready
+    bind the client and peer ports (first, so that a port in use leaves no new data directory)
+    on first start: find the other members, if discovery is configured
+    open the data, and run Raft cycles until the member's attributes are published
+    accept clients and log that the member is ready
     ...
-    refuse new work, end calls, commit the backend, close the WAL, let the lock go
+    reject new requests, end open calls, commit the backend, close the WAL, unlock the directory
 """
 
 import asyncio
@@ -76,33 +76,33 @@ from petcd.transport.router import Router
 from petcd.transport.server_connection import Offer
 from petcd.wire.internal import Metadata
 
-# How long calls in flight may take to end when the member stops.
+# How long in-flight calls may take to finish during a graceful shutdown.
 STOP_GRACE_S = 1.0
-# How long the console waits for members that are away.
+# How long the console waits for the status of another member.
 STATUS_TIMEOUT_S = 1.0
 
 
 class MemberRemoved(Exception):
-    """The cluster has removed this member: it does not start any more."""
+    """This member has been removed from the cluster and cannot start."""
 
     def __init__(self) -> None:
         super().__init__("the member has been permanently removed from the cluster")
 
 
 class Server:
-    """One member in this process. `start` once, `stop` once."""
+    """One member in this process. Call `start` once and `stop` once."""
 
     def __init__(
         self, config: ServerConfig, log: Logger, process: HostProcess | None = None
     ) -> None:
-        """`process`: a process and a directory of its own, when none are given."""
+        """`process` defaults to `OwnProcess`: a dedicated process with a data directory."""
         self.config = config
         self.client_addresses: list[tuple[str, int]] = []
         self._log = log
         self._process = process or OwnProcess(config, log)
         self._wal_worker = ThreadPoolExecutor(1, "wal-sync")
         self._backend_worker = ThreadPoolExecutor(3, "backend")
-        # How many passwords are compared at a time: half of the processors are left to the others.
+        # Password checks may use at most half of the CPUs.
         self._password_workers = [
             ThreadPoolExecutor(1, "password")
             for _ in range(max(1, int(self._process.processors) // 2))
@@ -120,7 +120,10 @@ class Server:
         self._gateway: JsonGateway | None = None
 
     async def start(self, progress: Callable[[int], None] = lambda rows: None) -> None:
-        """Open the data and serve. Raises ConfigError, OSError and the storage room's errors."""
+        """Open the data and start serving.
+
+        Raises ConfigError, OSError and the errors of `petcd.storage`.
+        """
         loop = asyncio.get_running_loop()
         config, log = self.config, self._log
         process = self._process
@@ -177,7 +180,7 @@ class Server:
         log.info("ready to serve client requests")
 
     async def _compare(self, check: CorruptionCheck, opened: Opened) -> None:
-        """Before anybody is served. Raises DataUnusable when the data is not that of the others."""
+        """Check for corruption before serving. Raises DataUnusable if the peers' data differs."""
         is_sound = None
         if opened.is_repaired or is_blamed(opened.member):
             is_sound = await check.is_sound()
@@ -188,7 +191,7 @@ class Server:
             await check.before_serving()
 
     def _begin_checks(self, check: CorruptionCheck, engine: Engine, port: PeerPort) -> None:
-        """Compare this member with the others now and then, as far as that is asked for."""
+        """Start the CORRUPT alarm handler and the periodic corruption checks that are enabled."""
         config = self.config
         check.start(config.corrupt_check_time_s)
         corrupt_alarm = CorruptAlarmHandler(
@@ -217,7 +220,7 @@ class Server:
         return AuditLog(file, worker, asyncio.get_running_loop(), self._log)
 
     def _environment(self, loop: asyncio.AbstractEventLoop) -> Environment:
-        """What the member works with in a process."""
+        """Build the member's environment from real threads, clocks and randomness."""
         self._member_loop = self._process.loop(loop)
         return Environment(
             self._member_loop,
@@ -230,7 +233,10 @@ class Server:
         )
 
     async def _wait_for_majority(self, published: asyncio.Future[None], opened: Opened) -> None:
-        """Until the member's name is in the log; says so while it is not. Raises MemberRemoved."""
+        """Wait until the member's attributes are published, logging a warning at each timeout.
+
+        Raises MemberRemoved.
+        """
         member_id = format_id(opened.member.id)
         either = (published, self.removed)
         while not published.done() and not self.removed.done():
@@ -253,7 +259,7 @@ class Server:
         )
 
     def _removed(self) -> None:
-        """This member is none of the cluster's any more; its data stays where it is."""
+        """Report that this member has been removed from the cluster. Its data is left in place."""
         if not self.removed.done():
             self._log.error(
                 "the member has been permanently removed from the cluster",
@@ -317,7 +323,7 @@ class Server:
         self.client_addresses += [address_of(port.socket) for port in sockets]
 
     def _lookups(self, engine: Engine) -> Router:
-        """The console's own methods, which gRPC clients do not see."""
+        """Return the router for the console's own methods, which gRPC clients cannot call."""
         router = Router()
         Lookups(engine.runtime).register(router)
         read_back = None if self._audit is None else self._audit.read
@@ -333,7 +339,7 @@ class Server:
         return audited(router, self._audit, engine.member.lessor.keys_if_any)
 
     def _plain_mode(self, router: Router) -> PlainMode | None:
-        """The paths below /v3/: the gateway, and what is in front of it."""
+        """Return the handler for /v3/ paths, which wraps the JSON gateway; None if disabled."""
         if self._gateway is None:
             return None
         known = self.config.pages
@@ -349,7 +355,7 @@ class Server:
         )
 
     def _connect(self, listener: Listener, engine: Engine) -> None:
-        """Bytes in lead to turns, turns to bytes out."""
+        """Connect the listener to the runtime: input triggers cycles, and cycles flush output."""
         runtime = engine.runtime
         runtime.after_cycle.append(listener.flush)
         may_poll = has_spare_cpu(self._process.processors)
@@ -364,7 +370,7 @@ class Server:
         def receive() -> None:
             polling.received()
             runtime.received()
-            if listener.has_lone_answer():  # to a read
+            if listener.has_lone_answer():  # a read is served without a cycle
                 answer()
 
         runtime.effects.flush, listener.after_receive = answer, receive
@@ -385,41 +391,43 @@ class Server:
         return endpoints
 
     async def _listen_beside(self, sockets: list[socket.socket]) -> None:
-        """The metrics port serves health and metrics only."""
+        """Start the metrics port, which serves only the health and metrics endpoints."""
         listener = self._side_listener = Listener(Router(), self._endpoints.handle_beside)
         listener.on_rejected = rejections(self._log)
         for bound, url in zip(sockets, self.config.listen_metrics_urls, strict=True):
             await listener.start_on(bound, self._tls if is_secure(url) else None)
 
     async def _transfer_leadership(self, engine: Engine) -> None:
-        """Let somebody else lead, so that clients of the others wait for no election."""
+        """Transfer leadership, so that clients of other members need not wait for an election."""
         over = asyncio.get_running_loop().create_future()
         engine.member_changes.leave(lambda: over.set_result(None))
         await over
 
     @property
     def engine(self) -> Engine | None:
-        """What runs the member, once its data is open."""
+        """The member's engine, or None until its data is open."""
         return self._engine
 
     def hold(self) -> None:
-        """Leave clients without an answer until `go_on`; new ones are still connected."""
+        """Stop responding to clients until `go_on`. New connections are still accepted."""
         if self._listener is not None:
             self._listener.hold()
 
     def go_on(self) -> None:
-        """Answer them."""
+        """Resume responding to clients after `hold`."""
         if self._listener is not None:
             self._listener.go_on()
 
     def reopen_logs(self) -> None:
-        """The audit log was moved away: go on in a new file."""
+        """Reopen the audit log after log rotation has moved the file."""
         if self._audit is not None:
             self._audit.reopen()
 
     async def stop(self, *, transfer_leadership: bool = True) -> None:
-        """Stop serving, make everything durable and let the data directory go. A leader does not
-        `transfer_leadership` to members that are known to stop as well."""
+        """Shut down gracefully: stop serving, make all state durable and unlock the data directory.
+
+        Pass `transfer_leadership=False` if the other members are known to be stopping too.
+        """
         engine = self._engine
         if engine is not None and transfer_leadership:
             await self._transfer_leadership(engine)
@@ -443,7 +451,7 @@ class Server:
         await self._end_traces()
 
     async def kill(self) -> None:
-        """End as a process that is killed: connections break, and what was not written is lost."""
+        """Stop as if the process had been killed: connections break and unwritten data is lost."""
         if self._member_loop is not None:
             self._member_loop.end()
         if self._listener is not None:
@@ -456,12 +464,12 @@ class Server:
         await self._end_traces()
 
     async def _end_traces(self) -> None:
-        """Last of all: a collector may not answer."""
+        """Flush the remaining spans. This comes last because the collector may not respond."""
         if self._tracing is not None:
             await asyncio.to_thread(self._tracing.stop)
 
     async def _end_connections(self) -> None:
-        """All but those of clients."""
+        """Stop the metrics port, the corruption checks and the peer port, and close the sockets."""
         if self._side_listener is not None:
             await self._side_listener.close()
         for check in self._checks:
@@ -471,7 +479,7 @@ class Server:
         self._sockets.close()
 
     def _end_work(self) -> None:
-        """Nothing is under way afterwards."""
+        """Drop the member's pending callbacks and shut down its worker threads."""
         if self._member_loop is not None:
             self._member_loop.end()
         self._wal_worker.shutdown(wait=True)
@@ -490,7 +498,7 @@ class Server:
 
 
 def transport_limits(config: ServerConfig) -> TransportLimits:
-    """The bounds of the client port."""
+    """Return the transport limits of the client port."""
     message_bytes_max = config.max_request_bytes + GRPC_OVERHEAD_BYTES
     return TransportLimits(
         max_concurrent_streams=config.max_concurrent_streams,
