@@ -93,6 +93,9 @@ class CorruptAlarmHandler:
             return False if isinstance(error, BackendDamaged) else None
 
     def _end(self) -> None:
-        why = "the database is damaged: most members have other data; the next start repairs it"
+        why = (
+            "the database is corrupt: its hash differs from the majority's; "
+            "restart the member to repair it"
+        )
         # Commit first: the next start must find the alarm in the database.
         self._committer.when_synced(lambda: self._die(DataUnusable(why)))

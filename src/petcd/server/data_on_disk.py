@@ -59,7 +59,8 @@ class DataOnDisk:
         opened = await self._restart(data_dir, tls, progress)
         if is_outdated(config, opened.member.membership.members()):
             log.info(
-                "initial-cluster is not read again; etcdctl member update changes a member",
+                "ignoring --initial-cluster after the first start; "
+                "use etcdctl member update to change a member's peer URLs",
                 initial_cluster=config.initial_cluster,
             )
         await self._check_restored(opened, tls)
@@ -85,11 +86,11 @@ class DataOnDisk:
                 why = f"{damage.why}; not repaired: {error}"
                 raise BackendDamaged(damage.path, why) from damage
         except Blamed as blame:
-            why = "it differs from that of most members"
+            why = "its hash differs from the majority's"
             try:
                 await self._repair(data_dir, tls, why, blame)
             except Unrepaired as error:
-                log.warn("the alarm CORRUPT is about this member: not repaired", error=str(error))
+                log.warn("this member has a CORRUPT alarm and was not repaired", error=str(error))
                 return replace(restart(config, data_dir, log, progress), unrepaired=str(error))
         return replace(restart(config, data_dir, log, progress), is_repaired=True)
 
@@ -102,10 +103,10 @@ class DataOnDisk:
         finally:
             await client.close()
         self._log.warn(
-            "the database was damaged, and is now a copy of the leader's",
+            "replaced the corrupt database with a copy of the leader's",
             damage=why,
             damaged_database=aside,
-            advice="check the disk; remove the damaged database when nobody needs it",
+            advice="check the disk; delete the corrupt database once it is no longer needed",
         )
 
     def _maybe_take_over(self) -> None:

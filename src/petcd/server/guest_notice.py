@@ -29,6 +29,6 @@ class GuestNotice:
         was_open, self._is_open = self._is_open, role is not None and bool(role.keyPermission)
         if self._is_open and not was_open:
             self._log.warn(
-                "API 2 gives clients without credentials the rights of the role guest; "
-                "delete that role, or start with --enable-v2=false, if they are to have none"
+                "the v2 API gives clients without credentials the permissions of the role guest; "
+                "to deny them access, delete that role or start with --enable-v2=false"
             )

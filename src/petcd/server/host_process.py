@@ -142,5 +142,5 @@ class OwnProcess:
 
     def die(self, error: BaseException) -> None:
         """Log the error and exit immediately: no code may run after a failed write."""
-        self._log.fatal("stopping at once", error=reason(error))
-        die(f"cannot go on: {reason(error)}")
+        self._log.fatal("exiting after a fatal error", error=reason(error))
+        die(f"fatal error: {reason(error)}")

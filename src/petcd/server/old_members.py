@@ -140,5 +140,5 @@ class OldMembers:
         """Propose the removal if this member is the leader, or if the leader is an etcd member."""
         member = self._member
         if member.is_leader or member.membership.kind_of(member.leader_id) == "":
-            self._log.error("removing a member that joined", error=str(why))
+            self._log.error("removing a new member whose version is too old", error=str(why))
             self._remove(member_id, lambda context, outcome: None, None)

@@ -203,12 +203,14 @@ class PeerPort:
                 )
             except (ExchangeFailed, OSError) as error:
                 self._log.debug(
-                    "a peer did not answer", url=url, target=target, error=str(error)
+                    "request to a peer failed", url=url, target=target, error=str(error)
                 )
                 continue
             if answer.header(CLUSTER_ID) is not None or self.network.hears(member_id, url):
                 return answer
-            self._log.debug("an answer may be another cluster's", url=url, target=target)
+            self._log.debug(
+                "ignored a response that may be from another cluster", url=url, target=target
+            )
         return None
 
     def ask_versions(

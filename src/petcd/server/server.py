@@ -186,7 +186,9 @@ class Server:
             is_sound = await check.is_sound()
             if is_sound is False:
                 why = f"; not repaired: {opened.unrepaired}" if opened.unrepaired else ""
-                raise DataUnusable(f"the database is damaged: most members have other data{why}")
+                raise DataUnusable(
+                    f"the database is corrupt: its hash differs from the majority's{why}"
+                )
         if is_sound is None and self.config.initial_corrupt_check:
             await check.before_serving()
 
@@ -248,7 +250,7 @@ class Server:
                     "failed to publish local member to cluster through raft",
                     local_member_id=member_id,
                     error="etcdserver: request timed out",
-                    advice="clients are served once most members run and reach each other",
+                    advice="start a majority of the members and check their peer connectivity",
                 )
         if self.removed.done():
             raise MemberRemoved
@@ -351,7 +353,7 @@ class Server:
             "refused client connections",
             count=count,
             connections_max=self._connections_max,
-            advice="raise the limit of open files to accept more clients",
+            advice="raise the open file limit (ulimit -n) to accept more clients",
         )
 
     def _connect(self, listener: Listener, engine: Engine) -> None:

@@ -39,7 +39,7 @@ class StateForRepair:
         if request.method != "GET":
             send_method_not_allowed(respond, "GET")
         elif not self._is_for_member(request):
-            send_error(respond, 403, "only members of the cluster get its state", self._headers[:1])
+            send_error(respond, 403, "only cluster members may fetch the state", self._headers[:1])
         elif not self._host.member.is_leader:
             send_error(respond, 503, "not the leader", self._headers[:1])
         elif self._sending is not None and not self._sending.ended:

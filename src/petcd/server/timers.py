@@ -229,7 +229,8 @@ class Timers:
             is_gone = member.membership.get(alarm.memberID) is None
             if alarm.memberID == member.id or (is_gone and member.is_leader):
                 self._log.info(
-                    "space is back, clearing the NOSPACE alarm", member_id=format_id(alarm.memberID)
+                    "database is below its quota again; clearing the NOSPACE alarm",
+                    member_id=format_id(alarm.memberID),
                 )
                 request = AlarmRequest(
                     action=AlarmAction.DEACTIVATE, memberID=alarm.memberID, alarm=alarm.alarm

@@ -72,7 +72,8 @@ def test_a_member_asks_until_enough_others_can_be_compared_and_ends() -> None:
     blamed = Blamed([None, None, False])
     asyncio.run(blamed.run(is_repaired=False))
     assert [str(death) for death in blamed.deaths] == [
-        "the database is damaged: most members have other data; the next start repairs it"
+        "the database is corrupt: its hash differs from the majority's; "
+        "restart the member to repair it"
     ]
 
 
@@ -98,7 +99,7 @@ def test_a_named_member_serves_nobody_while_most_have_other_data(
     server = cast(Any, SimpleNamespace(config=default_config("")))
     for is_sound in (None, True):  # the leader that blames it may be the damaged one
         asyncio.run(Server._compare(server, cast(Any, Blamed([is_sound])), opened))
-    with pytest.raises(DataUnusable, match=f"most members have other data.*{why}$"):
+    with pytest.raises(DataUnusable, match=f"differs from the majority's.*{why}$"):
         asyncio.run(Server._compare(server, cast(Any, Blamed([False])), opened))
 
 

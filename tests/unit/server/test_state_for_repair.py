@@ -98,7 +98,7 @@ def test_only_a_confirmed_leader_gives_its_state() -> None:
 )
 def test_only_members_get_the_state(headers: dict[bytes, bytes]) -> None:
     answer = Leader().ask(headers)
-    assert (answer.status, answer.body) == (403, b"only members of the cluster get its state\n")
+    assert (answer.status, answer.body) == (403, b"only cluster members may fetch the state\n")
 
 
 def test_one_member_is_repaired_at_a_time() -> None:

@@ -129,4 +129,4 @@ def test_a_collector_that_is_gone_is_reported(monkeypatch: pytest.MonkeyPatch) -
         assert span is not None
         span.end(0, "")
         tracer.stop()
-    assert log.has("traces do not arrive")
+    assert log.has("failed to export traces")

@@ -136,7 +136,7 @@ class AuditedCall:
             self._name = AuthenticateRequest.decode(self._body).name
         except DecodeError:
             return
-        self.call.on_cancel = lambda: self.note(CANCELLED, "the client has left")
+        self.call.on_cancel = lambda: self.note(CANCELLED, "the client disconnected")
 
     def reply(self, body: bytes) -> None:
         """Send the response and record the call."""
@@ -220,7 +220,7 @@ class AuditedStream:
         take(body)
 
     def _left(self, close: Callable[[], Any] | None = None) -> None:
-        self._end(CANCELLED, "the call has ended before")
+        self._end(CANCELLED, "the stream closed before the request completed")
         if close is not None:
             close()
 

@@ -138,7 +138,7 @@ class AuditLog:
         if path == STDOUT:
             done(AuditLogResponse(place=STDOUT))
         elif self._readers == READERS_MAX:
-            done(OSError("too many are reading it; try again"))
+            done(OSError("too many concurrent reads of the audit log; try again"))
         else:
             self._readers += 1
             self._worker.submit(read_back, path, wanted).add_done_callback(
@@ -162,7 +162,9 @@ class AuditLog:
     def _reopened(self, done: "Future[None]") -> None:
         error = done.exception()
         if error is not None:
-            self._log.error("cannot open the audit log again; the old file is used", error=error)
+            self._log.error(
+                "failed to reopen the audit log; still writing to the old file", error=error
+            )
 
     def stop(self) -> None:
         """Write the remaining entries and close the file. `note` must not be called afterwards."""

@@ -52,7 +52,7 @@ def gauges(engine: Engine) -> list[Sample]:
         ),
         (
             "petcd_loop_longest_stall_seconds",
-            "The longest time since the start that the loop was late for a heartbeat.",
+            "The longest delay of a heartbeat tick on the event loop since the member started.",
             lambda: timers.latest_s,
         ),
     ]

@@ -103,7 +103,7 @@ class Metrics:
         )
         self.loop_delay = Durations(
             name="petcd_loop_delay_seconds",
-            text="How late the loop came to its heartbeats, which it looks at once an interval.",
+            text="The distribution of event loop delay, sampled once per heartbeat interval.",
             bounds=_SYNCS_S,
         )
 

@@ -28,7 +28,7 @@ class GivenUp(Exception):
     """The member aborted a snapshot download. The message gives the reason."""
 
     def __init__(self, why: str) -> None:
-        super().__init__(f"snapshot given up: {why}")
+        super().__init__(f"snapshot download aborted: {why}")
 
 
 class Download:
@@ -113,7 +113,7 @@ def _why_not(download: Download, now_s: float) -> str:
     if file.is_stream and now_s - download.idle_since_s > STALL_MAX_S:
         return (
             f"the client read nothing for {STALL_MAX_S:.0f} seconds, "
-            "and the disk has no room to wait longer"
+            "and the member lacks the disk space to keep the snapshot"
         )
     return ""
 

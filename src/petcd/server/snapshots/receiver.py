@@ -146,7 +146,9 @@ class SnapshotReceiver:
         self._discard(body)
         error = future.exception()
         if error is not None:
-            self._log.error("a snapshot cannot be used", **_fields(message), error=str(error))
+            self._log.error(
+                "failed to load a received snapshot", **_fields(message), error=str(error)
+            )
             self._end()
             return
         staged = future.result()
@@ -158,7 +160,9 @@ class SnapshotReceiver:
 
     def _read(self, message: Message, staged: Backend, outcome: object) -> None:
         if isinstance(outcome, Exception):
-            self._log.error("a snapshot cannot be used", **_fields(message), error=str(outcome))
+            self._log.error(
+                "failed to load a received snapshot", **_fields(message), error=str(outcome)
+            )
             self._drop(staged)
             return
         assert isinstance(outcome, KeySpace), outcome

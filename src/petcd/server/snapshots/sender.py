@@ -171,7 +171,9 @@ class SnapshotSender:
     def _made(self, message: Message, peer: _Peer, future: "Future[Made]") -> None:
         error = future.exception()
         if error is not None:
-            self._log.warn("no snapshot made", to=format_id(message.to), error=str(error))
+            self._log.warn(
+                "failed to create a snapshot for a peer", to=format_id(message.to), error=str(error)
+            )
             self.ended(message.to, False)
             self._failed(message.to)
             return
@@ -199,7 +201,7 @@ class SnapshotSender:
         if peer.made is not made or disk_space is None:
             return
         if disk_space.is_short:
-            self._log.warn("gave up a snapshot: the disk is nearly full", index=made.up_to)
+            self._log.warn("aborted a snapshot transfer: the disk is nearly full", index=made.up_to)
             self._drop_body(peer)
         else:
             self._loop.call_later(LOOK_S, self._look, peer, made)
@@ -215,7 +217,7 @@ class SnapshotSender:
         if ok or peer.tries % TRIES_OF_A_BODY_MAX == 0:
             self._drop_body(peer)
         if not ok:
-            self._log.warn("no snapshot arrived", to=format_id(peer_id), next_in_s=pause_s)
+            self._log.warn("failed to send a snapshot", to=format_id(peer_id), next_in_s=pause_s)
         patience_s = max(CATCH_UP_S, now_s - peer.began_s)
         self._loop.call_later(patience_s, self._give_up, peer_id, peer, peer.began_s)
 

@@ -30,7 +30,7 @@ def start_tracing(config: TracingConfig, log: LogLines) -> Tracing:
         provider = import_module("petcd.server.tracing.provider")
     except ModuleNotFoundError as error:
         raise ConfigError(
-            f"--enable-distributed-tracing needs a package that is missing ({error.name}): "
+            f"--enable-distributed-tracing needs {error.name}, which is not installed; run: "
             f"pip --python {sys.executable} install opentelemetry-sdk"
         ) from None
     tracing: Tracing = provider.OpenTelemetry(config, log)

@@ -46,7 +46,7 @@ class Collector(SpanExporter):
             self._channel.unary(EXPORT, encode_spans(spans), timeout_s)
         except ClientError as error:
             if not self._has_failed:
-                self._log.warn("traces do not arrive", address=self._address, error=str(error))
+                self._log.warn("failed to export traces", address=self._address, error=str(error))
             self._has_failed = True
             return SpanExportResult.FAILURE
         self._has_failed = False

@@ -208,5 +208,5 @@ def test_a_client_that_stops_reading_is_not_waited_for_when_there_is_no_room(
             put(member, b"a", b"b")
             if not backend._views.open:
                 break
-        with pytest.raises(ClientError, match="snapshot given up: the client read nothing"):
+        with pytest.raises(ClientError, match="download aborted: the client read nothing"):
             pieces_of(stream)
