@@ -26,11 +26,11 @@ class ClusterEvents:
         """Log any change of leader or alarms since the last call."""
         leader_id = self._member.leader_id
         if leader_id != self._leader_id:
-            self._tell_of_leader(leader_id)
+            self._log_leader_change(leader_id)
         if self._member.alarms.changes != self._alarm_changes:
-            self._tell_of_alarms()
+            self._log_alarm_changes()
 
-    def _tell_of_leader(self, leader_id: int) -> None:
+    def _log_leader_change(self, leader_id: int) -> None:
         member, before = self._member, self._leader_id
         self._leader_id = leader_id
         if not before:
@@ -44,7 +44,7 @@ class ClusterEvents:
     def _raised(self) -> set[tuple[int, int]]:
         return {(alarm.alarm, alarm.memberID) for alarm in self._member.alarms.get()}
 
-    def _tell_of_alarms(self) -> None:
+    def _log_alarm_changes(self) -> None:
         self._alarm_changes = self._member.alarms.changes
         before, self._alarms = self._alarms, self._raised()
         for text, alarms in (

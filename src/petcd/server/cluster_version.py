@@ -28,7 +28,7 @@ INTERVAL_S = 5.0
 AskVersions = Callable[[Sequence[MemberInfo], Callable[[Mapping[int, str | None]], None]], None]
 
 
-def all_alike(
+def assume_same_version(
     members: Sequence[MemberInfo], done: Callable[[Mapping[int, str | None]], None]
 ) -> None:
     """An `AskVersions` for members without a peer port: assumes that all run this version."""
@@ -48,7 +48,7 @@ class ClusterVersion:
         self._term = 0
         self._due_s = 0.0
 
-    def tend(self) -> None:
+    def maybe_decide(self) -> None:
         """Call `decide` if it is due. Cheap otherwise."""
         member = self._member
         if not member.is_leader or member.applied_term != member.term:

@@ -19,7 +19,7 @@ import asyncio
 from petcd.cluster import format_id
 from petcd.mvcc.hashing import HashKV
 from petcd.peer.remote_requests import ClusterMembers
-from petcd.server.corruption_check import Host, Verdict, judge, raise_corrupt_alarm
+from petcd.server.corruption_check import Host, Verdict, majority_verdict, raise_corrupt_alarm
 from petcd.server.log import LogLines
 from petcd.transport.http1.client import HttpClient
 
@@ -59,9 +59,9 @@ class CompactionCheck:
             if not others or own.revision <= self._agreed_revision:
                 return
             said = await self._members.hashes(others, own.revision, self._timeout_s)
-            verdict = judge(member.id, own, said)
+            verdict = majority_verdict(member.id, own, said)
             if verdict.corrupt:
-                self._blame(own, verdict)
+                self._raise_alarms(own, verdict)
                 return
             if verdict.is_complete:
                 self._agreed_revision = own.revision
@@ -72,7 +72,7 @@ class CompactionCheck:
                 compact_revision=own.compact_revision,
             )
 
-    def _blame(self, own: HashKV, verdict: Verdict) -> None:
+    def _raise_alarms(self, own: HashKV, verdict: Verdict) -> None:
         for member_id in verdict.corrupt:
             self._log.error(
                 "detected compaction hash mismatch",

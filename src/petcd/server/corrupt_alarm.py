@@ -50,7 +50,7 @@ class CorruptAlarmHandler:
         self._committer = committer
         self._die = die
         self._log = log
-        self._takes_back = is_repaired and is_blamed(host.member)
+        self._should_clear = is_repaired and is_blamed(host.member)
         self._seen_changes = -1  # the alarm may have been raised while this member was down
         self._task: asyncio.Task[None] | None = None
 
@@ -75,14 +75,14 @@ class CorruptAlarmHandler:
             if is_sound is False:
                 self._end()
                 break
-            if is_sound and not self._takes_back:
+            if is_sound and not self._should_clear:
                 break  # the member that raised the alarm is the corrupt one
             if is_sound:
                 clear_corrupt_alarm(self._host, self._member.id)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, PAUSE_S_MAX)
         else:
-            self._takes_back = False
+            self._should_clear = False
         self._task = None
 
     async def _is_sound(self) -> bool | None:

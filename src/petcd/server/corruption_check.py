@@ -65,7 +65,9 @@ class Verdict(NamedTuple):
     is_complete: bool
 
 
-def judge(own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | None]) -> Verdict:
+def majority_verdict(
+    own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | None]
+) -> Verdict:
     """Compare hashes by majority. Hashes with a different compaction revision are ignored."""
     by_hash = {own.hash: [own_id]}
     compared = 0
@@ -93,18 +95,18 @@ class Comparison(NamedTuple):
 def corrupt_members(own_id: int, found: Comparison) -> list[int]:
     """Return the corrupt members. Members that did not respond or that lag are not included."""
     before, after = found.before, found.after
-    guilty = []
+    corrupt = []
     same = (before.revision, before.compact_revision) == (after.revision, after.compact_revision)
     if same and before.hash != after.hash:
-        guilty.append(own_id)
+        corrupt.append(own_id)
     for member_id, said in found.others.items():
         if said is None:
             continue
         ahead = said.revision > after.revision or said.compact_revision > after.compact_revision
         comparable = said.compact_revision == before.compact_revision
         if ahead or (comparable and said.hash != before.hash):
-            guilty.append(member_id)
-    return guilty
+            corrupt.append(member_id)
+    return corrupt
 
 
 def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:

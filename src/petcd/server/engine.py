@@ -23,7 +23,7 @@ from petcd.mvcc.watch_hub import WatchHub
 from petcd.server.auto_compaction import auto_compaction
 from petcd.server.change_listeners import ChangeListeners
 from petcd.server.cluster_events import ClusterEvents
-from petcd.server.cluster_version import AskVersions, ClusterVersion, all_alike
+from petcd.server.cluster_version import AskVersions, ClusterVersion, assume_same_version
 from petcd.server.committer import Committer
 from petcd.server.config.settings import ServerConfig
 from petcd.server.lease_renewal import Leases
@@ -57,7 +57,7 @@ GRPC_OVERHEAD_BYTES = 512 * 1024
 
 # How long and how often a starting member checks whether its peers are connected. etcd's values.
 PEERS_AWAITED_S = 5.0
-PEERS_LOOK_S = 0.05
+PEERS_POLL_S = 0.05
 
 
 class Engine:
@@ -73,7 +73,7 @@ class Engine:
         log: LogLines,
         die: Callable[[BaseException], None],
         calls: PeerCalls | None = None,
-        ask_versions: AskVersions = all_alike,
+        ask_versions: AskVersions = assume_same_version,
         signed_tokens: Tokens | None = None,
     ) -> None:
         """`die` is called on a fatal error, and must ensure that no further cycle runs."""
@@ -272,7 +272,7 @@ class Engine:
         """Update the components after a snapshot at `index` has replaced the log and the state."""
         self.wal_truncation.installed(index)
         self.change_listeners.skip_to(self.member.store.revision)
-        self._publication.look_again()
+        self._publication.snapshot_installed()
 
     def _assemble_timers(self) -> Timers:
         config = self._config
@@ -314,7 +314,7 @@ class Engine:
         )
         self.timers.start()
         if config.initial_election_tick_advance:
-            self._look_for_peers(self._environment.loop.time() + PEERS_AWAITED_S)
+            self._poll_peers(self._environment.loop.time() + PEERS_AWAITED_S)
         runtime.run_cycle()  # the bootstrap entries must be applied before an election
         if self.member.decides_alone:
             self.member.node.campaign()
@@ -330,7 +330,7 @@ class Engine:
             log=self._log,
         ).start()
 
-    def _look_for_peers(self, until_s: float) -> None:
+    def _poll_peers(self, until_s: float) -> None:
         """Fast-forward the election timer once a peer is connected.
 
         This is safe because, if a leader exists, a connected member has heard from it or soon will.
@@ -343,7 +343,7 @@ class Engine:
             for _ in range(self._config.election_ms // self._config.heartbeat_ms - 2):
                 member.tick()
             return
-        loop.call_later(PEERS_LOOK_S, self._look_for_peers, until_s)
+        loop.call_later(PEERS_POLL_S, self._poll_peers, until_s)
 
     def stop(self) -> None:
         """Fail pending requests and stop all work. Call `finish` once the workers are idle."""

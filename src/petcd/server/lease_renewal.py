@@ -48,7 +48,7 @@ NOT_FOUND = b"lease not found\n"
 Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
 
 
-class _Question(NamedTuple):
+class _LeaderRequest(NamedTuple):
     """A request that only the leader can answer.
 
     `here` answers it locally if this member is the leader. Otherwise `ask` forwards it, and `read`
@@ -92,7 +92,7 @@ class Leases:
         self._calls = calls
         self._timeout_s = request_timeout_s
         self._confirmed_for_s = CONFIRMED_FOR * election_timeout_s
-        self._unanswered: list[_Question] = []  # waiting for a retry
+        self._unanswered: list[_LeaderRequest] = []  # waiting for a retry
 
     # -- renewal ------------------------------------------------------------------------------
 
@@ -107,7 +107,7 @@ class Leases:
             self._calls.ask(leader_id, RENEW_PATH, body, timeout_s, answered)
 
         until_s = self._loop.time() + self._timeout_s
-        self._put(_Question(here, ask, read_renewal, until_s, finish, context))
+        self._dispatch(_LeaderRequest(here, ask, parse_renewal, until_s, finish, context))
 
     def renew_as_leader(self, lease_id: int, finish: Finish, context: Any) -> None:
         """Renew a lease without forwarding. The outcome is NotPrimary on a follower."""
@@ -130,13 +130,13 @@ class Leases:
                 body = LeaseRevokeRequest(ID=lease_id).encode()
                 self._propose(LEASE_REVOKE, body, self._expired, renewal)
             elif lessor.is_checkpointed(lease_id):
-                self._take_checkpoint_back(self._taken_back, renewal)
+                self._clear_checkpoint(self._checkpoint_cleared, renewal)
             else:
-                self._promise(renewal)
+                self._extend(renewal)
         except LeaseError as error:
             renewal.finish(renewal.context, error)
 
-    def _promise(self, renewal: _Renewal) -> None:
+    def _extend(self, renewal: _Renewal) -> None:
         """Restart the lease's TTL and respond."""
         now_s = self._now_s_of_leader(renewal.led_s)
         renewal.finish(renewal.context, self._lessor.renew(renewal.lease_id, now_s))
@@ -158,7 +158,7 @@ class Leases:
         data = internal_request(request_id, field_number, body, *who)
         self._runtime.decide_as_leader(request_id, data, applied, renewal)
 
-    def _take_checkpoint_back(self, applied: Finish, renewal: _Renewal) -> None:
+    def _clear_checkpoint(self, applied: Finish, renewal: _Renewal) -> None:
         """Propose clearing the lease's checkpoint.
 
         Otherwise the next leader would use the checkpoint and expire the renewed lease too early.
@@ -170,9 +170,9 @@ class Leases:
 
     def _expired(self, renewal: _Renewal, outcome: object) -> None:
         is_refused = isinstance(outcome, Exception) and not isinstance(outcome, LeaseNotFound)
-        renewal.finish(renewal.context, _or_ask_again(outcome) if is_refused else 0)
+        renewal.finish(renewal.context, _not_primary_if_deposed(outcome) if is_refused else 0)
 
-    def _taken_back(self, renewal: _Renewal, outcome: object) -> None:
+    def _checkpoint_cleared(self, renewal: _Renewal, outcome: object) -> None:
         """Clear the checkpoint a second time if necessary, then renew.
 
         A new checkpoint may have been proposed while the first request was in flight. A checkpoint
@@ -180,16 +180,16 @@ class Leases:
         """
         is_refused = isinstance(outcome, Exception)
         if not is_refused and self._lessor.is_checkpointed(renewal.lease_id):
-            self._take_checkpoint_back(self._unmarked, renewal)
+            self._clear_checkpoint(self._extend_unless_failed, renewal)
         else:
-            self._unmarked(renewal, outcome)
+            self._extend_unless_failed(renewal, outcome)
 
-    def _unmarked(self, renewal: _Renewal, outcome: object) -> None:
+    def _extend_unless_failed(self, renewal: _Renewal, outcome: object) -> None:
         if isinstance(outcome, Exception):
-            renewal.finish(renewal.context, _or_ask_again(outcome))
+            renewal.finish(renewal.context, _not_primary_if_deposed(outcome))
             return
         try:
-            self._promise(renewal)
+            self._extend(renewal)
         except LeaseError as error:
             renewal.finish(renewal.context, error)
 
@@ -207,10 +207,10 @@ class Leases:
             self._calls.ask(leader_id, TIME_TO_LIVE_PATH, body, timeout_s, answered)
 
         def read(status: int, body: bytes) -> object | None:
-            return read_time_to_live(lease_id, status, body)
+            return parse_time_to_live(lease_id, status, body)
 
         until_s = self._loop.time() + self._timeout_s
-        self._put(_Question(here, ask, read, until_s, finish, context))
+        self._dispatch(_LeaderRequest(here, ask, read, until_s, finish, context))
 
     def time_to_live_as_leader(
         self, lease_id: int, keys: bool, finish: Finish, context: Any
@@ -235,53 +235,53 @@ class Leases:
 
     # -- forwarding to the leader ------------------------------------------------------------------
 
-    def _put(self, question: _Question) -> None:
+    def _dispatch(self, pending: _LeaderRequest) -> None:
         """Answer locally on the leader, or forward to the leader. Retries until the deadline."""
 
         def answered(status: int, body: bytes) -> None:
-            done(None, question.read(status, body))
+            done(None, pending.read(status, body))
 
         def done(_: object, outcome: object | None) -> None:
             if outcome is None or isinstance(outcome, NotPrimary):
-                self._put_again_later(question)
+                self._retry_later(pending)
             else:
-                question.finish(question.context, outcome)
+                pending.finish(pending.context, outcome)
 
-        left_s = question.until_s - self._loop.time()
+        left_s = pending.until_s - self._loop.time()
         leader_id = self._member.leader_id
         if self._runtime.is_stopped:
-            question.finish(question.context, Stopped())
+            pending.finish(pending.context, Stopped())
         elif left_s <= 0:
-            question.finish(question.context, TimedOut() if leader_id else NoLeader())
+            pending.finish(pending.context, TimedOut() if leader_id else NoLeader())
         elif self._member.is_leader:
-            question.here(done)
+            pending.here(done)
         elif leader_id:
-            question.ask(leader_id, left_s, answered)
+            pending.ask(leader_id, left_s, answered)
         else:
-            self._put_again_later(question)
+            self._retry_later(pending)
 
-    def _put_again_later(self, question: _Question) -> None:
-        self._unanswered.append(question)
+    def _retry_later(self, pending: _LeaderRequest) -> None:
+        self._unanswered.append(pending)
         if len(self._unanswered) == 1:
-            self._loop.call_later(RETRY_S, self._put_again)
+            self._loop.call_later(RETRY_S, self._retry_all)
 
-    def _put_again(self) -> None:
+    def _retry_all(self) -> None:
         """Retry all waiting requests if there is a leader.
 
         Without a leader many requests can accumulate, so only the timed-out requests are processed.
         """
-        questions, self._unanswered = self._unanswered, []
+        retries, self._unanswered = self._unanswered, []
         if not self._member.leader_id and not self._runtime.is_stopped:
             now_s = self._loop.time()
-            self._unanswered = [each for each in questions if each.until_s > now_s]
-            questions = [each for each in questions if each.until_s <= now_s]
+            self._unanswered = [each for each in retries if each.until_s > now_s]
+            retries = [each for each in retries if each.until_s <= now_s]
             if self._unanswered:
-                self._loop.call_later(RETRY_S, self._put_again)
-        for question in questions:
-            self._put(question)
+                self._loop.call_later(RETRY_S, self._retry_all)
+        for pending in retries:
+            self._dispatch(pending)
 
 
-def _or_ask_again(refusal: object) -> object:
+def _not_primary_if_deposed(refusal: object) -> object:
     """Convert a proposal error caused by lost leadership to NotPrimary, which triggers a retry."""
     is_deposed = isinstance(refusal, (NoLeader, TimedOutByLeaderFailure))
     return NotPrimary() if is_deposed else refusal
@@ -290,7 +290,7 @@ def _or_ask_again(refusal: object) -> object:
 # -- responses on the peer port --------------------------------------------------------------------
 
 
-def read_renewal(status: int, body: bytes) -> object | None:
+def parse_renewal(status: int, body: bytes) -> object | None:
     """Parse the leader's renewal response: the TTL, 0 for an unknown lease, or None to retry."""
     if (status, body) == (404, NOT_FOUND):  # check the body: a proxy may also respond with 404
         return 0
@@ -300,17 +300,17 @@ def read_renewal(status: int, body: bytes) -> object | None:
         return None
 
 
-def say_renewal(lease_id: int, outcome: object) -> tuple[int, bytes]:
+def renewal_response(lease_id: int, outcome: object) -> tuple[int, bytes]:
     """Return the HTTP status and body of the response to a forwarded renewal."""
     if outcome == 0:
         return 404, NOT_FOUND
     if isinstance(outcome, Exception):
-        return _say_refusal(outcome)
+        return _error_response(outcome)
     assert isinstance(outcome, int), outcome
     return 200, LeaseKeepAliveResponse(ID=lease_id, TTL=outcome).encode()
 
 
-def read_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
+def parse_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
     """Parse the leader's TTL response: (TimeToLive, keys), LeaseNotFound, or None to retry."""
     if (status, body) == (404, NOT_FOUND):
         return LeaseNotFound(lease_id)
@@ -323,12 +323,12 @@ def read_time_to_live(lease_id: int, status: int, body: bytes) -> object | None:
     return TimeToLive(answer.TTL, answer.grantedTTL), answer.keys
 
 
-def say_time_to_live(lease_id: int, outcome: object) -> tuple[int, bytes]:
+def time_to_live_response(lease_id: int, outcome: object) -> tuple[int, bytes]:
     """Return the HTTP status and body of the response to a forwarded TTL query."""
     if isinstance(outcome, LeaseNotFound):
         return 404, NOT_FOUND
     if isinstance(outcome, Exception):
-        return _say_refusal(outcome)
+        return _error_response(outcome)
     assert isinstance(outcome, tuple), outcome
     left, keys = outcome
     answer = LeaseTimeToLiveResponse(
@@ -341,7 +341,7 @@ def say_time_to_live(lease_id: int, outcome: object) -> tuple[int, bytes]:
     return 200, LeaseInternalResponse(LeaseTimeToLiveResponse=answer).encode()
 
 
-def _say_refusal(refusal: Exception) -> tuple[int, bytes]:
+def _error_response(refusal: Exception) -> tuple[int, bytes]:
     if isinstance(refusal, NotPrimary):
         return 400, b"not a primary lessor\n"
     if isinstance(refusal, TimedOut):

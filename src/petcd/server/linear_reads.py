@@ -105,7 +105,7 @@ class LinearReads:
         took_s = now_s - self._round_started_s
         if self._index is not None and member.applied_index >= self._index:
             if took_s > self._slow_requests.apply_s:
-                self._tell_of_wait(took_s, None)
+                self._report_slow_round(took_s, None)
             self._end(None)
         elif took_s > self._timeout_s:
             if self._index is None:
@@ -113,7 +113,7 @@ class LinearReads:
                 self.slow_total += 1
                 self._slow_requests.read_index_failed(self._timeout_s)
             refusal = TimedOut()
-            self._tell_of_wait(took_s, refusal)
+            self._report_slow_round(took_s, refusal)
             self._end(refusal)
         elif self._index is not None:
             # Entries up to the read index are not applied yet. On a slow disk that takes a while.
@@ -125,7 +125,7 @@ class LinearReads:
             self._leader_id = member.leader_id
             self._ask(now_s)
 
-    def _tell_of_wait(self, took_s: float, refusal: Exception | None) -> None:
+    def _report_slow_round(self, took_s: float, refusal: Exception | None) -> None:
         self._slow_requests.read_index_late(
             took_s, [context for _, context in self._round], refusal
         )

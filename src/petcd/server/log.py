@@ -122,10 +122,10 @@ class Logger:
 def rejections(log: LogLines) -> Callable[[str, str, int], None]:
     """Return a `Listener.on_rejected` callback that logs etcd's "rejected connection" line."""
 
-    def tell(why: str, peer: str, count: int) -> None:
+    def log_rejection(why: str, peer: str, count: int) -> None:
         log.warn("rejected connection", remote_addr=peer, error=why, count=count)
 
-    return tell
+    return log_rejection
 
 
 def reason(error: BaseException) -> str:

@@ -104,7 +104,7 @@ class Maintenance:
         self._compacted_waiters.append((revision, done))
         self.maybe_compact()
         if not self._compaction_runs:
-            self._tell_compacted()
+            self._notify_compacted()
 
     def _compaction_slice(self) -> None:
         started_s = self._stopwatch_s()
@@ -130,9 +130,9 @@ class Maintenance:
                 current_db_size_in_use_bytes=self.in_use_bytes(),
             )
             self.compacted_unix_s = self._wall_ns() // 10**9
-            self._tell_compacted()
+            self._notify_compacted()
 
-    def _tell_compacted(self) -> None:
+    def _notify_compacted(self) -> None:
         finished = self._store.finished_compact_revision
         due = [done for revision, done in self._compacted_waiters if revision <= finished]
         self._compacted_waiters = [w for w in self._compacted_waiters if w[0] > finished]

@@ -267,7 +267,7 @@ class MemberChanges:
             return
 
         def answered(status: int, body: bytes) -> None:
-            outcome = read_promotion(member_id, status, body)
+            outcome = parse_promotion(member_id, status, body)
             if outcome is None:
                 again()
             else:
@@ -313,7 +313,7 @@ class MemberChanges:
         self._member.node.transfer_leader(to)
         self._runtime.schedule_cycle()
 
-        def look() -> None:
+        def poll() -> None:
             took_s = self._loop.time() - started_s
             if self._member.leader_id == to:
                 self._log.info("leadership transfer finished", took=f"{took_s:.3f}s", **fields)
@@ -321,9 +321,9 @@ class MemberChanges:
             elif took_s > timeout_s or self._has_given_up(to):
                 done(TransferTimedOut())
             else:
-                self._loop.call_later(self._tick_s, look)
+                self._loop.call_later(self._tick_s, poll)
 
-        look()
+        poll()
 
     def _has_given_up(self, to: int) -> bool:
         """Whether Raft has aborted the transfer, which it does after one election timeout."""
@@ -350,8 +350,8 @@ class MemberChanges:
         lost. A second member is then tried. Trying for longer would only delay the last member when
         the whole cluster is being stopped.
         """
-        patience_s = min(self._timeout_s, 2 * self._election_timeout_s)
-        self._leave(self._successor(), self._loop.time() + patience_s, done)
+        timeout_s = min(self._timeout_s, 2 * self._election_timeout_s)
+        self._leave(self._successor(), self._loop.time() + timeout_s, done)
 
     def _leave(self, to: int | None, until_s: float, done: Callable[[], None]) -> None:
         member = self._member
@@ -371,7 +371,7 @@ class MemberChanges:
         self.transfer_leadership(to, left_s, over)
 
 
-def read_promotion(member_id: int, status: int, body: bytes) -> object | None:
+def parse_promotion(member_id: int, status: int, body: bytes) -> object | None:
     """Parse the leader's response to a promotion: the members, an exception, or None to retry."""
     text = body.decode("utf-8", "replace")
     if status == 404 and NO_MEMBER in text:  # check the body: a proxy may also respond with 404
@@ -388,7 +388,7 @@ def read_promotion(member_id: int, status: int, body: bytes) -> object | None:
         return None
 
 
-def say_promotion(outcome: object) -> tuple[int, bytes]:
+def promotion_response(outcome: object) -> tuple[int, bytes]:
     """Return the HTTP status and body of the response to a forwarded promotion."""
     if isinstance(outcome, list):
         return 200, b"[" + b",".join([member.to_json() for member in outcome]) + b"]\n"

@@ -33,7 +33,7 @@ PETCD_LEVEL_MIN = 2
 ASK_AGAIN_S = 5.0
 
 
-def checks_rights(version: str) -> bool:
+def checks_permissions(version: str) -> bool:
     """Whether this etcd version performs all permission checks when it applies an entry."""
     numbers = version.partition("-")[0].split(".")
     if len(numbers) != 3 or not all(number.isdecimal() for number in numbers):
@@ -91,7 +91,7 @@ class OldMembers:
             return None if is_new else MemberTooOld(name, f"petcd {kind.partition('+')[0]}")
         if version is None:
             return MemberTooOld(name, "")
-        return None if checks_rights(version) else MemberTooOld(name, f"etcd {version}")
+        return None if checks_permissions(version) else MemberTooOld(name, f"etcd {version}")
 
     # -- while authentication is enabled -----------------------------------------------------------
 
@@ -108,9 +108,9 @@ class OldMembers:
         for member_id in ids:
             self._joined.setdefault(member_id, were_on)
         self._round += 1
-        self._look_at(ids, self._round)
+        self._check_versions(ids, self._round)
 
-    def _look_at(self, ids: Collection[int], number: int) -> None:
+    def _check_versions(self, ids: Collection[int], number: int) -> None:
         """Request these members' versions until all have responded. petcd members are skipped."""
         waiting = [m for m in self._others() if m.id in ids and not self._kind(m)]
         if waiting and self._users.enabled and number == self._round:
@@ -126,17 +126,17 @@ class OldMembers:
             version = versions.get(member.id)
             if version is None:
                 again.append(member.id)
-            elif not checks_rights(version) and self._users.enabled:
+            elif not checks_permissions(version) and self._users.enabled:
                 name = member.name or format_id(member.id)
                 if not self._joined.get(member.id):
                     self._die(MemberTooOld(name, f"etcd {version}", is_found=True))
                     return
                 again.append(member.id)
-                self._send_away(member.id, MemberTooOld(name, f"etcd {version}"))
+                self._evict(member.id, MemberTooOld(name, f"etcd {version}"))
         if again:
-            self._loop.call_later(ASK_AGAIN_S, self._look_at, again, number)
+            self._loop.call_later(ASK_AGAIN_S, self._check_versions, again, number)
 
-    def _send_away(self, member_id: int, why: MemberTooOld) -> None:
+    def _evict(self, member_id: int, why: MemberTooOld) -> None:
         """Propose the removal if this member is the leader, or if the leader is an etcd member."""
         member = self._member
         if member.is_leader or member.membership.kind_of(member.leader_id) == "":

@@ -16,10 +16,10 @@ from petcd.server.lease_renewal import (
     RENEW_PATH,
     TIME_TO_LIVE_PATH,
     Leases,
-    say_renewal,
-    say_time_to_live,
+    renewal_response,
+    time_to_live_response,
 )
-from petcd.server.member_changes import PROMOTE_PATH, MemberChanges, say_promotion
+from petcd.server.member_changes import PROMOTE_PATH, MemberChanges, promotion_response
 from petcd.wire.codec import DecodeError
 from petcd.wire.internal import LeaseInternalRequest
 from petcd.wire.lease import LeaseKeepAliveRequest
@@ -61,7 +61,7 @@ class PeerRequests:
             respond(*_BAD_REQUEST)
             return
         self._leases.renew_as_leader(
-            lease_id, lambda _, outcome: respond(*say_renewal(lease_id, outcome)), None
+            lease_id, lambda _, outcome: respond(*renewal_response(lease_id, outcome)), None
         )
 
     def _time_to_live(self, body: bytes, respond: Respond) -> None:
@@ -76,7 +76,7 @@ class PeerRequests:
         self._leases.time_to_live_as_leader(
             lease_id,
             request.keys,
-            lambda _, outcome: respond(*say_time_to_live(lease_id, outcome)),
+            lambda _, outcome: respond(*time_to_live_response(lease_id, outcome)),
             None,
         )
 
@@ -85,5 +85,5 @@ class PeerRequests:
             respond(404, f"member {name} not found in cluster\n".encode())
             return
         self._member_changes.promote_as_leader(
-            int(name), lambda _, outcome: respond(*say_promotion(outcome)), None
+            int(name), lambda _, outcome: respond(*promotion_response(outcome)), None
         )

@@ -14,20 +14,18 @@ from petcd.server.network import Network
 class Peers:
     """Maintains the peer list. Invariant: it contains neither this member nor a removed member."""
 
-    def __init__(
-        self, membership: Membership, network: Network, farewell: Callable[[], None]
-    ) -> None:
-        """`farewell` is called before a peer is dropped, to send any messages still held for it."""
+    def __init__(self, membership: Membership, network: Network, flush: Callable[[], None]) -> None:
+        """`flush` is called before a peer is dropped, to send any messages still held for it."""
         self._membership = membership
         self._network = network
-        self._farewell = farewell
+        self._flush = flush
         self._known: dict[int, tuple[str, ...]] = {}
         self._seen_changes = -1
 
     def assume(self, members: Iterable[MemberInfo]) -> None:
         """Add the initial peers of a joining member, before the log lists them."""
         for member in members:
-            self._meet(member)
+            self._add_or_update(member)
 
     def follow(self) -> None:
         """Update the network's peers from the membership. Cheap if nothing has changed."""
@@ -36,15 +34,15 @@ class Peers:
             return
         self._seen_changes = membership.changes
         for member in membership.members():
-            self._meet(member)
+            self._add_or_update(member)
         removed = [known for known in self._known if membership.is_removed(known)]
         if removed:
-            self._farewell()
+            self._flush()
         for member_id in removed:
             del self._known[member_id]
             self._network.remove(member_id)
 
-    def _meet(self, member: MemberInfo) -> None:
+    def _add_or_update(self, member: MemberInfo) -> None:
         if member.id == self._membership.local_id:
             return
         known = self._known.get(member.id)

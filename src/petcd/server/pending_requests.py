@@ -60,9 +60,9 @@ class PendingRequests:
         for request_id in self.by_id.keys() & set(ids):
             del self.by_id[request_id]
 
-    def leader_changed(self, not_handed_over: Iterable[int]) -> None:
-        """Mark all requests except `not_handed_over` as sent to a previous leader."""
-        self._orphans |= self.by_id.keys() - set(not_handed_over)
+    def leader_changed(self, still_queued: Iterable[int]) -> None:
+        """Mark all requests except `still_queued` as sent to a previous leader."""
+        self._orphans |= self.by_id.keys() - set(still_queued)
 
     def term_applied(self) -> None:
         """Fail the marked requests. Call once an entry of the new leader's term is applied."""

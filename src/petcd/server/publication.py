@@ -67,7 +67,7 @@ class Publication:
         else:
             self._finish()
 
-    def look_again(self) -> None:
+    def snapshot_installed(self) -> None:
         """Finish if a newly installed snapshot contains the attributes.
 
         The snapshot may have replaced the entry, in which case the proposal never gets an outcome.

@@ -446,13 +446,13 @@ class Runtime:
                 self._forget(set(late))
             if self.effects.hangs_for_s(now_s) > self._request_timeout_s:
                 self._reads.refuse_all()
-            self._look_for_leader()
+            self._check_leader_change()
         except Exception as error:  # fatal, as in a cycle
             self._die(error)
             return
         self.schedule_cycle()
 
-    def _look_for_leader(self) -> None:
+    def _check_leader_change(self) -> None:
         """Fail proposals sent to a deposed leader once the new leader's first entry is applied."""
         member, pending = self.member, self._pending
         if member.leader_id not in (0, self._proposed_to):
@@ -519,7 +519,7 @@ class Runtime:
     def _propose_queued(self) -> bool:
         """Propose the next batch. Returns True if more can be proposed immediately."""
         if self.member.leader_id != self._proposed_to:
-            self._look_for_leader()
+            self._check_leader_change()
         v2_writes = self.member.membership.v2_writes
         if self._held_back and v2_writes != WAITING:
             self._queue[:0], self._held_back = self._held_back, []

@@ -114,7 +114,7 @@ class Server:
         self._member_loop: EndingLoop | None = None
         self._sockets = Sockets(config.reuse_port)
         self._listener: Listener | None = None
-        self._side_listener: Listener | None = None
+        self._metrics_listener: Listener | None = None
         self._audit: AuditLog | None = None
         self._tracing: Tracing | None = None
         self._gateway: JsonGateway | None = None
@@ -175,7 +175,7 @@ class Server:
         engine.removed = self._removed
         await self._wait_for_majority(published, opened)
         await self._listen(sockets, http_sockets, engine)
-        await self._listen_beside(metrics_sockets)
+        await self._listen_for_metrics(metrics_sockets)
         self._begin_checks(check, engine, port)
         log.info("ready to serve client requests")
 
@@ -313,7 +313,7 @@ class Server:
         observe_clients(
             self._metrics, engine, router, self._listener, self._endpoints, config.metrics
         )
-        self._listener.on_refused = self._tell_of_refused
+        self._listener.on_refused = self._log_refused_connections
         self._listener.on_rejected = rejections(self._log)
         self._connect(self._listener, engine)
         grpc_only = Offer(router, None) if http_sockets else None
@@ -348,7 +348,7 @@ class Server:
         pages = Pages(origins=known.origins, hosts=known.hosts)
         return PlainMode(self._gateway, router, pages)
 
-    def _tell_of_refused(self, count: int) -> None:
+    def _log_refused_connections(self, count: int) -> None:
         self._log.warn(
             "refused client connections",
             count=count,
@@ -392,9 +392,9 @@ class Server:
         engine.runtime.after_cycle += [endpoints.look, notice.look]
         return endpoints
 
-    async def _listen_beside(self, sockets: list[socket.socket]) -> None:
+    async def _listen_for_metrics(self, sockets: list[socket.socket]) -> None:
         """Start the metrics port, which serves only the health and metrics endpoints."""
-        listener = self._side_listener = Listener(Router(), self._endpoints.handle_beside)
+        listener = self._metrics_listener = Listener(Router(), self._endpoints.handle_beside)
         listener.on_rejected = rejections(self._log)
         for bound, url in zip(sockets, self.config.listen_metrics_urls, strict=True):
             await listener.start_on(bound, self._tls if is_secure(url) else None)
@@ -434,12 +434,12 @@ class Server:
         if engine is not None and transfer_leadership:
             await self._transfer_leadership(engine)
         if self._listener is not None and engine is not None:
-            farewell = status_of(Stopped())[1]
+            stop_message = status_of(Stopped())[1]
             engine.change_listeners.v2.close()
             self._queues.close()
             if self._gateway is not None:
-                self._gateway.close(farewell)
-            await self._listener.stop(STOP_GRACE_S, farewell)
+                self._gateway.close(stop_message)
+            await self._listener.stop(STOP_GRACE_S, stop_message)
         await self._end_connections()
         if engine is not None:
             engine.stop()
@@ -472,8 +472,8 @@ class Server:
 
     async def _end_connections(self) -> None:
         """Stop the metrics port, the corruption checks and the peer port, and close the sockets."""
-        if self._side_listener is not None:
-            await self._side_listener.close()
+        if self._metrics_listener is not None:
+            await self._metrics_listener.close()
         for check in self._checks:
             check.stop()
         if self._peer_port is not None:

@@ -128,13 +128,13 @@ class SlowRequests:
         start time. Nothing is logged if it holds no call, or if the call was within `call_s`.
         """
         entry = next((entry for entry in entries if entry.data), entries[0])
-        self._tell_of_call(now_s, context, entry)
+        self._report_slow_call(now_s, context, entry)
 
     def gave_up(self, now_s: float, context: object) -> None:
         """Report that a write timed out before it was applied."""
-        self._tell_of_call(now_s, context, None)
+        self._report_slow_call(now_s, context, None)
 
-    def _tell_of_call(self, now_s: float, context: object, entry: Entry | None) -> None:
+    def _report_slow_call(self, now_s: float, context: object, entry: Entry | None) -> None:
         call = context[0] if isinstance(context, tuple) and context else context
         if isinstance(call, AuditedCall):
             call = call.call

@@ -91,7 +91,7 @@ class Timers:
         self._every(TICK, self._heartbeat_s, self._runtime.tick)
         self._every("commit", self._commit_interval_s, self._commit)
         self._every("progress", self._progress_interval_s, self._progress)
-        self._every("leases", LEASE_INTERVAL_S, self._look)
+        self._every("leases", LEASE_INTERVAL_S, self._run_periodic_checks)
         if self._compaction is not None:
             self._every("compaction", self._compaction.interval_s, self._compact)
 
@@ -113,7 +113,7 @@ class Timers:
         if self._compaction is not None:
             self._compaction.skip(span_s)
             self._compact()
-        self._look()
+        self._run_periodic_checks()
 
     @property
     def is_behind(self) -> bool:
@@ -145,7 +145,7 @@ class Timers:
         self.latest_s = max(self.latest_s, delay_s)
         self.delays_s(delay_s)
 
-    def _look(self) -> None:
+    def _run_periodic_checks(self) -> None:
         self._clear_alarms()
         self._lead()
         self._end_v2_nodes()
@@ -172,15 +172,15 @@ class Timers:
     def _lead(self) -> None:
         """On the leader, maintain the cluster version and start a lease expiry pass."""
         runtime = self._runtime
-        self._cluster_version.tend()
+        self._cluster_version.maybe_decide()
         if not runtime.member.is_leader:
             return
         if not self._confirming:
             # Confirm leadership first: a suspended leader may have been replaced without knowing.
             self._confirming = True
-            runtime.read(self._tend_leases, None)
+            runtime.read(self._expire_leases, None)
 
-    def _tend_leases(self, context: None, refusal: object) -> None:
+    def _expire_leases(self, context: None, refusal: object) -> None:
         """Revoke expired leases and checkpoint the others, now that leadership is confirmed.
 
         The work is split into bounded steps, and leadership is confirmed again before each step.

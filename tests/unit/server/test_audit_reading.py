@@ -27,11 +27,11 @@ def stamps(path, **wanted: object) -> list[int]:
 def test_all_lines_come_once_however_the_pages_fall(tmp_path, monkeypatch) -> None:
     path = tmp_path / "log"
     path.write_text("".join(line(number, user="x" * number) for number in range(40)) + '{"ts"')
-    for look_bytes in (90, 100, 101, 1 << 20):
-        monkeypatch.setattr(reading, "LOOK_BYTES", look_bytes)
+    for scan_bytes in (90, 100, 101, 1 << 20):
+        monkeypatch.setattr(reading, "SCAN_BYTES", scan_bytes)
         for limit in (0, 1, 7):
-            assert stamps(path, limit=limit) == list(range(39, -1, -1)), (look_bytes, limit)
-    monkeypatch.setattr(reading, "LOOK_BYTES", 50)  # longer ones are left out
+            assert stamps(path, limit=limit) == list(range(39, -1, -1)), (scan_bytes, limit)
+    monkeypatch.setattr(reading, "SCAN_BYTES", 50)  # longer ones are left out
     assert stamps(path) == list(range(12, -1, -1))
     path.write_text("")
     assert stamps(path) == []

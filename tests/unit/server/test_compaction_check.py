@@ -12,7 +12,7 @@ from petcd.cluster import MemberInfo
 from petcd.mvcc.hashing import HashKV
 from petcd.peer.remote_requests import PeerHash
 from petcd.server.compaction_check import CompactionCheck
-from petcd.server.corruption_check import WHOLE_CLUSTER, judge
+from petcd.server.corruption_check import WHOLE_CLUSTER, majority_verdict
 from petcd.wire.hot import parse_internal
 from petcd.wire.maintenance import AlarmRequest, AlarmType
 
@@ -37,7 +37,7 @@ OLDER = PeerHash(12, 5, 3)
 def test_the_majority_is_right(
     two: PeerHash, three: PeerHash | None, corrupt: tuple[int, ...], is_complete: bool
 ) -> None:
-    assert judge(OWN, HASH, {TWO: two, THREE: three}) == (corrupt, is_complete)
+    assert majority_verdict(OWN, HASH, {TWO: two, THREE: three}) == (corrupt, is_complete)
 
 
 class Leader:

@@ -289,7 +289,7 @@ def test_a_checkpoint_that_overtakes_its_withdrawal_is_withdrawn_too(checkpointe
     renew_without_asking(checkpointed, checkpointed.leader(), answers)
     leader.engine.runtime.run_cycle()
     checkpointed.loop.now_s += 0.7  # nothing of this is applied yet
-    leader.engine.timers._tend_leases(None, None)
+    leader.engine.timers._expire_leases(None, None)
     assert not answers and leader.member.lessor._leases[7].checkpoint_due
     checkpointed.run(0.3)
     assert answers == [10] and remainders(checkpointed) == [0, 0, 0]

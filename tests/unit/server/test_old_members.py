@@ -7,7 +7,7 @@ import pytest
 
 from petcd.cluster import MemberInfo
 from petcd.member.errors import MemberTooOld
-from petcd.server.old_members import OldMembers, checks_rights
+from petcd.server.old_members import OldMembers, checks_permissions
 
 
 @pytest.mark.parametrize(
@@ -20,7 +20,7 @@ from petcd.server.old_members import OldMembers, checks_rights
     ],
 )
 def test_some_patch_of_each_minor_version_checks_all_rights(version: str, checks: bool) -> None:
-    assert checks_rights(version) == checks
+    assert checks_permissions(version) == checks
 
 
 class Rig:

@@ -13,8 +13,8 @@ from petcd.lease import LeaseNotFound
 from petcd.peer.remote_requests import ClusterMembers
 from petcd.server.certificates import peer_tls_for
 from petcd.server.config.settings import default_config
-from petcd.server.lease_renewal import read_renewal, read_time_to_live
-from petcd.server.member_changes import read_promotion
+from petcd.server.lease_renewal import parse_renewal, parse_time_to_live
+from petcd.server.member_changes import parse_promotion
 from petcd.server.peer_port import PeerPort
 from petcd.wire.internal import Metadata
 
@@ -59,10 +59,10 @@ def test_a_lease_is_gone_only_when_our_own_leader_says_so(tmp_path, headers, hea
 
 def test_what_a_proxy_between_members_does_not_find_is_not_gone():
     """It may not know the path, or the host; the leader is asked again."""
-    assert read_renewal(404, b"lease not found\n") == 0
-    assert isinstance(read_time_to_live(7, 404, b"lease not found\n"), LeaseNotFound)
-    assert isinstance(read_promotion(7, 404, b"membership: ID not found\n"), MemberUnknown)
+    assert parse_renewal(404, b"lease not found\n") == 0
+    assert isinstance(parse_time_to_live(7, 404, b"lease not found\n"), LeaseNotFound)
+    assert isinstance(parse_promotion(7, 404, b"membership: ID not found\n"), MemberUnknown)
     for page in (b"404 page not found\n", b"<html>Not Found</html>", b""):
-        assert read_renewal(404, page) is None
-        assert read_time_to_live(7, 404, page) is None
-        assert read_promotion(7, 404, page) is None
+        assert parse_renewal(404, page) is None
+        assert parse_time_to_live(7, 404, page) is None
+        assert parse_promotion(7, 404, page) is None

@@ -120,7 +120,7 @@ def test_nothing_is_loaded_when_traces_are_off() -> None:
 
 
 def test_a_collector_that_is_gone_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("petcd.server.tracing.collector.FAREWELL_S", 0.01)
+    monkeypatch.setattr("petcd.server.tracing.collector.SHUTDOWN_TIMEOUT_S", 0.01)
     with socket.socket() as nobody:
         nobody.bind(("127.0.0.1", 0))
         address, log = f"127.0.0.1:{nobody.getsockname()[1]}", Lines()

@@ -272,16 +272,16 @@ class AuditedWatches(AuditedStream):
 
     def send(self, response: bytes) -> None:
         """Send a response, recording it if it answers a create request."""
-        self._look(response)
+        self._note_if_created(response)
         self.call.send(response)
 
     def send_many(self, responses: list[bytes]) -> None:
         """Send several responses, recording those that answer create requests."""
         for response in responses:
-            self._look(response)
+            self._note_if_created(response)
         self.call.send_many(responses)
 
-    def _look(self, response: bytes) -> None:
+    def _note_if_created(self, response: bytes) -> None:
         if not self._asked:
             return
         told = WatchResponse.decode(response)

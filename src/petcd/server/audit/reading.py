@@ -1,13 +1,13 @@
 """Reads the audit log backwards, one page at a time, for the console.
 
-    |......... older .........|<- scanned now, at most LOOK_BYTES ->| before
+    |......... older .........|<- scanned now, at most SCAN_BYTES ->| before
                               next
 
-A page ends when it has enough lines or LOOK_BYTES have been scanned, even if nothing matched. It
+A page ends when it has enough lines or SCAN_BYTES have been scanned, even if nothing matched. It
 includes the offset of the next page. A line is parsed only if it contains the search strings, which
 keeps the scan short: the worker competes with the event loop for the CPU.
 
-Lines that are longer than LOOK_BYTES, incomplete, or not audit records are skipped. The file may be
+Lines that are longer than SCAN_BYTES, incomplete, or not audit records are skipped. The file may be
 corrupt, or shared with another log.
 """
 
@@ -23,9 +23,9 @@ from typing import Any, Final
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
 from petcd.wire.ranges import FROM_KEY
 
-LOOK_BYTES: Final = 1 << 20
+SCAN_BYTES: Final = 1 << 20
 LINES_MAX: Final = 200
-_WENT_WELL: Final = (b'"outcome":"OK"', b'"outcome":"2')
+_SUCCESS: Final = (b'"outcome":"OK"', b'"outcome":"2')
 """Markers of a successful call. They cannot occur inside a string, where quotes are escaped."""
 _RANGES: Final = (b'"range_end', b'"recursive":', b'_base64":')
 """A line with one of these markers may match a key without containing it literally."""
@@ -40,12 +40,12 @@ def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
             return AuditLogResponse(place="stdout")
         size = os.fstat(file.fileno()).st_size
         before = min(wanted.before, size) if wanted.before > 0 else size
-        start = max(0, before - LOOK_BYTES)
+        start = max(0, before - SCAN_BYTES)
         file.seek(start)
         data = file.read(before - start)
     whole = data.rfind(b"\n") + 1  # anything after this belongs to a skipped line
     answer.next = start + whole if whole < len(data) else start
-    may_fit, fits = _quick_look(wanted), _thorough_look(wanted)
+    may_fit, fits = _substring_filter(wanted), _exact_filter(wanted)
     for begin, line in _whole_lines(data, start == 0):
         answer.next = start + begin
         if may_fit(line) and fits(line):
@@ -68,23 +68,23 @@ def _whole_lines(data: bytes, is_beginning: bool) -> Iterator[tuple[int, bytes]]
         end = begin - 1
 
 
-def _quick_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
+def _substring_filter(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
     """Return a cheap substring test that rules out most lines which do not match."""
     user, key, call = _inside(wanted.user), _inside(wanted.key), _inside(wanted.call).lower()
     is_refused = wanted.is_refused
 
-    def look(line: bytes) -> bool:
+    def matches(line: bytes) -> bool:
         return (
             user in line
             and (not call or call in line.lower())
             and (key in line or any(text in line for text in _RANGES))
-            and not (is_refused and any(text in line for text in _WENT_WELL))
+            and not (is_refused and any(text in line for text in _SUCCESS))
         )
 
-    return look
+    return matches
 
 
-def _thorough_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
+def _exact_filter(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
     """Return the exact test, which parses a line and compares its fields."""
     user, key, call = wanted.user, wanted.key, wanted.call.lower()
 
@@ -98,13 +98,13 @@ def _thorough_look(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
             and not (wanted.is_refused and "lost" in fields)
         )
 
-    def look(line: bytes) -> bool:
+    def matches(line: bytes) -> bool:
         try:
             return fits(json.loads(line.decode()))
         except (ValueError, TypeError, AttributeError, RecursionError):  # not an audit record
             return False
 
-    return look
+    return matches
 
 
 def _inside(text: str) -> bytes:

@@ -20,11 +20,11 @@ from petcd.server.long_jobs import LongJobs
 from petcd.server.loop_and_clocks import Loop
 from petcd.storage.snapshot_store import Export
 
-LOOK_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
 STALL_MAX_S: Final = 60.0
 
 
-class GivenUp(Exception):
+class DownloadAborted(Exception):
     """The member aborted a snapshot download. The message gives the reason."""
 
     def __init__(self, why: str) -> None:
@@ -39,7 +39,7 @@ class Download:
     def __init__(self, file: Export, now_s: float) -> None:
         self.file = file
         self.idle_since_s = now_s  # infinity while a read is in progress
-        self.refusal: GivenUp | None = None
+        self.refusal: DownloadAborted | None = None
 
     @property
     def size_bytes(self) -> int:
@@ -59,7 +59,7 @@ class Downloads:
         self._loop = loop
         self._jobs = jobs
         self._open: set[Download] = set()
-        self._looks = False
+        self._is_checking = False
 
     @property
     def held(self) -> int:
@@ -70,9 +70,9 @@ class Downloads:
         """Register a newly created snapshot file. Release it with `end`."""
         download = Download(file, self._loop.time())
         self._open.add(download)
-        if not self._looks:
-            self._looks = True
-            self._loop.call_later(LOOK_S, self._look)
+        if not self._is_checking:
+            self._is_checking = True
+            self._loop.call_later(CHECK_INTERVAL_S, self._check_downloads)
         return download
 
     def read(self, download: Download, size: int, finish: Finish, context: Any) -> None:
@@ -93,16 +93,16 @@ class Downloads:
         self._open.discard(download)
         self._jobs.clean_up(download.file.close)
 
-    def _look(self) -> None:
+    def _check_downloads(self) -> None:
         """Abort downloads that cannot continue. Runs every second while any download is open."""
         for download in self._open:
             why = "" if download.refusal else _why_not(download, self._loop.time())
             if why:
-                download.refusal = GivenUp(why)
+                download.refusal = DownloadAborted(why)
                 self._jobs.clean_up(download.file.close)
-        self._looks = bool(self._open)
-        if self._looks:
-            self._loop.call_later(LOOK_S, self._look)
+        self._is_checking = bool(self._open)
+        if self._is_checking:
+            self._loop.call_later(CHECK_INTERVAL_S, self._check_downloads)
 
 
 def _why_not(download: Download, now_s: float) -> str:

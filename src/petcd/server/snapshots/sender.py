@@ -45,7 +45,7 @@ CATCH_UP_S: Final = 30.0
 # Backoff between unsuccessful attempts. The last value repeats.
 PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
 # Interval of the disk space check while a body exists.
-LOOK_S: Final = 1.0
+CHECK_INTERVAL_S: Final = 1.0
 # A body is rebuilt after this many failed attempts, in case the body itself is faulty.
 TRIES_OF_A_BODY_MAX: Final = 10
 
@@ -180,7 +180,7 @@ class SnapshotSender:
         made = peer.made = future.result()
         if self._peers.get(message.to) is peer:
             self._post(message, peer, made)
-            self._look(peer, made)
+            self._check_disk_space(peer, made)
         else:  # the peer was removed meanwhile
             self._drop_body(peer)
 
@@ -195,7 +195,7 @@ class SnapshotSender:
         )
         self._network.send_snapshot(message, made.saved.body, made.saved.size_bytes)
 
-    def _look(self, peer: _Peer, made: Made) -> None:
+    def _check_disk_space(self, peer: _Peer, made: Made) -> None:
         """Discard the body if the disk becomes nearly full, which makes the transfer fail."""
         disk_space = made.saved.disk_space
         if peer.made is not made or disk_space is None:
@@ -204,7 +204,7 @@ class SnapshotSender:
             self._log.warn("aborted a snapshot transfer: the disk is nearly full", index=made.up_to)
             self._drop_body(peer)
         else:
-            self._loop.call_later(LOOK_S, self._look, peer, made)
+            self._loop.call_later(CHECK_INTERVAL_S, self._check_disk_space, peer, made)
 
     def ended(self, peer_id: int, ok: bool) -> None:
         """Record that the transfer to a peer has succeeded or failed."""
@@ -218,8 +218,8 @@ class SnapshotSender:
             self._drop_body(peer)
         if not ok:
             self._log.warn("failed to send a snapshot", to=format_id(peer_id), next_in_s=pause_s)
-        patience_s = max(CATCH_UP_S, now_s - peer.began_s)
-        self._loop.call_later(patience_s, self._give_up, peer_id, peer, peer.began_s)
+        retain_s = max(CATCH_UP_S, now_s - peer.began_s)
+        self._loop.call_later(retain_s, self._give_up, peer_id, peer, peer.began_s)
 
     def _give_up(self, peer_id: int, peer: _Peer, began_s: float) -> None:
         """Forget the peer, unless another attempt has started since `began_s`."""

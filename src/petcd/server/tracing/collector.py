@@ -20,7 +20,7 @@ from petcd.wire.varint import uvarint
 
 EXPORT: Final = b"/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 TIMEOUT_S: Final = 5.0
-FAREWELL_S: Final = 1.0
+SHUTDOWN_TIMEOUT_S: Final = 1.0
 _VARINT, _FIXED64, _LENGTH = 0, 1, 2
 
 
@@ -42,7 +42,7 @@ class Collector(SpanExporter):
         if self.is_ending and self._has_failed:
             return SpanExportResult.FAILURE
         try:
-            timeout_s = FAREWELL_S if self.is_ending else TIMEOUT_S
+            timeout_s = SHUTDOWN_TIMEOUT_S if self.is_ending else TIMEOUT_S
             self._channel.unary(EXPORT, encode_spans(spans), timeout_s)
         except ClientError as error:
             if not self._has_failed:

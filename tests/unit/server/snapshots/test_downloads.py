@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from petcd.server.long_jobs import LongJobs
-from petcd.server.snapshots.downloads import STALL_MAX_S, Download, Downloads, GivenUp
+from petcd.server.snapshots.downloads import STALL_MAX_S, Download, DownloadAborted, Downloads
 from petcd.storage.snapshot_store import Export
 from tests.support.in_memory_cluster import Clockwork, View, Worker
 
@@ -59,7 +59,9 @@ def test_a_stream_that_nobody_reads_is_given_up_and_a_file_is_not(rig: Rig) -> N
     rig.run(5.0)
     assert streamed.closed and rig.downloads.held == 1
     refusal = rig.read(stream)
-    assert isinstance(refusal, GivenUp) and "the client read nothing for 60 seconds" in str(refusal)
+    assert isinstance(refusal, DownloadAborted) and "the client read nothing for 60 seconds" in str(
+        refusal
+    )
     assert rig.read(file) == b"ef"
 
 

@@ -193,7 +193,7 @@ def test_a_client_that_stops_reading_is_not_waited_for_when_there_is_no_room(
     start: Any, little_room: None, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The database would grow with every write."""
-    monkeypatch.setattr(downloads, "LOOK_S", 0.01)
+    monkeypatch.setattr(downloads, "CHECK_INTERVAL_S", 0.01)
     monkeypatch.setattr(downloads, "STALL_MAX_S", 0.05)
     member = start()
     for number in range(300):

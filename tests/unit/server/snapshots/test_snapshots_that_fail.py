@@ -9,7 +9,12 @@ from typing import Any
 import pytest
 
 from petcd.raft.types import Message
-from petcd.server.snapshots.sender import CATCH_UP_S, LOOK_S, PAUSES_S, TRIES_OF_A_BODY_MAX
+from petcd.server.snapshots.sender import (
+    CATCH_UP_S,
+    CHECK_INTERVAL_S,
+    PAUSES_S,
+    TRIES_OF_A_BODY_MAX,
+)
 from petcd.storage.errors import CopyFailed, StorageFailed
 from tests.support.lagging import lose_one, put_many
 
@@ -185,10 +190,10 @@ def test_a_leader_whose_disk_gets_full_gives_up_what_it_sends(trio: Trio) -> Non
     trio.refuses = True
     trio.cluster.net.heal()
     trio.cluster.run_until(lambda: trio.at_leader.made)
-    trio.cluster.run(LOOK_S / 2)
+    trio.cluster.run(CHECK_INTERVAL_S / 2)
     assert not trio.at_leader.dropped
     trio.at_leader.is_short = True
-    trio.cluster.run_until(lambda: trio.at_leader.dropped, LOOK_S)
+    trio.cluster.run_until(lambda: trio.at_leader.dropped, CHECK_INTERVAL_S)
     assert trio.at_leader.dropped == [trio.at_leader.made[0].body]
     trio.at_leader.is_short = trio.refuses = False
     trio.recovers()
