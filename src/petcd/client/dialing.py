@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 else:
     from petcd.client import sockets as socket
 
-LOOK_S = 0.1
+WANTED_POLL_S = 0.1
 """How often the `wanted` callback is polled."""
 STAGGER_S = 0.25
 """The delay before the next address is tried in parallel, as RFC 8305 recommends."""
@@ -85,7 +85,7 @@ class _Attempt:
     `hello` has been sent.
     """
 
-    __slots__ = ("address", "family", "greeting", "shaking", "shown", "sock", "target")
+    __slots__ = ("address", "family", "sent_hello", "in_handshake", "shown", "sock", "target")
 
     def __init__(self, target: _Target, family: int, address: Any, shown: str) -> None:
         """`shown` is the address as it appears in messages."""
@@ -94,8 +94,8 @@ class _Attempt:
         self.address = address
         self.shown = shown
         self.sock: socket.socket | None = None
-        self.shaking = False
-        self.greeting = False
+        self.in_handshake = False
+        self.sent_hello = False
 
     def start(self) -> bool:
         """Start connecting, and return whether that already succeeded. Raises DialError."""
@@ -119,7 +119,7 @@ class _Attempt:
         reason = "i/o timeout" if code == errno.ETIMEDOUT else "connect: " + error_text(code)
         raise self.target.refused(f"dial {self.shown}: {reason}")
 
-    def shake_hands(self, tls: ClientTls) -> int:
+    def handshake(self, tls: ClientTls) -> int:
         """Start or advance the TLS handshake. Raises DialError.
 
         Returns the poll event to wait for, or 0 when the handshake is complete.
@@ -127,8 +127,8 @@ class _Attempt:
         assert self.sock is not None
         endpoint = self.target.endpoint
         try:
-            if not self.shaking:
-                self.shaking = True
+            if not self.in_handshake:
+                self.in_handshake = True
                 self.sock = tls.wrap(self.sock, endpoint)
             self.sock.do_handshake()  # type: ignore[attr-defined]
         except OSError as error:
@@ -240,17 +240,17 @@ class _Race:
                 if winner is not None:
                     return winner
                 continue
-            for fd, _ in self.poll.poll(self._patience_ms(now, until)):
+            for fd, _ in self.poll.poll(self._timeout_ms(now, until)):
                 self.poll.unregister(fd)
-                winner = self._try(self._go_on, self.pending.pop(fd))
+                winner = self._try(self._advance, self.pending.pop(fd))
                 if winner is not None:
                     return winner
         raise self.last_error
 
-    def _patience_ms(self, now: float, until: float | None) -> float | None:
+    def _timeout_ms(self, now: float, until: float | None) -> float | None:
         times = [] if until is None else [until]
         if self.wanted is not None:
-            times.append(now + LOOK_S)
+            times.append(now + WANTED_POLL_S)
         if self.waiting:
             times.append(self.next_start)
         return max(min(times) - now, 0.0) * 1000 + 1 if times else None
@@ -295,11 +295,11 @@ class _Race:
         self.waiting.extendleft(_Attempt(target, *each) for each in reversed(addresses))
         self.next_start = self.clock()
 
-    def _go_on(self, what: _Attempt | _LookUp) -> _Attempt | None:
+    def _advance(self, what: _Attempt | _LookUp) -> _Attempt | None:
         if isinstance(what, _Attempt):
-            if what.greeting:
+            if what.sent_hello:
                 return what
-            return self._connected(what) if what.shaking or what.finish() else None
+            return self._connected(what) if what.in_handshake or what.finish() else None
         what.close()
         if isinstance(what.found, DialError):
             raise what.target.refused(str(what.found))
@@ -310,19 +310,19 @@ class _Race:
         """Return the attempt if it is usable, or None while its handshake or `hello` is pending."""
         if not attempt.target.endpoint.tls:
             if self.hello:
-                self._greet(attempt)
+                self._send_hello(attempt)
             return None if self.hello else attempt
         assert self.tls is not None
-        event = attempt.shake_hands(self.tls)
+        event = attempt.handshake(self.tls)
         if not event:
             return attempt
         assert attempt.sock is not None
         self._watch(attempt, attempt.sock, event)
         return None
 
-    def _greet(self, attempt: _Attempt) -> None:
+    def _send_hello(self, attempt: _Attempt) -> None:
         assert attempt.sock is not None
-        attempt.greeting = True
+        attempt.sent_hello = True
         try:
             attempt.sock.send(self.hello)
         except OSError:

@@ -91,7 +91,7 @@ class ClientTls:
     def reason(self, error: OSError, endpoint: Endpoint) -> str:
         """Describe a failed handshake in Go's wording."""
         if isinstance(error, ssl.SSLCertVerificationError):
-            return f"x509: {self._distrust(error, endpoint)}"
+            return f"x509: {self._verification_failure(error, endpoint)}"
         if isinstance(error, ssl.SSLEOFError | ConnectionResetError):
             return "EOF; does the server speak TLS? If not, its URL begins with http://"
         if any(sign in (getattr(error, "reason", None) or "") for sign in _PLAIN_PEER):
@@ -99,7 +99,7 @@ class ClientTls:
             return f"tls: {why}; does the server speak TLS? If not, its URL begins with http://"
         return text_of(error)
 
-    def _distrust(self, error: ssl.SSLCertVerificationError, endpoint: Endpoint) -> str:
+    def _verification_failure(self, error: ssl.SSLCertVerificationError, endpoint: Endpoint) -> str:
         if error.verify_code in _UNTRUSTED:
             return "certificate signed by unknown authority"
         if error.verify_code in _OUT_OF_DATE:

@@ -64,7 +64,9 @@ def _served_tls(
     with _as_config_errors():
         settings = config.client_tls
         if config.auto_tls:
-            settings = _own(config, settings, folder, urls + config.advertise_client_urls)
+            settings = _with_self_signed(
+                config, settings, folder, urls + config.advertise_client_urls
+            )
         return ServerTls(settings, _report_to(log))
 
 
@@ -92,7 +94,7 @@ def peer_tls_for(config: ServerConfig, log: LogLines) -> PeerTls:
                 ServerTls(config.peer_tls, report), ClientTls(config.peer_client_tls, report)
             )
         urls += config.initial_advertise_peer_urls
-        own = _own(config, config.peer_tls, "fixtures/peer", urls)
+        own = _with_self_signed(config, config.peer_tls, "fixtures/peer", urls)
         return PeerTls(ServerTls(own, report), ClientTls(own, report, verify=False))
 
 
@@ -124,7 +126,7 @@ def check_own_certificates(config: ServerConfig, log: LogLines) -> None:
         )
 
 
-def _own(
+def _with_self_signed(
     config: ServerConfig, settings: TlsSettings, folder: str, urls: Iterable[str]
 ) -> TlsSettings:
     """The settings with a self-signed certificate for the hosts of these URLs."""

@@ -43,7 +43,7 @@ class Sockets:
     def bind(self, urls: Iterable[str]) -> list[socket.socket]:
         """Bind one socket for each URL. Raises ConfigError on failure."""
         listed = list(urls)
-        return [self._bind(url, _is_beside_other_family(url, listed)) for url in listed]
+        return [self._bind(url, _shares_port_with_other_family(url, listed)) for url in listed]
 
     def bind_client_ports(self, urls: Iterable[str]) -> list[ClientPort]:
         """Like `bind`, but URLs with the same address share one socket, as in etcd."""
@@ -87,7 +87,7 @@ def address_of(bound: socket.socket) -> tuple[str, int]:
     return (name, 0) if isinstance(name, str) else name[:2]
 
 
-def _is_beside_other_family(url: str, listed: Iterable[str]) -> bool:
+def _shares_port_with_other_family(url: str, listed: Iterable[str]) -> bool:
     """Whether another listed URL has the same port as this URL and the other IP version."""
     parts = urlsplit(url)
     others = [other for other in map(urlsplit, listed) if not other.scheme.startswith("unix")]
@@ -101,30 +101,30 @@ def _bind_port(host: str, port: int, reuse_port: bool, own_family: bool) -> sock
     try:
         bound = bind_tcp(host, port, reuse_port=reuse_port, own_family=own_family)
     except OSError as error:
-        raise _refusal(f"tcp {host}:{port}", error) from None
+        raise _bind_error(f"tcp {host}:{port}", error) from None
     keep_alive(bound, KEEPALIVE_S)  # accepted sockets inherit the setting
     return bound
 
 
 def _bind_file(path: str) -> socket.socket:
-    _remove_left_behind(path)
+    _remove_stale_socket(path)
     bound = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         bound.bind(path)
     except OSError as error:
         bound.close()
-        raise _refusal(f"unix {path}", error) from None
+        raise _bind_error(f"unix {path}", error) from None
     return bound
 
 
-def _refusal(where: str, error: OSError) -> ConfigError:
+def _bind_error(where: str, error: OSError) -> ConfigError:
     return ConfigError(f"listen {where}: bind: {(error.strerror or str(error)).lower()}")
 
 
-def _remove_left_behind(path: str) -> None:
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as asking:
+def _remove_stale_socket(path: str) -> None:
+    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX) as probe:
         if stat.S_ISSOCK(os.stat(path).st_mode):
             try:
-                asking.connect(path)
+                probe.connect(path)
             except ConnectionRefusedError:
                 os.unlink(path)

@@ -45,7 +45,7 @@ _REASONS_MAX = 10
 _SILENT_S = 0.5
 """How long a graceful stop waits for connected clients that have sent nothing yet. Their first call
 may already be in transit."""
-_LAST_WORDS_S = 0.1
+_FINAL_STATUS_S = 0.1
 """How long clients get to read their calls' final status after the grace period."""
 
 
@@ -99,7 +99,7 @@ class Listener:
         self.held = False
         self.is_closed = False
         """Also checked by sockets that were accepted just before `close` and arrive later."""
-        self.farewell = ""
+        self.stop_reason = ""
         """The reason for a graceful stop in progress, or empty."""
         self._date = b""
         self._date_at = 0
@@ -168,20 +168,20 @@ class Listener:
         for server in self._servers:
             server.close()
         if (self.connections or self.handshakes) and grace_s > 0:
-            self.farewell = reason
+            self.stop_reason = reason
             self._all_gone = self.loop.create_future()
             for connection in list(self.connections):
                 connection.drain(reason)
-            silent = self.loop.call_later(min(_SILENT_S, grace_s), self._cut_silent)
+            silent = self.loop.call_later(min(_SILENT_S, grace_s), self._abort_silent)
             await asyncio.wait([self._all_gone], timeout=grace_s)
             silent.cancel()
             for connection in list(self.connections):
                 connection.give_up()
-            await asyncio.wait([self._all_gone], timeout=_LAST_WORDS_S)
+            await asyncio.wait([self._all_gone], timeout=_FINAL_STATUS_S)
         await self.close()
 
-    def _cut_silent(self) -> None:
-        self.handshakes.cut()
+    def _abort_silent(self) -> None:
+        self.handshakes.abort_all()
         for connection in list(self.connections):
             if connection.engine is None and connection.transport is not None:
                 connection.transport.abort()
@@ -205,12 +205,12 @@ class Listener:
             if timer is not None:
                 timer.cancel()
         self._sweeper = self._timer = None
-        self.handshakes.cut()
+        self.handshakes.abort_all()
         for connection in list(self.connections):
             if connection.transport is not None:
                 connection.transport.abort()
         self._servers.clear()
-        self.tell_of_refused()
+        self.report_rejections()
         await asyncio.sleep(0)  # lets the transports call `connection_lost`
 
     # -- output ----------------------------------------------------------------------------------
@@ -316,7 +316,7 @@ class Listener:
                 self._timed.add(connection)
                 self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
 
-    def tell_of_refused(self) -> None:
+    def report_rejections(self) -> None:
         """Pass the counts of dropped and rejected connections to their callbacks, and reset the
         counts."""
         if self.refused and self.on_refused is not None:
@@ -331,6 +331,6 @@ class Listener:
         self._sweeper = self.loop.call_later(_SWEEP_S, self._sweep)
         now = self.loop.time()
         self.handshakes.end_slow(now)
-        self.tell_of_refused()
+        self.report_rejections()
         for connection in list(self.connections):
             connection.sweep(now)

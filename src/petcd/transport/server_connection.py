@@ -39,7 +39,7 @@ _CLOSE_TIMEOUT_S = 5.0
 _TLS_HANDSHAKE = b"\x16"
 """The first byte that a TLS client sends."""
 _NO_TLS = "the client speaks TLS (https://), this port does not (http://)"
-_TELLING_BYTES = 3
+_DETECTION_BYTES = 3
 """`PRI` starts the HTTP/2 preface, and no supported HTTP/1.1 request."""
 _NO_LINGER = struct.pack("ii", 1, 0)
 """With this SO_LINGER value, closing a socket resets the connection."""
@@ -70,7 +70,7 @@ class ServerConnection(asyncio.Protocol):
         self.engine: Http2ServerEngine | Http1ServerEngine | None = None
         self.peer = ""
         self.first = b""
-        self.kept = b""
+        self.held_input = b""
         """Input that arrived during `Listener.hold`."""
         self.since = 0.0
         self.paused = False
@@ -100,27 +100,27 @@ class ServerConnection(asyncio.Protocol):
         tls = transport.get_extra_info("ssl_object")
         if tls is not None and tls.selected_alpn_protocol() == "h2":
             self.engine = self._http2()
-            if listener.farewell:
-                self.drain(listener.farewell)
+            if listener.stop_reason:
+                self.drain(listener.stop_reason)
 
     def data_received(self, data: bytes) -> None:
         if self.listener.held:
-            self.kept += data
+            self.held_input += data
             if self.transport is not None:
                 self.transport.pause_reading()
             return
         engine = self.engine
         if engine is None:
             data = self.first + data
-            engine = self.engine = self._tell(data)
+            engine = self.engine = self._detect_protocol(data)
             if engine is None:
                 self.first = data
                 return
             self.first = b""
         engine.receive(data, self.time())
         listener = self.listener
-        if listener.farewell:
-            self.drain(listener.farewell)
+        if listener.stop_reason:
+            self.drain(listener.stop_reason)
         if listener.after_receive is not None:
             listener.receiving = self
             listener.after_receive()
@@ -156,8 +156,8 @@ class ServerConnection(asyncio.Protocol):
 
     # -- protocols -------------------------------------------------------------------------------
 
-    def _tell(self, data: bytes) -> Http2ServerEngine | Http1ServerEngine | None:
-        if data[:_TELLING_BYTES] == PREFACE[:_TELLING_BYTES]:
+    def _detect_protocol(self, data: bytes) -> Http2ServerEngine | Http1ServerEngine | None:
+        if data[:_DETECTION_BYTES] == PREFACE[:_DETECTION_BYTES]:
             return self._http2()
         if PREFACE.startswith(data):
             return None
@@ -253,18 +253,18 @@ class ServerConnection(asyncio.Protocol):
 
     def go_on(self) -> None:
         """Process the input that arrived during `Listener.hold`."""
-        kept, self.kept = self.kept, b""
-        if kept and self.transport is not None and not self.transport.is_closing():
+        held, self.held_input = self.held_input, b""
+        if held and self.transport is not None and not self.transport.is_closing():
             if self.reading:
                 self.transport.resume_reading()
-            self.data_received(kept)
+            self.data_received(held)
 
     def sweep(self, now: float) -> None:
         """Enforce timeouts. The listener calls this once a second."""
         engine, transport = self.engine, self.transport
         assert transport is not None
         if self.closing or self.paused:
-            before, self.taken = self.taken, _taken_bytes(transport)
+            before, self.taken = self.taken, _delivered_bytes(transport)
             if self.taken > before:
                 self.since = now
                 if isinstance(engine, Http1ServerEngine):
@@ -313,7 +313,7 @@ class ServerConnection(asyncio.Protocol):
             self.flush()
 
 
-def _taken_bytes(transport: asyncio.Transport) -> int:
+def _delivered_bytes(transport: asyncio.Transport) -> int:
     """A number that grows whenever the client receives data.
 
     The transport's buffer size is only a fallback: the kernel accepts more data only when a third

@@ -377,7 +377,7 @@ def test_a_client_that_speaks_tls_to_a_plain_port_is_answered_at_once(shop: Shop
         assert answer.startswith(b"HTTP/1.1 400 Bad Request") and b"speaks TLS" in answer
         assert protocol.transport.eof
     for _ in range(2):
-        shop.listener.tell_of_refused()
+        shop.listener.report_rejections()
     assert [(peer, count) for _, peer, count in told] == [("10.0.0.1:5", 2)]
 
 
@@ -386,12 +386,12 @@ def test_of_dropped_connections_it_is_told_once_a_second() -> None:
     told: list[int] = []
     shop.listener.on_refused = told.append
     shop.connect()
-    shop.listener.tell_of_refused()
+    shop.listener.report_rejections()
     assert told == []
     shop.connect()
     shop.connect()
-    shop.listener.tell_of_refused()
-    shop.listener.tell_of_refused()
+    shop.listener.report_rejections()
+    shop.listener.report_rejections()
     assert told == [2]
 
 

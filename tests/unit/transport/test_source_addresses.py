@@ -79,7 +79,7 @@ def test_one_look_up_serves_all_who_ask_the_same(monkeypatch) -> None:
         assert await sources.is_one_of(LOCAL, ("m1",)) and asked == [LOCAL]
         for _ in range(2):
             assert not await sources.is_one_of(LOCAL, ("m2",)) and len(asked) == 2
-        monkeypatch.setattr(source_addresses, "NO_KEPT_S", 0.0)
+        monkeypatch.setattr(source_addresses, "MISMATCH_TTL_S", 0.0)
         assert not await sources.is_one_of(LOCAL, ("m2",)) and len(asked) == 3
         assert await sources.is_one_of(LOCAL, ("m1",)) and len(asked) == 3
 

@@ -90,7 +90,7 @@ def ask(
             text = str(error)
         while listener.handshakes or listener.connections:  # the server hears of the end, too
             await asyncio.sleep(0)
-        listener.tell_of_refused()
+        listener.report_rejections()
         await listener.close()
         return Heard(text, lines)
 
@@ -508,7 +508,7 @@ def test_clients_that_never_finish_their_handshake_are_cut_off(place: Place) -> 
         for reader, writer in silent:
             assert await reader.read() == b""
             writer.close()
-        listener.tell_of_refused()
+        listener.report_rejections()
         assert lines == ["the TLS handshake took too long: 3"] and len(listener.connections) == 1
         served.close()
         await listener.close()
@@ -545,7 +545,7 @@ def test_what_comes_before_a_handshake_has_its_turn_does_not_fill_the_memory(pla
         assert not end.reads
         await asyncio.sleep(0)  # its turn
         assert end.reads
-        listener.tell_of_refused()
+        listener.report_rejections()
         assert lines == ["10.0.0.1:5"]
 
     asyncio.run(run())

@@ -41,16 +41,16 @@ from petcd.transport.http2.client_call import ClientCall
 KEEPALIVE_S = 10.0
 """The shortest interval that grpc-go clients allow. Servers close connections below 5 s."""
 KEEPALIVE_TIMEOUT_S = 10.0
-KEPT_BYTES_MAX = 4 << 20
+UNREAD_BYTES_MAX = 4 << 20
 """With more unread bytes than this in a stream, flow control pauses the server."""
-GOODBYE_S = 0.5
+CLOSE_TIMEOUT_S = 0.5
 """How long a closing connection may take to send its last bytes."""
-LOOK_PAUSE_S = 2e-6
+SCAN_DELAY_S = 2e-6
 """The delay between deadline scans, per open call, which bounds their cost: 10 ms with 5,000 calls.
 """
 SOCKET_BUFFER_BYTES = 256 << 10
 """With more unsent bytes than this, the engine pauses its streams."""
-PIECES_MAX = 256
+PENDING_CHUNKS_MAX = 256
 """The output of about 64 calls. It is written before the loop iteration ends, so that the server
 can start while more calls are created."""
 
@@ -77,15 +77,15 @@ class Connection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._paused = False
-        self._heard_at = 0.0
+        self._received_at = 0.0
         self.greeted: asyncio.Future[None] = self._loop.create_future()
         """Done when the server has sent its first bytes, which it does unprompted."""
         self._pinged = False
         self._timer: asyncio.TimerHandle | None = None
-        self._look: asyncio.TimerHandle | None = None
-        self._look_at = inf
+        self._scan: asyncio.TimerHandle | None = None
+        self._scan_at = inf
         """The loop time of the next deadline scan."""
-        self._look_from = 0.0
+        self._scan_not_before = 0.0
         """The earliest loop time for the next deadline scan."""
         engine.on_output = self._schedule
 
@@ -109,13 +109,13 @@ class Connection(asyncio.Protocol):
         """
         engine = self.engine
         call = engine.unary(path, request, metadata, timeout_s)
-        if len(engine.out) >= PIECES_MAX:
+        if len(engine.out) >= PENDING_CHUNKS_MAX:
             self.flush()
         if call.status is None:
             if timeout_s is not None:  # one shared timer: most calls finish before it fires
                 call.until = self._loop.time() + timeout_s
-                if call.until < self._look_at:
-                    self._look_later(call.until)
+                if call.until < self._scan_at:
+                    self._schedule_scan(call.until)
             call.waiter = asyncio.Future(loop=self._loop)
             try:
                 await call.waiter
@@ -132,13 +132,13 @@ class Connection(asyncio.Protocol):
         raise_end(call)
         raise error_of(13, "server closed the stream without an answer")
 
-    def _look_later(self, when: float) -> None:
-        if self._look is not None:
-            self._look.cancel()
-        self._look_at = max(when, self._look_from)
-        self._look = self._loop.call_at(self._look_at, self._end_late)
+    def _schedule_scan(self, when: float) -> None:
+        if self._scan is not None:
+            self._scan.cancel()
+        self._scan_at = max(when, self._scan_not_before)
+        self._scan = self._loop.call_at(self._scan_at, self._cancel_expired)
 
-    def _end_late(self) -> None:
+    def _cancel_expired(self) -> None:
         """Cancel the calls whose deadline has passed, and schedule the next scan."""
         now = self._loop.time()
         calls = [*self.engine.streams.values(), *self.engine.waiting]
@@ -149,10 +149,10 @@ class Connection(asyncio.Protocol):
                 first = min(first, call.until)
             else:
                 call.cancel(DEADLINE_EXCEEDED, CONTEXT_DEADLINE)
-        self._look, self._look_at = None, inf
-        self._look_from = now + len(calls) * LOOK_PAUSE_S
+        self._scan, self._scan_at = None, inf
+        self._scan_not_before = now + len(calls) * SCAN_DELAY_S
         if first < inf:
-            self._look_later(first)
+            self._schedule_scan(first)
 
     def stream(self, path: bytes, metadata: Metadata = ()) -> Stream:
         """Open a bidirectional stream."""
@@ -189,7 +189,7 @@ class Connection(asyncio.Protocol):
         """Close and wait for the socket to close. Abort it if the server stops reading."""
         self.close()
         if self._transport is not None:
-            await asyncio.wait([self._gone], timeout=GOODBYE_S)
+            await asyncio.wait([self._gone], timeout=CLOSE_TIMEOUT_S)
         if self._transport is not None:
             self._transport.abort()
             await self._gone
@@ -199,16 +199,16 @@ class Connection(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast(asyncio.Transport, transport)
         self._transport.set_write_buffer_limits(high=SOCKET_BUFFER_BYTES)
-        self._heard_at = self._loop.time()
-        self._timer = self._loop.call_later(self._keepalive_s, self._check_silence)
+        self._received_at = self._loop.time()
+        self._timer = self._loop.call_later(self._keepalive_s, self._check_keepalive)
         self.flush()
 
     def data_received(self, data: bytes) -> None:
-        self._heard_at = self._loop.time()
+        self._received_at = self._loop.time()
         self._pinged = False
         if not self.greeted.done():
             self.greeted.set_result(None)
-        self.engine.receive(data, self._heard_at)
+        self.engine.receive(data, self._received_at)
         self.flush()
 
     def pause_writing(self) -> None:
@@ -221,10 +221,10 @@ class Connection(asyncio.Protocol):
         self._schedule()  # asyncio is inside a write; a failure here would close it twice
 
     def connection_lost(self, exc: Exception | None) -> None:
-        for timer in (self._timer, self._look):
+        for timer in (self._timer, self._scan):
             if timer is not None:
                 timer.cancel()
-        self._look, self._look_at = None, inf
+        self._scan, self._scan_at = None, inf
         reason = "EOF" if exc is None else text_of(exc)
         self._transport = None
         if not self._gone.done():
@@ -238,8 +238,8 @@ class Connection(asyncio.Protocol):
     def _schedule(self) -> None:
         self._loop.call_soon(self.flush)
 
-    def _check_silence(self) -> None:
-        silent_s = self._loop.time() - self._heard_at
+    def _check_keepalive(self) -> None:
+        silent_s = self._loop.time() - self._received_at
         wait_s = self._keepalive_s - silent_s
         is_idle = not self.engine.streams and not self.pings_idle
         if is_idle or silent_s < self._keepalive_s:
@@ -249,11 +249,11 @@ class Connection(asyncio.Protocol):
             self.engine.ping()
             wait_s = self._keepalive_timeout_s
         else:
-            self._give_up()
+            self._abort_unresponsive()
             return
-        self._timer = self._loop.call_later(wait_s, self._check_silence)
+        self._timer = self._loop.call_later(wait_s, self._check_keepalive)
 
-    def _give_up(self) -> None:
+    def _abort_unresponsive(self) -> None:
         transport = self._transport
         self.engine.connection_lost("keepalive ping failed to receive ACK within timeout")
         if transport is not None:
@@ -263,14 +263,14 @@ class Connection(asyncio.Protocol):
 class Stream:
     """One streaming call. If its messages are not read, flow control pauses the server."""
 
-    __slots__ = ("_kept_bytes", "_waiter", "call", "connection")
+    __slots__ = ("_unread_bytes", "_waiter", "call", "connection")
 
     def __init__(self, connection: Connection, call: ClientCall) -> None:
         self.connection = connection
         self.call = call
-        self._kept_bytes = 0
+        self._unread_bytes = 0
         self._waiter: asyncio.Future[None] | None = None
-        call.on_message = self._came
+        call.on_message = self._on_message
         call.on_end = self.interrupt
 
     def send(self, message: bytes, last: bool = False) -> None:
@@ -308,10 +308,10 @@ class Stream:
             self.ended()
         return message
 
-    def _came(self, message: bytes) -> None:
+    def _on_message(self, message: bytes) -> None:
         self.call.messages.append(message)
-        self._kept_bytes += len(message)
-        if self._kept_bytes > KEPT_BYTES_MAX and not self.call.read_paused:
+        self._unread_bytes += len(message)
+        if self._unread_bytes > UNREAD_BYTES_MAX and not self.call.read_paused:
             self.call.pause_reading()
         self.interrupt()
 
@@ -320,8 +320,8 @@ class Stream:
         if not self.call.messages:
             return None
         message = self.call.messages.popleft()
-        self._kept_bytes -= len(message)
-        if self.call.read_paused and self._kept_bytes < KEPT_BYTES_MAX // 2:
+        self._unread_bytes -= len(message)
+        if self.call.read_paused and self._unread_bytes < UNREAD_BYTES_MAX // 2:
             self.call.resume_reading()
         return message
 

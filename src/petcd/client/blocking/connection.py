@@ -55,7 +55,7 @@ class Connection:
     """
 
     __slots__ = (
-        "_at_once",
+        "_nowait_flag",
         "_pinged_at",
         "_poll",
         "_quick",
@@ -100,14 +100,14 @@ class Connection:
         self.fault = ""
         """Why the connection was lost."""
         self._unsent: bytes | memoryview = b""
-        self._at_once = _let_wait(sock)
+        self._nowait_flag = _enable_timed_reads(sock)
         """The flag for a non-blocking read or write, or 0 if the socket never blocks."""
         self._read_at = clock()
         self._pinged_at: float | None = None
         self._writing = False
         self._poll = select.poll()
         self._poll.register(sock.fileno(), select.POLLIN)
-        is_near = self._at_once and may_look(sock)
+        is_near = self._nowait_flag and may_look(sock)
         self._quick = QuickAnswers(self._poll.poll, time.perf_counter) if is_near else None
 
     @property
@@ -121,9 +121,9 @@ class Connection:
         stopping server may have sent GOAWAY."""
         if self.closed:
             return False
-        if self._at_once and not self._poll.poll(0):  # cheaper than a failing read
+        if self._nowait_flag and not self._poll.poll(0):  # cheaper than a failing read
             return True
-        self._read(self._at_once)
+        self._read(self._nowait_flag)
         return not self.closed
 
     def greet(self, until: float | None, *, has_said_hello: bool) -> str:
@@ -153,7 +153,7 @@ class Connection:
         call = self.engine.unary(path, request, metadata, timeout_s)
         if call.status is None and (timeout_s is None or timeout_s > RECEIVE_S):
             self._write()
-            if self._at_once and not self._writing and not self.engine.closed:
+            if self._nowait_flag and not self._writing and not self.engine.closed:
                 if self._quick is not None:
                     self._quick.wait()
                 self._read(0)  # usually returns the whole response
@@ -194,7 +194,7 @@ class Connection:
         if beside >= 0:
             self._poll.register(beside, select.POLLIN)
         try:
-            events = self._poll.poll(self._patience_ms(until))
+            events = self._poll.poll(self._timeout_ms(until))
         finally:
             if beside >= 0:
                 self._poll.unregister(beside)
@@ -203,23 +203,22 @@ class Connection:
             if fd == beside:
                 ready = True
             else:
-                self._read(self._at_once)
+                self._read(self._nowait_flag)
         if not events:
-            self._check_silence()
+            self._check_keepalive()
         return ready
 
     def _receive(self, until: float | None) -> bool:
-        """Block in `recv` for up to `RECEIVE_S`. Returns False if the caller has to poll instead.
-        """
-        if not self._at_once or self._writing:
+        """Block in `recv` for up to `RECEIVE_S`. Returns False if the caller has to poll instead."""
+        if not self._nowait_flag or self._writing:
             return False
         if until is not None and until - self.clock() < RECEIVE_S:
             return False
         return self._read(0)
 
-    def _patience_ms(self, until: float | None) -> float | None:
+    def _timeout_ms(self, until: float | None) -> float | None:
         times = [] if until is None else [until]
-        due = self._silence_due()
+        due = self._keepalive_due()
         if due is not None:
             times.append(due)
         return max(min(times) - self.clock(), 0.0) * 1000 + 1 if times else None
@@ -230,7 +229,7 @@ class Connection:
             return
         while output := self._unsent or self.engine.take_output():
             try:
-                sent = self.sock.send(output, self._at_once)
+                sent = self.sock.send(output, self._nowait_flag)
             except BlockingIOError:
                 self._unsent = output
                 break
@@ -286,7 +285,7 @@ class Connection:
 
     # -- keepalive ---------------------------------------------------------------------------------
 
-    def _silence_due(self) -> float | None:
+    def _keepalive_due(self) -> float | None:
         """When the next keepalive check is due, or None."""
         if not self.keepalive_s or not self.engine.streams:
             return None
@@ -294,8 +293,8 @@ class Connection:
             return self._pinged_at + self.keepalive_timeout_s
         return self._read_at + self.keepalive_s
 
-    def _check_silence(self) -> None:
-        due = self._silence_due()
+    def _check_keepalive(self) -> None:
+        due = self._keepalive_due()
         if due is None or self.clock() < due:
             return
         if self._pinged_at is None:
@@ -319,7 +318,7 @@ class Connection:
             pass  # the socket is already closed
 
 
-def _let_wait(sock: socket.socket) -> int:
+def _enable_timed_reads(sock: socket.socket) -> int:
     """Make reads block for up to `RECEIVE_S`, and return the flag for a non-blocking call.
 
     Returns 0 and changes nothing for TLS sockets, which buffer data, and for gevent sockets, which
@@ -328,8 +327,8 @@ def _let_wait(sock: socket.socket) -> int:
     if type(sock).__module__ not in ("socket", "_socket"):
         return 0
     try:
-        patience = struct.pack("ll", 0, int(RECEIVE_S * 1e6))
-        sock.setsockopt(sockets.SOL_SOCKET, sockets.SO_RCVTIMEO, patience)
+        timeout = struct.pack("ll", 0, int(RECEIVE_S * 1e6))
+        sock.setsockopt(sockets.SOL_SOCKET, sockets.SO_RCVTIMEO, timeout)
     except OSError:
         return 0
     sock.setblocking(True)

@@ -6,8 +6,8 @@ from petcd.transport.tls.cipher_suites import warnings_about
 
 YEARS_MAX = 1000
 """X.509 dates end with the year 9999."""
-_BESIDE_THEM = ("listen-client-http-urls", "listen-metrics-urls")
-_NEED_AN_AUTHORITY = (
+_OTHER_LISTEN_FLAGS = ("listen-client-http-urls", "listen-metrics-urls")
+_NEED_A_CA = (
     "peer-trusted-ca-file",
     "peer-client-cert-auth",
     "peer-cert-allowed-cn",
@@ -40,7 +40,7 @@ def notes_on_tls(settings: Settings) -> list[str]:
 
 def check_tls(settings: Settings) -> None:
     """Raise ConfigError if a TLS URL cannot be served, or not as securely as configured."""
-    for name in ("listen-peer-urls", "listen-client-urls", *_BESIDE_THEM):
+    for name in ("listen-peer-urls", "listen-client-urls", *_OTHER_LISTEN_FLAGS):
         for url in filter(is_secure, settings.value(name)):
             _check_url(settings, name, url)
     if settings.text("peer-cert-allowed-cn") and settings.text("peer-cert-allowed-hostname"):
@@ -48,7 +48,7 @@ def check_tls(settings: Settings) -> None:
             "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive"
         )
     if makes_certificates(settings, "peer-"):
-        for name in filter(settings.value, _NEED_AN_AUTHORITY):
+        for name in filter(settings.value, _NEED_A_CA):
             raise ConfigError(
                 f"--{name} cannot be used with --peer-auto-tls, whose certificates no authority "
                 "signs: give --peer-cert-file and --peer-key-file"

@@ -35,7 +35,7 @@ IDLE_MAX_S = 4.5
 IDLE_CONNECTIONS_MAX = 128
 """Idle connections per address. A member forwards lease renewals over these connections, one at a
 time on each, and the leader's network or disk latency may be 100 ms."""
-ANSWER_BYTES_MAX = 16 << 20
+RESPONSE_BYTES_MAX = 16 << 20
 """The largest response to a short request. Member lists and errors take hundreds of bytes."""
 KEEPALIVE_S = 30
 """TCP keepalive period for quiet watches and streams, as in etcd."""
@@ -71,7 +71,7 @@ class Response:
         return self._head.header(name)
 
 
-class _Gathering:
+class _BufferingSink:
     """A sink that buffers a short response."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -84,7 +84,7 @@ class _Gathering:
 
     def body(self, data: bytes) -> None:
         self._body += data
-        if len(self._body) > ANSWER_BYTES_MAX:
+        if len(self._body) > RESPONSE_BYTES_MAX:
             self.failed(MalformedAnswer("answer too long"))
 
     def end(self) -> None:
@@ -152,10 +152,10 @@ class HttpClient:
         `Unreachable`.
         """
         address = address_of(url)
-        kept = self._take_idle(address)
-        connection = kept or await self.connect(address)
+        pooled = self._take_idle(address)
+        connection = pooled or await self.connect(address)
         connection.begin(request, sink, bodiless)
-        return connection, kept is not None
+        return connection, pooled is not None
 
     async def fetch(
         self,
@@ -169,19 +169,19 @@ class HttpClient:
         """Make a short request. Raises `ExchangeFailed` or `OSError` without a timely response."""
         length = [(b"content-length", b"%d" % len(body))] if body or method == "POST" else []
         request = _request_head(method, url, target, [*headers, *length]) + body
-        gathering = _Gathering(self.loop)
+        sink = _BufferingSink(self.loop)
         connection: Connection | None = None
         try:
             async with asyncio.timeout(timeout_s):
                 address = address_of(url)
                 connection = self._take_idle(address) or await self.connect(address)
                 began = perf_counter()  # the loop's time is constant within an iteration
-                connection.begin(request, gathering)
-                head, answer = await gathering.done
+                connection.begin(request, sink)
+                head, answer = await sink.done
         except TimeoutError:
             raise Unreachable(f"no answer from {url} within {timeout_s:g} s") from None
         finally:
-            if connection is not None and not gathering.done.done():
+            if connection is not None and not sink.done.done():
                 connection.close()
         return Response(head, answer, perf_counter() - began)
 
@@ -202,30 +202,30 @@ class HttpClient:
         generator.
         """
         announced = [*headers, (b"content-length", b"%d" % length)]
-        gathering = _Gathering(self.loop)
+        sink = _BufferingSink(self.loop)
         connection = await self.connect(address_of(url))
         began = perf_counter()
         try:
-            connection.begin(_request_head("POST", url, target, announced), gathering)
+            connection.begin(_request_head("POST", url, target, announced), sink)
             async with aclosing(pieces):
                 async for piece in pieces:
-                    if gathering.done.done():  # rejected, or the connection was lost
+                    if sink.done.done():  # rejected, or the connection was lost
                         break
                     connection.write(piece)
                     async with asyncio.timeout(stall_s):
                         await connection.writable()
             async with asyncio.timeout(answer_s):
-                head, answer = await gathering.done
+                head, answer = await sink.done
         except ConnectionLost:
-            if not gathering.done.done():
+            if not sink.done.done():
                 raise
-            head, answer = gathering.done.result()  # the server rejected the body before its end
+            head, answer = sink.done.result()  # the server rejected the body before its end
         except TimeoutError:
             raise Unreachable(f"{url} takes no data") from None
         finally:
             connection.close()
-            if not gathering.done.cancel():
-                gathering.done.exception()  # mark the exception as retrieved
+            if not sink.done.cancel():
+                sink.done.exception()  # mark the exception as retrieved
         return Response(head, answer, perf_counter() - began)
 
     async def close(self) -> None:
@@ -266,7 +266,7 @@ class HttpClient:
         host, port, secure = address
 
         def make() -> Connection:
-            return Connection(on_idle=self._keep, on_gone=self._forget)
+            return Connection(on_idle=self._add_to_pool, on_gone=self._forget)
 
         context = self._context() if secure else None
         if not port:
@@ -292,7 +292,7 @@ class HttpClient:
             connection.close()
         return None
 
-    def _keep(self, connection: Connection) -> None:
+    def _add_to_pool(self, connection: Connection) -> None:
         waiting = self._idle.setdefault(self._addresses[connection], [])
         if len(waiting) >= self._idle_max:
             connection.close()

@@ -65,7 +65,7 @@ class Connection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._sink: ResponseSink | None = None
         self._reader = ResponseReader()
-        self._head_told = False
+        self._head_delivered = False
         self._writable = asyncio.Event()
         self._writable.set()
 
@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol):
         assert self._sink is None and self._transport is not None
         self._sink = sink
         self._reader = ResponseReader(bodiless)
-        self._head_told = False
+        self._head_delivered = False
         self._transport.write(request)
 
     def write(self, data: bytes) -> None:
@@ -122,8 +122,8 @@ class Connection(asyncio.Protocol):
         except MalformedAnswer as error:
             self._fail(error)
             return
-        if reader.head is not None and not self._head_told:
-            self._head_told = True
+        if reader.head is not None and not self._head_delivered:
+            self._head_delivered = True
             sink.head(reader.head)
         if piece and self._sink is sink:
             sink.body(piece)

@@ -17,8 +17,8 @@ TIMEOUT_S = 10.0
 """Handshakes that take longer are dropped (GHSA-6vch-q96h-7gc3: etcd had no limit)."""
 HANDSHAKES_MAX = 1000
 """The most handshakes in progress at one time."""
-TURN_MIN_S = 0.002
-TURN_MAX_S = 0.02
+BUDGET_MIN_S = 0.002
+BUDGET_MAX_S = 0.02
 """After this much work, the rest of the queue waits for the next loop iteration."""
 _TOO_SLOW = "the TLS handshake took too long"
 
@@ -45,19 +45,19 @@ class Handshakes:
         """Unlike the loop's time, `clock` must advance within a loop iteration."""
         self._loop = loop
         self._clock = clock
-        self._begun: dict[Handshaking, float] = {}  # start times, oldest first
+        self._started_at: dict[Handshaking, float] = {}  # start times, oldest first
         self._waiting: dict[Handshaking, None] = {}
         self._scheduled_at: float | None = None
 
     def __len__(self) -> int:
-        return len(self._begun)
+        return len(self._started_at)
 
     def begin(self, connection: Handshaking) -> None:
         """Track a new connection. At the limit, the oldest handshake is dropped: a normal handshake
         takes milliseconds."""
-        if len(self._begun) >= HANDSHAKES_MAX:
-            next(iter(self._begun)).time_out(_TOO_SLOW)
-        self._begun[connection] = self._loop.time()
+        if len(self._started_at) >= HANDSHAKES_MAX:
+            next(iter(self._started_at)).time_out(_TOO_SLOW)
+        self._started_at[connection] = self._loop.time()
 
     def queue(self, connection: Handshaking) -> None:
         """Schedule the next step of a connection that has received input."""
@@ -66,17 +66,17 @@ class Handshakes:
 
     def end(self, connection: Handshaking) -> None:
         """Stop tracking a connection whose handshake finished or whose client left."""
-        self._begun.pop(connection, None)
+        self._started_at.pop(connection, None)
         self._waiting.pop(connection, None)
 
     def end_slow(self, now: float) -> None:
         """Drop handshakes that started more than `TIMEOUT_S` before the loop time `now`."""
-        for connection in [one for one, at in self._begun.items() if now - at > TIMEOUT_S]:
+        for connection in [one for one, at in self._started_at.items() if now - at > TIMEOUT_S]:
             connection.time_out(_TOO_SLOW)
 
-    def cut(self) -> None:
+    def abort_all(self) -> None:
         """Abort every handshake in progress."""
-        for connection in list(self._begun):
+        for connection in list(self._started_at):
             connection.abort()
 
     def _schedule(self) -> None:
@@ -88,7 +88,7 @@ class Handshakes:
         assert self._scheduled_at is not None
         now = self._clock()
         others_s, self._scheduled_at = now - self._scheduled_at, None
-        until = now + min(max(others_s / 2, TURN_MIN_S), TURN_MAX_S)
+        until = now + min(max(others_s / 2, BUDGET_MIN_S), BUDGET_MAX_S)
         while self._waiting:
             connection = next(iter(self._waiting))
             del self._waiting[connection]

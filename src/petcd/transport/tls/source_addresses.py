@@ -25,13 +25,13 @@ from functools import partial
 from petcd.transport.name_lookups import ask_in_thread
 from petcd.transport.tls.identity import Identity
 
-KEPT_S = 60.0
-NO_KEPT_S = 1.0
-KEPT_MAX = 1024
+MATCH_TTL_S = 60.0
+MISMATCH_TTL_S = 1.0
+CACHED_MAX = 1024
 """The most cached results. A cluster needs a few dozen."""
 
 Hosts = tuple[str, ...]
-Question = tuple[str, Hosts]
+Query = tuple[str, Hosts]
 """A source address and the host names of a certificate."""
 
 
@@ -46,7 +46,7 @@ def is_one_of(address: str, hosts: Hosts) -> bool:
     domains = tuple(host[1:] for host in hosts if host.startswith("*."))
     if any(name in hosts or name.endswith(domains) for name in _names_of(address)):
         return True
-    return any(_plain(address) in _addresses_of(host) for host in hosts if host[:2] != "*.")
+    return any(_normalized(address) in _addresses_of(host) for host in hosts if host[:2] != "*.")
 
 
 class SourceAddresses:
@@ -55,26 +55,26 @@ class SourceAddresses:
     def __init__(self, look_up: Callable[[str, Hosts], bool] = is_one_of) -> None:
         """`look_up` may block: it runs in a thread."""
         self._look_up = look_up
-        self._asked: dict[Question, tuple[asyncio.Future[bool], float]] = {}
+        self._cache: dict[Query, tuple[asyncio.Future[bool], float]] = {}
 
     def is_one_of(self, address: str, hosts: Hosts) -> asyncio.Future[bool]:
         """A future that tells whether the address belongs to one of the host names."""
-        question, now = (address, hosts), asyncio.get_running_loop().time()
-        answer, asked_at = self._asked.get(question, (None, 0.0))
-        if answer is None or (answer.done() and now - asked_at >= _kept_s(answer)):
-            self._asked.pop(question, None)
-            answer = ask_in_thread(f"look up {address}", partial(self._look_up, address, hosts))
-            self._asked[question] = answer, now
-            if len(self._asked) > KEPT_MAX:
-                del self._asked[next(iter(self._asked))]
-        return answer
+        query, now = (address, hosts), asyncio.get_running_loop().time()
+        result, started_at = self._cache.get(query, (None, 0.0))
+        if result is None or (result.done() and now - started_at >= _ttl_s(result)):
+            self._cache.pop(query, None)
+            result = ask_in_thread(f"look up {address}", partial(self._look_up, address, hosts))
+            self._cache[query] = result, now
+            if len(self._cache) > CACHED_MAX:
+                del self._cache[next(iter(self._cache))]
+        return result
 
 
-def _kept_s(answer: asyncio.Future[bool]) -> float:
-    return KEPT_S if not answer.cancelled() and answer.result() else NO_KEPT_S
+def _ttl_s(result: asyncio.Future[bool]) -> float:
+    return MATCH_TTL_S if not result.cancelled() and result.result() else MISMATCH_TTL_S
 
 
-def _plain(address: str) -> str:
+def _normalized(address: str) -> str:
     """Normalize an address for comparison: drop its zone, and unmap an IPv4-mapped address."""
     with suppress(ValueError):
         read = ipaddress.ip_address(address.strip().partition("%")[0])
@@ -85,7 +85,7 @@ def _plain(address: str) -> str:
 
 def _names_of(address: str) -> list[str]:
     try:
-        name, aliases, _ = socket.gethostbyaddr(_plain(address))
+        name, aliases, _ = socket.gethostbyaddr(_normalized(address))
     except (OSError, UnicodeError):
         return []
     return [each.rstrip(".") for each in (name, *aliases)]
@@ -96,4 +96,4 @@ def _addresses_of(host: str) -> set[str]:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         return set()
-    return {_plain(str(where[0])) for _, _, _, _, where in found}
+    return {_normalized(str(where[0])) for _, _, _, _, where in found}
