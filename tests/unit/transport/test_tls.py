@@ -327,6 +327,16 @@ def test_a_half_renewed_pair_is_reported_and_the_last_one_goes_on(place: Place) 
     assert heard.lines == [f"the private key {key} does not match the certificate {cert}"]
 
 
+def test_a_revocation_applies_while_the_server_certificate_is_half_renewed(place: Place) -> None:
+    def revoke_and_break_the_key() -> None:
+        place.authority.revoke(place.client)
+        Path(place.server.key).write_bytes(b"")
+
+    client = client_context(place.client_settings(place.client))
+    settings = place.mutual(crl_file=place.authority.revoke())
+    assert "is revoked" in ask(settings, client, before=revoke_and_break_the_key).answer
+
+
 def whole(pair: Pair) -> bytes:
     return Path(pair.cert).read_bytes() + Path(pair.key).read_bytes()
 

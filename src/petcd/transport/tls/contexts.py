@@ -97,10 +97,9 @@ class _ReloadingTls(Generic[_Context]):
     def _load(self) -> _Context:
         from petcd.transport.tls.pem_files import read_revoked
 
-        context = self._make_context()
-        if self.settings.crl_file:
+        if self.settings.crl_file:  # first: a revocation must apply even if another file is broken
             self._revoked = read_revoked(self.settings.crl_file)
-        return context
+        return self._make_context()
 
     def _make_context(self) -> _Context:
         raise NotImplementedError
