@@ -230,7 +230,7 @@ class _Race:
         while self.waiting or self.pending:
             now = self.clock()
             if self.wanted is not None and not self.wanted():
-                raise DialError("nobody needs it any more")
+                raise DialError("dialing was cancelled")
             if until is not None and now >= until:
                 last = self.last_error
                 raise DialTimeout(str(last), in_handshake=last.in_handshake)

@@ -40,7 +40,7 @@ def self_signed(folder: str, hosts: Sequence[str], years: int) -> tuple[str, str
             replace_file(cert, certificate)
     except OSError as error:
         reason = (error.strerror or str(error)).lower()
-        raise TlsError(f"cannot make a certificate in {folder}: {reason}") from None
+        raise TlsError(f"cannot create a certificate in {folder}: {reason}") from None
     return cert, key
 
 

@@ -73,7 +73,7 @@ def test_each_role_makes_its_own_and_only_when_a_url_asks_for_it(tmp_path: Path)
 def test_a_folder_that_cannot_be_made_is_named(tmp_path: Path) -> None:
     (tmp_path / "fixtures").write_text("")
     flags = ("--peer-auto-tls", "--listen-peer-urls=https://127.0.0.1:2")
-    with pytest.raises(ConfigError, match=r"cannot make a certificate in .*fixtures/peer: "):
+    with pytest.raises(ConfigError, match=r"cannot create a certificate in .*fixtures/peer: "):
         peer_tls_for(config_for(tmp_path, *flags), Lines())
 
 

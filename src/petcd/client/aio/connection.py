@@ -130,7 +130,7 @@ class Connection(asyncio.Protocol):
         if call.status == DEADLINE_EXCEEDED and call.cancelled:
             raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
         raise_end(call)
-        raise error_of(13, "server closed the stream without an answer")
+        raise error_of(13, "server closed the stream without a response")
 
     def _schedule_scan(self, when: float) -> None:
         if self._scan is not None:

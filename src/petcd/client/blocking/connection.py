@@ -162,7 +162,7 @@ class Connection:
         if call.status == 0 and call.messages:
             return call.messages[0]
         raise_end(call)
-        raise error_of(13, "server closed the stream without an answer")
+        raise error_of(13, "server closed the stream without a response")
 
     def stream(self, path: bytes, metadata: Metadata = ()) -> Stream:
         """Open a bidirectional stream."""
@@ -344,7 +344,7 @@ def _why_http1(answer: bytes) -> str:
     """Explain an HTTP/1 response to the HTTP/2 preface."""
     if b"HTTPS" in answer:
         return "the server speaks TLS, its URL begins with https://"
-    return "the server speaks no HTTP/2: " + answer.partition(b"\r\n")[0].decode("latin-1")
+    return "the server does not speak HTTP/2: " + answer.partition(b"\r\n")[0].decode("latin-1")
 
 
 class Stream:

@@ -9,7 +9,6 @@ from petcd.server.config.flag_values import check_bindable, read_retention
 from petcd.server.config.tls_checks import check_tls
 
 ELECTION_MS_MAX = 50_000
-BCRYPT_COST_MIN, BCRYPT_COST_MAX = 4, 31
 LISTENING = (
     *("listen-peer-urls", "listen-client-urls", "listen-client-http-urls", "listen-metrics-urls"),
 )
@@ -37,9 +36,6 @@ def check(settings: Settings) -> None:
     for name in ("heartbeat-interval", "election-timeout"):
         if settings.value(name) == 0:
             raise ConfigError(f"--{name} must be >0 (set to 0ms)")
-    for name in ("raft-read-timeout", "raft-write-timeout"):
-        if settings.value(name) <= 0:
-            raise ConfigError(f"--{name} must be >0 (set to {settings.text(name)})")
     _check_comparison(settings)
     _check_tracing(settings)
     heartbeat, election = settings.value("heartbeat-interval"), settings.value("election-timeout")
@@ -53,9 +49,6 @@ def check(settings: Settings) -> None:
             f"--election-timeout[{election}ms] is too long, and should be set less than "
             f"{ELECTION_MS_MAX}ms"
         )
-    cost = settings.value("bcrypt-cost")
-    if not BCRYPT_COST_MIN <= cost <= BCRYPT_COST_MAX:
-        raise ConfigError(f"--bcrypt-cost must be 4 to 31 (set to {cost})")
     mode = settings.text("auto-compaction-mode")
     if mode not in COMPACTION_MODES:
         raise ConfigError(f'unknown auto-compaction-mode "{mode}"')
@@ -72,7 +65,7 @@ def check(settings: Settings) -> None:
             raise ConfigError(str(error)) from None
     _check_http_ports(settings)
     if settings.text("audit-log") and settings.text("proxy") != "off":
-        raise ConfigError("--audit-log cannot be used with --proxy: members keep it")
+        raise ConfigError("--audit-log cannot be used with --proxy: only members write an audit log")
     check_tls(settings)
     _check_bootstrap(settings)
     given = settings.given

@@ -50,8 +50,8 @@ def check_tls(settings: Settings) -> None:
     if makes_certificates(settings, "peer-"):
         for name in filter(settings.value, _NEED_A_CA):
             raise ConfigError(
-                f"--{name} cannot be used with --peer-auto-tls, whose certificates no authority "
-                "signs: give --peer-cert-file and --peer-key-file"
+                f"--{name} cannot be used with --peer-auto-tls, whose certificates are "
+                "self-signed: set --peer-cert-file and --peer-key-file"
             )
     years = settings.value("self-signed-cert-validity")
     automatic = makes_certificates(settings, "") or makes_certificates(settings, "peer-")

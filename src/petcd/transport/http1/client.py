@@ -85,7 +85,7 @@ class _BufferingSink:
     def body(self, data: bytes) -> None:
         self._body += data
         if len(self._body) > RESPONSE_BYTES_MAX:
-            self.failed(MalformedAnswer("answer too long"))
+            self.failed(MalformedAnswer("response too long"))
 
     def end(self) -> None:
         if not self.done.done():
@@ -179,7 +179,7 @@ class HttpClient:
                 connection.begin(request, sink)
                 head, answer = await sink.done
         except TimeoutError:
-            raise Unreachable(f"no answer from {url} within {timeout_s:g} s") from None
+            raise Unreachable(f"no response from {url} within {timeout_s:g} s") from None
         finally:
             if connection is not None and not sink.done.done():
                 connection.close()
@@ -221,7 +221,7 @@ class HttpClient:
                 raise
             head, answer = sink.done.result()  # the server rejected the body before its end
         except TimeoutError:
-            raise Unreachable(f"{url} takes no data") from None
+            raise Unreachable(f"{url} stopped reading the request or did not respond") from None
         finally:
             connection.close()
             if not sink.done.cancel():
