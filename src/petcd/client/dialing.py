@@ -85,7 +85,7 @@ class _Attempt:
     `hello` has been sent.
     """
 
-    __slots__ = ("address", "family", "sent_hello", "in_handshake", "shown", "sock", "target")
+    __slots__ = ("address", "family", "in_handshake", "sent_hello", "shown", "sock", "target")
 
     def __init__(self, target: _Target, family: int, address: Any, shown: str) -> None:
         """`shown` is the address as it appears in messages."""

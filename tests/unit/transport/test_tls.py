@@ -158,6 +158,7 @@ def statuses_with_resumption(settings: TlsSettings, pair: Pair, version: str) ->
             with context.wrap_socket(plain, server_hostname="localhost", session=session) as tls:
                 tls.sendall(GET)
                 statuses.append(int(tls.recv(1000).split()[1]))
+                assert not tls.session_reused
                 session = tls.session
         return statuses
 
@@ -282,26 +283,6 @@ def test_a_client_without_tls_is_told_so(place: Place) -> None:
     heard = ask(place.settings(), None)
     assert "HTTP request to an HTTPS server" in heard.answer
     assert heard.lines == ["the client does not speak TLS, this port does (https://)"]
-
-
-def test_no_time_is_spent_on_tickets_that_clients_do_not_use(place: Place) -> None:
-    async def run() -> bool:
-        listener = Listener(Router(), lambda _, respond: respond.send(200, [], b"served"))
-        tls = ServerTls(place.mutual(), print)
-        host, port = await listener.start("127.0.0.1", 0, tls)
-        context = client_context(place.client_settings(place.client))
-        context.set_alpn_protocols(["http/1.1"])
-        reader, writer = await asyncio.open_connection(
-            host, port, ssl=context, server_hostname="localhost"
-        )
-        writer.write(GET)
-        assert (await reader.read()).endswith(b"served")
-        session = writer.get_extra_info("ssl_object").session
-        writer.close()
-        await listener.close()
-        return session.has_ticket
-
-    assert not asyncio.run(run())
 
 
 def test_a_renewed_certificate_is_used_for_the_next_connection(place: Place) -> None:

@@ -209,7 +209,7 @@ class Connection:
         return ready
 
     def _receive(self, until: float | None) -> bool:
-        """Block in `recv` for up to `RECEIVE_S`. Returns False if the caller has to poll instead."""
+        """Block in `recv` for up to `RECEIVE_S`. Returns False if the caller must poll."""
         if not self._nowait_flag or self._writing:
             return False
         if until is not None and until - self.clock() < RECEIVE_S:

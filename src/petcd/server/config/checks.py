@@ -65,7 +65,7 @@ def check(settings: Settings) -> None:
             raise ConfigError(str(error)) from None
     _check_http_ports(settings)
     if settings.text("audit-log") and settings.text("proxy") != "off":
-        raise ConfigError("--audit-log cannot be used with --proxy: only members write an audit log")
+        raise ConfigError("--audit-log cannot be used with --proxy: only members write audit logs")
     check_tls(settings)
     _check_bootstrap(settings)
     given = settings.given
