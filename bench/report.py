@@ -9,17 +9,32 @@ from typing import NamedTuple
 
 from bench.disturbance import TOLERABLE
 from bench.h2load import median
-from bench.measures import BY_NAME, MEASURES, Bound, Measure, Unit, judged, verdict
+from bench.measures import BY_NAME, MEASURES, Better, Bound, Measure, Unit, judged, verdict
 
 BEGIN, END = "<!-- bench:begin -->", "<!-- bench:end -->"
-# README's rows, in words for those who do not know the bench.
+# The rows of the README, with titles that need no legend.
 HEADLINES = {
-    "put-1x1-p50": "one put at a time, median",
-    "put-10x20": "puts, 200 in flight",
-    "range-10x20": "reads of a key, 200 in flight",
-    "watch-events": "events delivered to 1,000 watchers",
-    "restart": "restart with a million keys",
-    "leader-put": "three members: puts, 200 in flight",
+    "put-1x1-p50": "Write latency, one request at a time (median)",
+    "put-10x20": "Writes, 200 in flight",
+    "range-10x20": "Reads, 200 in flight",
+    "leader-put": "Writes to three members, 200 in flight",
+    "watch-events": "Events delivered to 1,000 watchers",
+    "restart": "Restart with a million keys",
+}
+# The headings of performance.md, by the name of the first measure under each heading.
+SECTIONS = {
+    "put-1x1": "Single member",
+    "client-put": "Python library",
+    "tls-put": "TLS",
+    "watch-events": "Watches",
+    "kubernetes-writes": "Kubernetes",
+    "load-keys": "One million keys",
+    "long-1k-put": "Large values",
+    "v2-get": "v2 API and JSON gateway",
+    "ctl-get": "Command line",
+    "leader-put": "Three members",
+    "login-idle-p99": "Authentication",
+    "perf-s-writes": "etcdctl check perf",
 }
 
 Runs = dict[str, dict[str, list[float]]]  # measure -> server -> one figure a round
@@ -138,37 +153,58 @@ def about(report: Report) -> str:
     )
 
 
+def advantage(measure: Measure, petcd: float | None, etcd: float | None) -> str:
+    """Format the factor by which petcd is better than etcd. Below 1, etcd is better."""
+    if not petcd or not etcd or measure.unit is Unit.TIMES:
+        return "-"
+    factor = petcd / etcd if measure.better is Better.MORE else etcd / petcd
+    if factor < 0.1:
+        return f"1/{1 / factor:,.0f}"
+    return f"{factor:.1f}x" if factor < 10 else f"{factor:,.0f}x"
+
+
+def page_table(report: Report, titles: dict[str, str]) -> str:
+    """Format the measures in `titles` for users, without the project's own targets."""
+    lines = [
+        f"| Measurement | petcd | etcd {report.machine['etcd']} | petcd advantage |",
+        "| --- | ---: | ---: | ---: |",
+    ]
+    for name, title in titles.items():
+        measure = BY_NAME[name]
+        petcd, etcd = (middle(report.runs, name, kind) for kind in ("petcd", "etcd"))
+        values = f"{shown(petcd, measure.unit)} | {shown(etcd, measure.unit)}"
+        lines.append(f"| {title} | {values} | {advantage(measure, petcd, etcd)} |")
+    return "\n".join(lines)
+
+
 def markdown(report: Report) -> str:
-    lines = [f"Measured with `{report.command}` ({about(report)}).", ""]
-    lines.append("| " + " | ".join(headings(report)) + " |")
-    lines.append("| --- |" + " ---: |" * (len(headings(report)) - 2) + " --- |")
-    lines += ["| " + " | ".join(line) + " |" for line in rows(report.runs)]
-    lines += ["", *(f"* {line}" for line in disturbance(report))] if disturbance(report) else []
-    return "\n".join(lines)
-
-
-def headlines(report: Report) -> str:
-    """README's short table."""
-    _, petcd, etcd, ratio, *_ = headings(report)
-    lines = [f"| | {petcd} | {etcd} | {ratio} |", "| --- | ---: | ---: | ---: |"]
-    for name, title in HEADLINES.items():
-        _, petcd, etcd, ratio, *_ = row(BY_NAME[name], report.runs)
-        lines.append(f"| {title} | {petcd} | {etcd} | {ratio} |")
-    return "\n".join(lines)
+    """Format the results for performance.md, with one table per section."""
+    sections: dict[str, dict[str, str]] = {}
+    heading = ""
+    for measure in MEASURES:
+        heading = SECTIONS.get(measure.name, heading)
+        if measure.name in report.runs:
+            sections.setdefault(heading, {})[measure.name] = measure.title
+    parts = [f"Measured with `{report.command}` ({about(report)})."]
+    if disturbed := disturbance(report):
+        parts.append("\n".join(f"* {line}" for line in disturbed))
+    for heading, titles in sections.items():
+        parts += [f"### {heading}", page_table(report, titles)]
+    return "\n\n".join(parts)
 
 
 def write_pages(root: Path, report: Report) -> None:
     """Write the full table to performance.md, and the README rows if all were measured."""
-    write_between_marks(root / "docs" / "reference/performance.md", markdown(report))
+    write_between_marks(root / "docs" / "reference" / "performance.md", markdown(report))
     if all(name in report.runs for name in HEADLINES):
-        write_between_marks(root / "README.md", headlines(report))
+        write_between_marks(root / "README.md", page_table(report, HEADLINES))
 
 
 def write_between_marks(path: Path, table: str) -> None:
     """Replaces what stands between the two marks of a page."""
     before, rest = path.read_text().split(BEGIN)
     _, after = rest.split(END)
-    path.write_text(f"{before}{BEGIN}\n{table}\n{END}{after}")
+    path.write_text(f"{before}{BEGIN}\n\n{table}\n\n{END}{after}")
 
 
 def write_json(path: Path, report: Report) -> None:

@@ -21,4 +21,4 @@ def test_the_bench_loads_both_servers_and_reports_both(tmp_path: Path) -> None:
     measures = json.loads(figures.read_text())["measures"]
     for name in ("watch-events", "load-keys", "rss-loaded", "restart", "page-500", "stall-compact"):
         assert measures[name]["petcd"] > 0 and measures[name]["etcd"] > 0, name
-    assert "1 event to 1,000 watchers" in ended.stdout
+    assert "events delivered to 1,000 watchers" in ended.stdout

@@ -7,7 +7,17 @@ import pytest
 from bench.__main__ import options
 from bench.h2load import percentile
 from bench.measures import BY_NAME, MEASURES, Better, Verdict, verdict
-from bench.report import HEADLINES, Report, rows, shown, text, write_pages
+from bench.report import (
+    HEADLINES,
+    SECTIONS,
+    Report,
+    advantage,
+    markdown,
+    rows,
+    shown,
+    text,
+    write_pages,
+)
 from bench.requests import MILLION_PREFIX, PutTxns, million_key
 from bench.servers import has_v2, real_version
 from petcd.wire.kv import TxnRequest
@@ -92,7 +102,7 @@ def test_the_table_names_the_etcd_that_was_compared(pages: Path) -> None:
     assert "etcd 3.7.4  " in text(REPORT).splitlines()[0]
     write_pages(pages, REPORT)
     assert (
-        "| petcd | etcd 3.7.4 | ratio |"
+        "| petcd | etcd 3.7.4 | petcd advantage |"
         in (pages / "docs" / "reference/performance.md").read_text()
     )
 
@@ -160,5 +170,30 @@ def test_the_readme_gets_its_rows_from_a_run_that_has_them_all(pages: Path) -> N
     write_pages(pages, REPORT._replace(runs=runs))
     content = (pages / "README.md").read_text()
     assert "old" not in content and content.endswith("below\n")
-    assert "| | petcd | etcd 3.7.4 | ratio |" in content
-    assert "| puts, 200 in flight | 3/s | 2/s | 2.00x |" in content
+    assert "| Measurement | petcd | etcd 3.7.4 | petcd advantage |" in content
+    assert "| Writes, 200 in flight | 3/s | 2/s | 2.0x |" in content
+
+
+@pytest.mark.parametrize(
+    ("name", "petcd", "etcd", "expected"),
+    [
+        ("put-10x20", 300, 100, "3.0x"),
+        ("restart", 2, 8, "4.0x"),
+        ("restart", 8, 4, "0.5x"),
+        ("page-500", 0.002, 0.5, "250x"),
+        ("page-500", 0.5, 0.002, "1/250"),
+        ("go-cost", 1.2, 0.9, "-"),
+        ("console-search", 0.03, None, "-"),
+    ],
+)
+def test_an_advantage_above_one_always_means_that_petcd_is_better(
+    name: str, petcd: float, etcd: float | None, expected: str
+) -> None:
+    assert advantage(BY_NAME[name], petcd, etcd) == expected
+
+
+def test_the_page_has_sections_and_omits_the_targets() -> None:
+    page = markdown(REPORT)
+    assert "### Single member\n\n| Measurement |" in page and "### TLS" not in page
+    assert page.endswith("| put, 10 x 20 | 100,000/s | 40,000/s | 2.5x |")
+    assert set(SECTIONS) <= set(BY_NAME)
