@@ -1,18 +1,24 @@
-"""The programs of two pages do what these say: they print what stands behind `#`."""
+"""The Python examples of the documentation print the output that their comments show."""
 
 import contextlib
 import io
 import re
 from collections.abc import Iterator
-from pathlib import Path
 
 import pytest
+from doc_examples import DOCS
 from peers import start
 
 import petcd
 
-DOCS = Path(__file__).resolve().parents[2] / "docs" / "python"
-PAGES = "".join((DOCS / name).read_text() for name in ("client.md", "recipes.md"))
+NAMES = (
+    "../README.md",
+    "getting-started/quickstart.md",
+    "python/client.md",
+    "python/recipes.md",
+    "python/etcd3.md",
+)
+PAGES = "".join((DOCS / name).read_text() for name in NAMES)
 PROGRAMS = re.findall(r"^```python\n(.*?)^```$", PAGES, re.MULTILINE | re.DOTALL)
 PRINTED = re.compile(r"print\(.*\)  # (.*)$", re.MULTILINE)
 
@@ -27,6 +33,7 @@ def run(program: str, endpoint: str) -> str:
     """What it prints when `localhost:2379` is this server."""
     program = re.sub(r"(localhost|127\.0\.0\.1):2379", endpoint, program)
     program = re.sub(r"((?:Async)?Client)\(\)", rf'\1("{endpoint}")', program)
+    program = program.replace("etcd3.client()", f'etcd3.client(endpoints=["{endpoint}"])')
     printed = io.StringIO()
     with contextlib.redirect_stdout(printed):
         exec(compile(program, "page", "exec"), {"__name__": "__main__"})

@@ -1,10 +1,8 @@
-"""docs/reference/compatibility.md is true: its rows and the code know of each other.
+"""The reference pages list exactly the RPCs, flags and commands that the code has.
 
-The tables of flags and commands are made from their declarations; after a change there,
+The tables in flags.md and commands.md are generated from their declarations. To regenerate them:
 
-    PETCD_REWRITE=1 ./dev test tests/unit/test_compatibility_table.py
-
-writes them anew.
+    PETCD_REWRITE=1 ./dev test -n0 tests/unit/test_compatibility_table.py
 """
 
 import importlib
@@ -21,21 +19,23 @@ import petcd.api.v3
 from petcd.cli.commands import Entry, Group
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.ctl2.table import ROOT as SET_2
+from petcd.cli.keys.table import ROOT as PETCD
 from petcd.cli.utl.table import ROOT as ETCDUTL
 from petcd.server.config.flag import Flag, Support
 from petcd.server.config.flag_table import SECTIONS
 from petcd.transport.router import Router
 
-PAGE = Path(__file__).resolve().parents[2] / "docs" / "reference/compatibility.md"
-STATUSES = ("done", "partial", "refused")
+REFERENCE = Path(__file__).resolve().parents[2] / "docs" / "reference"
+PAGE = REFERENCE / "compatibility.md"
+STATUSES = ("supported", "partial", "unsupported")
 RPCS_OF_ETCD = 49  # in its eight services, as of 3.7
-ROW = re.compile(r"^\| `(/[\w.]+/\w+)` \| (\w+) \|", re.MULTILINE)
+ROW = re.compile(r"^\| `(/[\w.]+\.\w+/\w+)` \| (\w+) \|", re.MULTILINE)
 
 
 def documented_rpcs(page: str) -> dict[str, str]:
     """Path -> status, of the table of RPCs."""
     rows = ROW.findall(page)
-    assert len(rows) == len(dict(rows)), "a row stands twice"
+    assert len(rows) == len(dict(rows)), "an RPC has two rows"
     return dict(rows)
 
 
@@ -56,7 +56,7 @@ def contradictions(documented: dict[str, str], served: set[str]) -> list[str]:
     for path, status in documented.items():
         if status not in STATUSES:
             found.append(f"{path}: what does {status!r} mean?")
-        elif (status != "refused") != (path in served):
+        elif (status != "unsupported") != (path in served):
             found.append(f"{path} is {status} and {'' if path in served else 'not '}served")
     return found
 
@@ -71,80 +71,91 @@ def test_every_rpc_of_etcd_has_a_row() -> None:
 
 
 def test_a_row_too_few_and_a_promise_too_many_are_found() -> None:
-    documented = {"/s.A/One": "done", "/s.A/Two": "refused", "/s.A/Three": "partial"}
+    documented = {"/s.A/One": "supported", "/s.A/Two": "unsupported", "/s.A/Three": "partial"}
     assert contradictions(documented, {"/s.A/One", "/s.A/Three"}) == []
     assert contradictions(documented, {"/s.A/One", "/s.A/Three", "/s.A/Four"}) == [
         "/s.A/Four has no row"
     ]
     assert contradictions(documented, {"/s.A/One"}) == ["/s.A/Three is partial and not served"]
     assert contradictions(documented, {"/s.A/One", "/s.A/Two", "/s.A/Three"}) == [
-        "/s.A/Two is refused and served"
+        "/s.A/Two is unsupported and served"
     ]
     assert contradictions({"/s.A/One": "planned"}, set()) == ["/s.A/One: what does 'planned' mean?"]
 
 
-# --- tables made from declarations ---
+# --- generated tables ---
+
+SUPPORT_LABELS = {
+    Support.USED: "Note:",
+    Support.NO_EFFECT: "**Accepted and ignored:**",
+    Support.REFUSED: "**Not supported:**",
+}
 
 
-def flag_rows() -> list[str]:
-    lines = ["| flag | default | status | note |", "| --- | --- | --- | --- |"]
-    lines += [flag_row(flag) for _, flags in SECTIONS for flag in flags]
-    return lines
+def cell(text: str) -> str:
+    """Convert help text to a Markdown table cell, with flag names in code spans."""
+    parts = text.split("`")
+    for index in range(0, len(parts), 2):
+        escaped = re.sub(r"([*|\[])", r"\\\1", parts[index]).replace("<", "&lt;")
+        parts[index] = re.sub(r"(?<![\w-])--[a-z][a-z0-9-]*", r"`\g<0>`", escaped)
+    return "`".join(parts)
 
 
 def flag_row(flag: Flag) -> str:
-    status = {Support.USED: "done", Support.NO_EFFECT: "ignored", Support.REFUSED: "refused"}
-    effect = "accepted and ignored: " if flag.support is Support.NO_EFFECT and flag.note else ""
+    description = cell(flag.help)
+    if flag.note:
+        description += f" {SUPPORT_LABELS[flag.support]} {cell(flag.note)}."
+    if flag.yaml_path != (flag.name,):
+        description += f" YAML key: `{'.'.join(flag.yaml_path)}`."
     default = f"`{flag.default}`" if flag.default else ""
-    cells = (f"`--{flag.name}`", default, status[flag.support], effect + flag.note)
-    return "| " + " | ".join(cells) + " |"
+    return f"| `--{flag.name}` | {default} | {description} |"
 
 
-def commands_below(group: Group, path: tuple[str, ...] = ()) -> list[str]:
-    """Full names of the commands in the order of the help."""
-    names = []
+def flag_tables() -> list[str]:
+    lines = []
+    for title, flags in SECTIONS:
+        lines += ["", f"## {title}", "", "| Flag | Default | Description |", "| --- | --- | --- |"]
+        lines += map(flag_row, flags)
+    return lines[1:]
+
+
+def command_rows(group: Group, path: tuple[str, ...] = ()) -> list[str]:
+    rows = []
     for child in group.entries:
         below = (*path, child.name)
-        names += [" ".join(below)] if isinstance(child, Entry) else commands_below(child, below)
-    return names
+        if isinstance(child, Entry):
+            rows.append(f"| `{' '.join(below)}` | {cell(child.summary)} |")
+        else:
+            rows += command_rows(child, below)
+    return rows
 
 
-def command_rows() -> list[str]:
-    lines = ["| command | status |", "| --- | --- |"]
-    return lines + [f"| `{name}` | done |" for name in commands_below(ETCDCTL)]
+def command_table(root: Group) -> list[str]:
+    return ["| Command | Description |", "| --- | --- |", *sorted(command_rows(root))]
 
 
-def set_2_rows() -> list[str]:
-    lines = ["| command | status |", "| --- | --- |"]
-    return lines + [f"| `{name}` | done |" for name in commands_below(SET_2)]
+GENERATED = {
+    "flags": ("flags.md", flag_tables()),
+    "petcd": ("commands.md", command_table(PETCD)),
+    "commands": ("commands.md", command_table(ETCDCTL)),
+    "commands-2": ("commands.md", command_table(SET_2)),
+    "etcdutl": ("commands.md", command_table(ETCDUTL)),
+}
 
 
-def etcdutl_rows() -> list[str]:
-    lines = ["| command | status |", "| --- | --- |"]
-    return lines + [f"| `{name}` | done |" for name in commands_below(ETCDUTL)]
-
-
-def between(page: str, name: str) -> tuple[str, str, str]:
-    """What stands before, between and after the marks of a made table."""
-    begin, end = f"<!-- {name}:begin -->\n", f"<!-- {name}:end -->"
-    before, rest = page.split(begin)
-    table, after = rest.split(end)
-    return before + begin, table, end + after
-
-
-@pytest.mark.parametrize(
-    ("name", "rows"),
-    [
-        ("flags", flag_rows),
-        ("commands", command_rows),
-        ("commands-2", set_2_rows),
-        ("etcdutl", etcdutl_rows),
-    ],
-)
-def test_made_tables_are_up_to_date(name: str, rows) -> None:
-    before, table, after = between(PAGE.read_text(), name)
-    wanted = "\n".join(rows()) + "\n"
+@pytest.mark.parametrize("marker", GENERATED)
+def test_a_generated_table_is_current(marker: str) -> None:
+    name, lines = GENERATED[marker]
+    page = REFERENCE / name
+    begin, end = f"<!-- {marker}:begin -->", f"<!-- {marker}:end -->"
+    before, rest = page.read_text().split(begin)
+    current, after = rest.split(end)
+    expected = "\n\n" + "\n".join(lines) + "\n\n"
     if os.environ.get("PETCD_REWRITE"):
-        PAGE.write_text(before + wanted + after)
+        page.write_text(before + begin + expected + end + after)
     else:
-        assert table == wanted, "PETCD_REWRITE=1 writes it anew"
+        assert current == expected, "regenerate the table as this module's docstring describes"
+
+
+def test_help_text_is_escaped_for_markdown() -> None:
+    assert cell("<a>|* with --b-c, `--d`") == r"&lt;a>\|\* with `--b-c`, `--d`"
