@@ -79,3 +79,21 @@ def test_the_ca_is_rotated_while_the_cluster_serves(tmp_path: Path) -> None:
         shell.run("kill $(cat m1.pid); while kill -0 $(cat m1.pid); do sleep 0.2; done")
         shell.run("etcd --config-file petcd-tls/members/m1/etcd.yaml >m1.log 2>&1 &")
         assert shell.run("until ctl endpoint health; do sleep 1; done")[0] == 0
+
+
+def test_a_member_is_checked_and_authentication_is_enabled(tmp_path: Path) -> None:
+    client, peer = (f"127.0.0.1:{free_port()}" for _ in range(2))
+    environment = {"ETCDCTL_ENDPOINTS": client}
+    with Shell(tmp_path, replace={"127.0.0.1:2379": client}, environment=environment) as shell:
+        shell.run(
+            f"etcd --listen-client-urls http://{client} --advertise-client-urls http://{client} "
+            f"--listen-peer-urls http://{peer} >etcd.log 2>&1 &\n"
+            "until etcdctl endpoint health; do sleep 0.2; done"
+        )
+        shell.check(runbook("monitoring.md", "Health checks"))
+        shell.check(runbook("authentication.md", "Enable authentication"))
+
+
+def test_the_deployment_files_are_generated(tmp_path: Path) -> None:
+    with Shell(tmp_path) as shell:
+        shell.check((DOCS / "operating/deployment.md").read_text())
