@@ -1,7 +1,8 @@
-"""Requests of clients become proposals and reads of the member, its outcomes become answers.
+"""The client APIs: translate requests into proposals and reads, and their results into responses.
 
     v3/       the gRPC services, one module each      http     health, version, metrics
-    v2/       the keys API over HTTP                  errors   refusals as gRPC codes and texts
+    v2/       the v2 API over HTTP                    errors   gRPC status codes and messages
 
-`service_host` says what the services need of the process. Nothing is decided or kept here.
+`service_host` defines what the services need from the server process. This package holds no
+replicated state; the member decides the result of each request.
 """

@@ -1,7 +1,8 @@
-"""The one place where petcd's errors become gRPC codes and etcd's exact texts.
+"""Maps petcd's exceptions to gRPC status codes and etcd's exact error messages.
 
-Clients match on the text, byte for byte, so the texts are part of the protocol. Two of them go
-out with code Unknown, because that is what etcd's clients get and expect.
+Clients match the messages byte for byte, so the messages are part of the protocol. A few errors are
+sent with the code Unknown, because etcd sends that code and its clients expect it.
+
 Source: the error table of etcd's client API as of 3.5.
 """
 
@@ -152,12 +153,13 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
     NotALearner: (FAILED_PRECONDITION, "etcdserver: can only promote a learner member"),
 }
 
-# What grpc-go answers when a message does not parse.
+# The message that grpc-go returns for a request that it cannot decode.
 _UNPARSABLE = "grpc: error unmarshalling request: {}"
 
 
 def status_of(error: Exception) -> tuple[int, str]:
-    """(gRPC code, text) for an error; anything unknown is Unknown with its own text, as in etcd."""
+    """Return the gRPC code and message for an exception. As in etcd, the default code is Unknown.
+    """
     status = _STATUS.get(type(error))
     if status is not None:
         return status

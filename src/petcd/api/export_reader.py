@@ -1,22 +1,22 @@
-"""Reads an export from front to back, as fast as whoever gets it takes it.
+"""Streams an exported snapshot file sequentially, at the speed of the receiver.
 
-    host --read, a slice at a time--> send(bytes, left) ... send(digest, 0) --> finish()
-           ^------ once most of what is on its way was taken, QUEUE_BYTES at most
+    host --read one slice--> send(bytes, left) ... send(digest, 0) --> finish()
+           ^------ whenever fewer than QUEUE_BYTES are queued for the receiver
 
-The host may give up; then comes `fail` with the next slice.
+If the host aborts the export, the next read calls `fail`.
 """
 
 from collections.abc import Callable
 
 from petcd.api.service_host import Export, Maintenance
 
-# What is read and sent in one go: a third of a millisecond of the loop.
+# Bytes read and sent per step. One step occupies the event loop for about 0.3 ms.
 SLICE_BYTES = 256 * 1024
 QUEUE_BYTES = 1024 * 1024
 
 
 class ExportReader:
-    """One export, which is let go of at the end, with the last call, or by `close`."""
+    """Reads one export, and releases it after the last callback or when `close` is called."""
 
     def __init__(
         self,
@@ -28,7 +28,7 @@ class ExportReader:
         finish: Callable[[], None],
         fail: Callable[[Exception], None],
     ) -> None:
-        """`send` gets the next bytes, and how many are left behind them: then the SHA-256."""
+        """`send` receives each chunk and the number of bytes after it, and finally the SHA-256."""
         self._maintenance = maintenance
         self._export: Export | None = export
         self._left_bytes = export.size_bytes
@@ -39,7 +39,7 @@ class ExportReader:
         self._reading = False
 
     def go(self) -> None:
-        """Read on, unless that is under way or enough waits to be taken."""
+        """Read the next slice, unless a read is in progress or the send queue is full."""
         export = self._export
         if export is not None and not self._reading and self._queued_bytes() < QUEUE_BYTES:
             self._reading = True
@@ -47,7 +47,7 @@ class ExportReader:
             self._maintenance.read_export(export, size, self._read, None)
 
     def close(self) -> None:
-        """Nobody listens any more."""
+        """Stop reading and release the export."""
         export, self._export = self._export, None
         if export is not None:
             self._maintenance.end_export(export)

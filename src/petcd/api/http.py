@@ -1,16 +1,16 @@
 """The plain HTTP endpoints of the client port: health, version, metrics.
 
-    /health              {"health":"true","reason":""} or 503 with the reason
-    /livez, /readyz      "ok", or 503 with one line a failed check; ?verbose, ?exclude=NAME
-    /livez/NAME          one check
+    /health              {"health":"true","reason":""}, or 503 with the reason
+    /livez, /readyz      "ok", or 503 with one line per check; ?verbose, ?exclude=NAME
+    /livez/NAME          a single check
     /version             {"etcdserver":"...","etcdcluster":"...","petcd":"..."}
-    /openapi.json        API 3 described, when it is there as JSON
-    /metrics             Prometheus text
-    /v2/...              etcd's first API, when it is on
-    /v3/...              API 3 as JSON, when that is on
-    /console/...         a page for people, when that is on
+    /openapi.json        the OpenAPI description of the v3 API, if the JSON gateway is enabled
+    /metrics             metrics in the Prometheus text format
+    /v2/...              the v2 API, if enabled
+    /v3/...              the JSON gateway to the v3 API, if enabled
+    /console/...         the web console, if enabled
 
-Texts and statuses are etcd's as of 3.5.
+Response bodies and status codes match etcd 3.5.
 """
 
 import json
@@ -36,7 +36,7 @@ _CONDITIONS: Header = (b"access-control-allow-headers", b"if-match, if-none-matc
 _METRICS = (b"content-type", b"text/plain; version=0.0.4; charset=utf-8")
 LIVEZ = ("serializable_read",)
 READYZ = ("data_corruption", "serializable_read", "linearizable_read", "non_learner")
-# What each path asks for.
+# The health checks that each path runs.
 CHECKS = {
     "/livez": LIVEZ,
     "/readyz": READYZ,
@@ -44,26 +44,26 @@ CHECKS = {
     **{f"/readyz/{name}": (name,) for name in READYZ},
 }
 
-# Called with None, or with the reason of a failure.
+# Receives the result of a health check: None on success, otherwise the reason for the failure.
 Verdict = Callable[[str | None], None]
-# The part of a target behind the question mark.
+# The parsed query string of a request.
 Query = dict[str, list[str]]
 
 
-# Against DNS rebinding: a page from elsewhere must not reach the store through the browser.
+# The Host check prevents DNS rebinding, by which another site could reach the store via a browser.
 _BAD_HOST = (
     "host {!r} is not allowed: add it to --host-whitelist, or start etcd without that flag\n"
 )
 
 
 class Responder(Protocol):
-    """The part of HttpResponder that these endpoints use."""
+    """The subset of HttpResponder that these endpoints use."""
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None: ...
 
 
 class Door(Protocol):
-    """Who answers all paths with a prefix."""
+    """Handles all requests under one path prefix."""
 
     def handle(
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
@@ -71,13 +71,13 @@ class Door(Protocol):
 
 
 class JsonDoor(Door, Protocol):
-    """Who answers what begins with one of V3_PREFIXES."""
+    """Handles requests whose path starts with one of V3_PREFIXES."""
 
     def paths(self) -> list[str]: ...
 
 
 class PageDoor(Protocol):
-    """Who answers what begins with /console, and lets pages of no other server in."""
+    """Handles requests under /console, and rejects cross-origin requests."""
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None: ...
 
@@ -85,7 +85,7 @@ class PageDoor(Protocol):
 
 
 class HttpEndpoints:
-    """Answers HTTP requests that are not gRPC."""
+    """Handles the HTTP requests that are not gRPC."""
 
     def __init__(
         self,
@@ -98,8 +98,8 @@ class HttpEndpoints:
         v3: JsonDoor | None = None,
         console: PageDoor | None = None,
     ) -> None:
-        """`origins`: who may call from a browser; `hosts`: Host headers accepted; `v2`, `v3`,
-        `console`: None when that is off."""
+        """`origins` lists the allowed CORS origins and `hosts` the allowed Host headers. Each of
+        `v2`, `v3` and `console` is None if that feature is disabled."""
         self._host = host
         self._metrics = metrics
         self._origins = Origins(origins)
@@ -116,18 +116,18 @@ class HttpEndpoints:
         }
         self.healthy_total = 0
         self.unhealthy_total = 0
-        # How often each check ended so: (livez or readyz, name of the check, success or error).
+        # Result counters, keyed by (livez or readyz, check name, success or error).
         self.checks: dict[tuple[str, str, str], int] = {}
         self.checks_ok: dict[tuple[str, str], bool] = {}
 
     def routes(self) -> list[str]:
-        """The paths that are answered on the clients' port, those of API 2 without what follows."""
+        """Return the paths served on the client port. For the v2 API, only prefixes are listed."""
         v2 = () if self._v2 is None else V2_ROUTES
         others = [door.paths() for door in (self._v3, self._console) if door is not None]
         return [*self._routes, *v2, *chain(*others)]
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer one request; unknown paths get Go's 404."""
+        """Handle one request on the client port. Unknown paths get Go's 404 response."""
         if not (self._any_host or self._host_is_known(request)):
             send_text(respond, 421, _BAD_HOST.format(_host_of(request)))
             return
@@ -145,8 +145,11 @@ class HttpEndpoints:
             self._route(request, WithHeaders(respond, more) if more else respond)
 
     def handle_beside(self, request: HttpRequest, respond: Responder) -> None:
-        """The same for ports that are not for clients. Without users there are the members, too:
-        with them the clients' port shows those to users only."""
+        """Handle one request on a port that is not a client port.
+
+        These ports also serve /members, but only while authentication is disabled: with
+        authentication, the client port shows the member list only to authenticated users.
+        """
         users_are_on = self._host.member.applier.users.enabled
         if urlsplit(request.target).path == "/members" and not users_are_on:
             members = [member.to_json() for member in self._host.member.membership.members()]
@@ -264,37 +267,37 @@ class HttpEndpoints:
 
 
 class WithHeaders:
-    """A responder that adds headers to every answer."""
+    """Wraps a responder and adds fixed headers to every response."""
 
     def __init__(self, respond: Responder, headers: Sequence[Header]) -> None:
         self._respond = respond
         self._headers = headers
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """See HttpResponder."""
+        """Send a complete response with the additional headers."""
         self._respond.send(status, [*headers, *self._headers], body)
 
 
 class Origins:
-    """The web pages that may call, by where they come from; `*` are all."""
+    """The origins that may send cross-origin (CORS) requests. `*` allows every origin."""
 
     def __init__(self, origins: Sequence[str]) -> None:
         self._origins = frozenset(origins or ("*",))
         self._for_any = cors_headers("*") if "*" in self._origins else None
 
     def headers(self, request: HttpRequest) -> list[Header]:
-        """The headers for the request's origin, if that is allowed."""
+        """Return the CORS headers for a request, or an empty list if its origin is not allowed."""
         if self._for_any is not None:
             found = self._for_any
         else:
             origin = (request.header(b"origin") or b"").decode("latin-1")
             found = cors_headers(origin) if origin in self._origins else []
-        # Keys as paths, which etcd has not; a header of the same name adds to the other.
+        # /v3/keys, a petcd extension, also allows conditional headers. Repeated headers are merged.
         return [*found, _CONDITIONS] if found and request.target.startswith("/v3/keys") else found
 
 
 def cors_headers(origin: str) -> list[Header]:
-    """What a browser wants to see before it shows an answer to a page from elsewhere."""
+    """Return the CORS headers that let a browser show a response to a page from `origin`."""
     return [
         (b"access-control-allow-methods", b"POST, GET, OPTIONS, PUT, DELETE"),
         (b"access-control-allow-origin", origin.encode("latin-1")),
@@ -303,13 +306,13 @@ def cors_headers(origin: str) -> list[Header]:
 
 
 def _host_of(request: HttpRequest) -> str:
-    """The Host header without its port."""
+    """Return the Host header without its port."""
     host = (request.header(b"host") or b"").decode("latin-1")
     return urlsplit(f"//{host}").hostname or ""
 
 
 def send_text(respond: Responder, status: int, text: str, *more: tuple[bytes, bytes]) -> None:
-    """Answer with plain text, as Go's http.Error does."""
+    """Send a plain-text response, as Go's http.Error does."""
     respond.send(status, [_TEXT, _NOSNIFF, *more], text.encode())
 
 

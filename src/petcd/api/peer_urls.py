@@ -1,20 +1,23 @@
-"""Peer URLs that clients give: checked as etcd checks them."""
+"""Validates the peer URLs in client requests with the same rules as etcd."""
 
 import re
 from collections.abc import Iterable
 from urllib.parse import urlsplit
 
 _SCHEMES = ("http", "https", "unix", "unixs")
-# What Go refuses between the slashes and the port.
+# Characters and escapes that Go's URL parser rejects in a host name.
 _BAD_HOST = re.compile(r"[\x00-\x20\x7f^`{|}\\]|%(?!25|[89a-fA-F][0-9a-fA-F])")
 
 
 class BadPeerUrls(ValueError):
-    """They are not usable; the text is etcd's."""
+    """The peer URLs are invalid. The message matches etcd's."""
 
 
 def read_peer_urls(urls: Iterable[str]) -> list[str]:
-    """The URLs, sorted, with the scheme in lower case: ids are made of them. Raises BadPeerUrls."""
+    """Validate and normalize peer URLs. Raises BadPeerUrls.
+
+    The result is sorted and has lowercase schemes, because member IDs are derived from the URLs.
+    """
     texts = []
     for url in urls:
         scheme, separator, rest = url.strip().partition(":")

@@ -1,10 +1,11 @@
-"""By which header fields a request shows that it came through a proxy.
+"""The headers that mark a request as forwarded by a proxy.
 
-The certificate of such a connection is the proxy's and speaks for none of its clients.
+The client certificate on a proxied connection belongs to the proxy, so it must not authenticate the
+proxy's clients.
 """
 
 from typing import Final
 
-# petcd's own proxies and others that say so; etcd's add none, and do not start with a certificate
-# that has a CN.
+# petcd's proxies and many other proxies add one of these headers. etcd's proxies add none, but they
+# refuse to start with a certificate that has a CN.
 BY_PROXIES: Final = frozenset((b"petcd-proxied", b"x-forwarded-for", b"forwarded", b"via"))

@@ -1,5 +1,7 @@
-"""Whatever is open when users or roles change is looked at again: those who may no longer have it
-lose it, some of it at a time, so that others are not held up."""
+"""Rechecks open streams when users or roles change, and closes streams that lost permission.
+
+The check runs in time slices so that it does not delay other requests.
+"""
 
 from collections.abc import Callable, Generator
 
@@ -7,8 +9,10 @@ from petcd.api.service_host import Host
 
 
 class RightsChanges:
-    """`steps` goes through everything once, and yields now and then; it is called only while
-    authentication is on."""
+    """Runs `steps` after each change to users or roles, but only while authentication is enabled.
+
+    `steps` returns a generator that checks every open stream once and yields periodically.
+    """
 
     def __init__(self, host: Host, steps: Callable[[], Generator[None, None, None]]) -> None:
         self._host = host
@@ -18,7 +22,7 @@ class RightsChanges:
         self._is_looking = False
 
     def look(self) -> None:
-        """Begin if something has changed. To be called after every turn."""
+        """Start a check if users or roles have changed. Call this after every Raft cycle."""
         users = self._users
         is_known = users.revision == self._revision and users.enabled == self._enabled
         if is_known or self._is_looking:

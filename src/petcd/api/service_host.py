@@ -1,8 +1,8 @@
-"""What the services ask of the process they run in.
+"""The interfaces that the services need from the server process.
 
-The services translate; the host owns the loop, the log and the member. The seam is callbacks, not
-coroutines: an outcome belongs to a batch of hundreds, and one plain call each is what a batch can
-afford.
+The services only translate requests. The host owns the event loop, the Raft log and the member. The
+interfaces use callbacks instead of coroutines because results arrive in batches of hundreds, and a
+plain call per result is much cheaper than resuming a task.
 """
 
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -14,74 +14,77 @@ from petcd.member import Member
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import RangeRequest
 
-# Called as finish(context, outcome) once the request is applied, refused or timed out.
-# The outcome of a refusal is an exception.
+# Called as finish(context, outcome) when the request is applied, rejected or timed out. If the
+# request failed, the outcome is an exception.
 Finish = Callable[[Any, object], None]
 
 
 class Export(Protocol):
-    """A snapshot file on its way to a client."""
+    """A snapshot file that is being sent to a client."""
 
     @property
     def size_bytes(self) -> int:
-        """Its size, known before it is read."""
+        """The size of the file, which is known before the file is read."""
         ...
 
     @property
     def digest(self) -> bytes:
-        """Its SHA-256, once all of it is read."""
+        """The SHA-256 of the file, available once the whole file has been read."""
         ...
 
 
 class Maintenance(Protocol):
-    """Work on the backend that takes longer than a turn of the loop."""
+    """Backend operations, most of which take longer than one event-loop iteration."""
 
-    # Told how long each HashKV took.
+    # Records the duration of each HashKV request.
     hash_kv_durations_s: Callable[[float], None]
 
     def in_use_bytes(self) -> int:
-        """Bytes in use in the backend."""
+        """Return the number of bytes in use in the backend."""
         ...
 
     def file_bytes(self) -> int:
-        """Size of the backend's file."""
+        """Return the size of the backend file."""
         ...
 
     def when_compacted(self, revision: int, done: Callable[[], None]) -> None:
-        """Call back when rows below the revision are gone and the backend is on disk."""
+        """Call `done` once compaction up to `revision` is complete and the backend is synced."""
         ...
 
     def hash_all(self, finish: Finish, context: Any) -> None:
-        """Hash of all buckets, off the loop: the outcome is (hash, current revision)."""
+        """Hash all buckets off the event loop. The outcome is (hash, current revision)."""
         ...
 
     def export(self, finish: Finish, context: Any) -> None:
-        """Make a snapshot file, off the loop; the outcome is an Export, for `end_export`."""
+        """Create a snapshot off the event loop. The outcome is an Export; pass it to `end_export`.
+        """
         ...
 
     def read_export(self, export: Any, size: int, finish: Finish, context: Any) -> None:
-        """Read on, off the loop; the outcome is the next bytes, at least one and at most `size`.
+        """Read the next 1 to `size` bytes off the event loop. The outcome is the bytes.
 
-        One call at a time, and none behind the end."""
+        Only one read may be in progress, and the caller must not read past the end.
+        """
         ...
 
     def end_export(self, export: Any) -> None:
-        """Let an export's file go."""
+        """Release an export's file."""
         ...
 
     def defragment(self, finish: Finish, context: Any) -> None:
-        """Compact the backend's file in the background; the outcome is None."""
+        """Defragment the backend file in the background. The outcome is None."""
         ...
 
 
 class MemberChanges(Protocol):
-    """Changes of the cluster's members and of its leader.
+    """Membership changes and leadership transfer.
 
-    The outcome is the list of members (MemberInfo) after the change, or an exception.
+    Unless stated otherwise, the outcome is the list of MemberInfo after the change, or an
+    exception.
     """
 
     def add(self, peer_urls: Sequence[str], is_learner: bool, finish: Finish, context: Any) -> None:
-        """Add a member; the outcome is (the new member, all members)."""
+        """Add a member. The outcome is (the new member, all members)."""
         ...
 
     def remove(self, member_id: int, finish: Finish, context: Any) -> None:
@@ -95,28 +98,31 @@ class MemberChanges(Protocol):
         ...
 
     def promote(self, member_id: int, finish: Finish, context: Any) -> None:
-        """Make a learner a voter."""
+        """Promote a learner to a voter."""
         ...
 
     def move_leader(self, to: int, finish: Finish, context: Any) -> None:
-        """Hand the lead to another member; the outcome is None."""
+        """Transfer leadership to another member. The outcome is None."""
         ...
 
 
 class Leases(Protocol):
-    """What only the leader knows of leases, wherever it is asked."""
+    """Lease operations that only the leader can serve. They can be called on any member."""
 
     def renew(self, lease_id: int, finish: Finish, context: Any) -> None:
-        """Start the lease's time again; the outcome is its time to live, 0 when it is gone."""
+        """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
         ...
 
     def time_to_live(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
-        """The outcome is ((seconds left, seconds granted), keys if asked) or LeaseNotFound."""
+        """Look up a lease. The outcome is ((remaining TTL, granted TTL), keys) or LeaseNotFound.
+
+        The keys are listed only if `keys` is true.
+        """
         ...
 
 
 class PasswordLogin(Protocol):
-    """Somebody who gives a password. `address` is the client's, `host:port`."""
+    """A login attempt with a password. `address` is the client's `host:port`."""
 
     name: str
     password: str
@@ -126,61 +132,65 @@ class PasswordLogin(Protocol):
 
     @property
     def has_ended(self) -> bool:
-        """Whether nobody waits for the outcome any more."""
+        """Whether the client has stopped waiting for the result."""
         ...
 
     def checked(self, refusal: Exception | None, revision: int) -> None:
-        """The password is right, as of this revision of users and roles, or it is refused."""
+        """Receive the result: an error, or None if the password is valid at this auth revision."""
         ...
 
 
 class Logins(Protocol):
-    """Who may log in, and whose a token is."""
+    """Verifies passwords, issues tokens and resolves tokens to users."""
 
     def check(self, login: PasswordLogin) -> None:
-        """Compare the password, beside the loop unless it is known to be right."""
+        """Verify a password. The hash runs off the event loop unless the result is cached."""
         ...
 
     def gather(self, propose: Callable[[], None]) -> None:
-        """Call it now, or soon together with others: each login is an entry in the log."""
+        """Call `propose` now or in the next batch. Each login is one Raft entry."""
         ...
 
     def spread(self, answer: Callable[[], None]) -> None:
-        """Call it soon. Many answers at once would hold up the requests of others."""
+        """Call `respond` soon. Responses are paced so that a burst does not delay other requests.
+        """
         ...
 
     def letters(self) -> str:
-        """The random part of a new token, for the log; empty when tokens are signed."""
+        """Return the random part of a new token for the Raft entry; empty for signed tokens."""
         ...
 
     def issue(self, user: str, login: Login) -> str:
-        """The token of a user whose login was applied. Raises LoginFailed."""
+        """Return the token for a user whose login entry was applied. Raises LoginFailed."""
         ...
 
     def identity(self, token: str) -> Identity:
-        """Whose token this is. Raises InvalidToken; a simple token of another member is known here
-        once a confirmed read may be served."""
+        """Return the user that a token belongs to. Raises InvalidToken.
+
+        A simple token issued by another member is known here once a linearizable read can be
+        served.
+        """
         ...
 
 
 class Callers(Protocol):
-    """Who calls, and whether they may, while authentication is on: see `petcd.api.v3.callers`."""
+    """Authenticates and authorizes calls. `petcd.api.v3.callers` has the implementation."""
 
     @property
     def are_checked(self) -> bool:
-        """Whether it is on; the others are not to be asked before."""
+        """Whether authentication is enabled. Check this before calling the other methods."""
         ...
 
     def who(self, call: UnaryCall) -> Identity:
-        """The user behind a call. Raises an AuthRefused."""
+        """Return the user who made a call. Raises AuthError."""
         ...
 
     def why_not(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
-        """The refusal of `check(user, *what)`, None when it is allowed."""
+        """Run `check(user, *what)` and return the error that it raises, or None if it passes."""
         ...
 
     def were_others(self, call: UnaryCall, outcome: object) -> bool:
-        """Whether a write is to be asked for anew: users have changed before it was applied."""
+        """Return whether to retry a write because users or roles changed before it was applied."""
         ...
 
     def admit(
@@ -190,20 +200,20 @@ class Callers(Protocol):
         go_on: Callable[[], None],
         refuse: Callable[[Exception], None],
     ) -> None:
-        """Call one of the two, now or once it is certain."""
+        """Call `proceed` or `reject`, immediately or after this member has caught up."""
         ...
 
 
 class OldMembers(Protocol):
-    """Members that must not be there while authentication is on."""
+    """Finds members whose version is too old to run with authentication enabled."""
 
     def find(self, finish: Finish, context: Any) -> None:
-        """The outcome is None, or MemberTooOld for the first one."""
+        """Check all members. The outcome is None, or MemberTooOld for the first old member."""
         ...
 
 
 class Host(Protocol):
-    """The running member as the services see it."""
+    """The interface of the running member that the services use."""
 
     member: Member
     maintenance: Maintenance
@@ -215,61 +225,61 @@ class Host(Protocol):
     header_prefix: bytes
     max_request_bytes: int
     max_txn_ops: int
-    # What is left of the quota, looked up once a turn; a write that costs this much is refused.
+    # The remaining quota, refreshed once per Raft cycle. Writes that cost this much are rejected.
     headroom_bytes: int
-    # The quota on bytes in use; below 0: none.
+    # The quota on bytes in use. A negative value disables the quota.
     quota_bytes: int
 
     @property
     def expects_leader(self) -> bool:
-        """Whether the leader has handed over, and the next one will be heard of at any moment."""
+        """Whether a leadership transfer is completing, so that a new leader is imminent."""
         ...
 
     def next_request_id(self) -> int:
-        """A request id that is unique in the cluster and over restarts."""
+        """Return a request ID that is unique across the cluster and across restarts."""
         ...
 
     def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
-        """Put an encoded internal request into the log and call back with its outcome."""
+        """Propose an encoded internal request, and call `finish` with its outcome."""
         ...
 
     def next_request_ids(self, count: int) -> int:
-        """The first of so many request ids that count up."""
+        """Reserve `count` consecutive request IDs and return the first."""
         ...
 
     def propose_each(
         self, first_id: int, payloads: list[bytes], finish: Finish, contexts: Iterable[Any]
     ) -> None:
-        """`propose` for requests whose ids count up."""
+        """Propose several requests with consecutive IDs, starting at `first_id`."""
         ...
 
     def forget_each(self, first_id: int, count: int) -> None:
-        """Nobody waits for the outcomes of these requests any more."""
+        """Stop waiting for the outcomes of `count` requests, starting at `first_id`."""
         ...
 
     def read(self, serve: Callable[[Any, object], None], context: Any) -> None:
-        """Call serve(context, None) as soon as a linearizable read may be served.
+        """Call serve(context, None) as soon as a linearizable read can be served.
 
-        The second argument is an exception when it may not.
+        If the read cannot be served, the second argument is an exception.
         """
         ...
 
     def hash_password(self, password: str, finish: Finish, context: Any) -> None:
-        """Hash a password as it is stored, beside the loop; the outcome is the hash."""
+        """Hash a password for storage, off the event loop. The outcome is the hash."""
         ...
 
     def monotonic_s(self) -> float:
-        """The clock that leases are measured with."""
+        """Return the time of the monotonic clock that lease TTLs are measured with."""
         ...
 
     def range_ended(self, started_s: float, request: RangeRequest, response_bytes: int) -> None:
-        """A range that began then (`monotonic_s`) is answered: a warning if it took too long."""
+        """Log a warning if a Range request that began at `started_s` (`monotonic_s`) was slow."""
         ...
 
     def raise_nospace(self) -> None:
-        """Propose the NOSPACE alarm for this member, unless that is under way."""
+        """Propose the NOSPACE alarm for this member, unless a proposal is already in progress."""
         ...
 
     def drive(self, steps: Generator[object, None, Any], done: Finish, context: Any) -> None:
-        """Run sliced work on the loop, in turns with other work; done gets its return value."""
+        """Run a generator on the event loop in time slices, and pass its result to `done`."""
         ...

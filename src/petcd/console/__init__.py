@@ -1,16 +1,17 @@
-"""The console: a page that shows and changes what a cluster holds, served at /console.
+"""The web console, served at /console: a page for viewing and changing a cluster's data.
 
-    web/          the page: HTML, CSS and JavaScript modules, as the browser gets them
-    files         hands them out, with the headers that protect them
-    walks         one level of a tree, and search, as a dialogue with whoever reads the keys
-    lookups       both for the keys of a member, as methods that ask for rights
-    audit_page    the lines of a member's audit log
-    members       how all members are
-    door          the paths below /console
-    forwarding    the same methods, and API 3, for a cluster elsewhere: `petcd console`
-    read_only     the same without changes
-    standalone    the server of that command
+    web/          the HTML, CSS and JavaScript modules, served without a build step
+    files         loads the static files and defines their security headers
+    walks         algorithms for listing one tree level and for search, without I/O
+    lookups       runs the walks on a member's store, with permission checks
+    audit_page    serves a member's audit log
+    members       collects the status of all members
+    routes        the HTTP routes under /console
+    forwarding    forwards console and v3 requests to a remote cluster, for `petcd console`
+    read_only     rejects writes, for `petcd console --read-only`
+    standalone    the server of `petcd console`
 
-The page speaks API 3 in JSON like any other client, and a few requests of its own, which browsers
-could make only with thousands of others, or not at all. It has no rights that its user has not.
+The page uses the v3 JSON API like any other client. It also has a few requests of its own, for
+tasks that would otherwise take thousands of requests or be impossible in a browser. The page has
+only the permissions of its user.
 """

@@ -1,7 +1,7 @@
-"""The lines of a member's audit log, for users with the role root.
+"""Serves a member's audit log to users with the root role.
 
-The file names the keys that everybody asks for, and where they call from. Without users whoever
-reaches the port may read all keys and all users anyway, so the log is no secret then either.
+The log reveals which keys each client accesses, and the clients' addresses. While authentication is
+disabled the log is unrestricted, because any client can then read all keys and users anyway.
 """
 
 from __future__ import annotations
@@ -22,11 +22,11 @@ from petcd.wire.console import AuditLogRequest, AuditLogResponse
 AUDIT_LOG: Final = b"/petcd.Console/AuditLog"
 
 ReadBack = Callable[[AuditLogRequest, Callable[[AuditLogResponse | OSError], None]], None]
-"""Reads lines, elsewhere than on the loop, and calls back on it."""
+"""Reads audit records off the event loop, and calls the callback on the event loop."""
 
 
 class AuditPage:
-    """The handler. `read` is None without an audit log."""
+    """Handler of the AuditLog method. `read` is None if the member has no audit log."""
 
     def __init__(self, host: Host, read: ReadBack | None) -> None:
         self._host = host
@@ -37,7 +37,7 @@ class AuditPage:
         router.add(Method(AUDIT_LOG, UNARY, self.show))
 
     def show(self, call: LastingCall, body: bytes) -> None:
-        """Answer with a page of lines."""
+        """Respond with one page of audit records."""
         try:
             wanted = AuditLogRequest.decode(body)
         except DecodeError as error:

@@ -1,15 +1,15 @@
-"""The paths below /console: the page's files, and its own requests.
+"""The HTTP routes under /console: static files and the console's own API.
 
-    GET  /console/               the page; /console leads there
-    GET  /console/NAME           its modules and styles
-    POST /console/api/children   one level of the tree of keys
-    POST /console/api/search     keys by a text
-    POST /console/api/members    how all members are
-    POST /console/api/defragment one of them, where its server can ask it for the user
-    POST /console/api/audit-log  the newest lines of the audit log
+    GET  /console/               the page; /console redirects here
+    GET  /console/NAME           JavaScript modules and style sheets
+    POST /console/api/children   lists one level of the key tree
+    POST /console/api/search     searches keys or values for a text
+    POST /console/api/members    returns the status of all members
+    POST /console/api/defragment defragments one member (`petcd console` only)
+    POST /console/api/audit-log  returns the latest audit records
 
-Pages from elsewhere get nothing here, whatever `--cors` says: a browser names the page that asks in
-`Origin`, and that has to be this server, under a name that is its own (`json_gateway.pages`).
+Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
+this server by one of its own host names (`json_gateway.pages`).
 """
 
 from __future__ import annotations
@@ -57,8 +57,11 @@ ELSEWHERE: Final = "the console answers its own pages only: open it at the addre
 
 
 class ConsoleDoor:
-    """Answers what is asked below /console. `router` has the methods of `lookups`; `pages` knows
-    this server's names; `is_read_only`: the page offers no changes."""
+    """Handles requests under /console.
+
+    `router` provides the console's methods, and `pages` checks the host and origin. If
+    `is_read_only` is true, the page hides all controls that write.
+    """
 
     def __init__(
         self,
@@ -80,11 +83,11 @@ class ConsoleDoor:
                 self._routes[path] = Route(method, shape_of(request), shape_of(answer))
 
     def paths(self) -> list[str]:
-        """All that are served, but for the files of the page."""
+        """Return the paths that are served, except for the static files."""
         return [_PAGE, *self._routes]
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer one request."""
+        """Handle one request."""
         path = request.target.partition("?")[0]
         route = self._routes.get(path)
         try:
@@ -99,7 +102,7 @@ class ConsoleDoor:
             refuse(respond, 405, [*PROTECTION, (b"allow", b"POST")])
         else:
             if isinstance(respond, Http1Responder):
-                respond.is_endless = True  # the page leaves a search when somebody types on
+                respond.is_endless = True  # the page aborts a search when the user keeps typing
             call = JsonCall(request, respond, route, more=PROTECTION, loop=self._loop)
             call.serve(request.body, self._message_bytes_max)
 

@@ -1,8 +1,7 @@
-"""The files of the page, and the headers that keep others out of it.
+"""The console's static files and their security headers.
 
-The page runs no script but its own, speaks to nobody but the server that it came from, and is shown
-in no other page. Browsers ask each time whether a file is still the same, so that a new version is
-there at once.
+The headers allow only the console's own scripts, restrict connections to the same origin, and
+forbid framing. Browsers revalidate each file on every load, so an upgrade takes effect immediately.
 """
 
 from __future__ import annotations
@@ -39,7 +38,7 @@ PROTECTION: Final[list[Header]] = [
 
 
 class File(NamedTuple):
-    """What a browser gets; the headers are all but those of `PROTECTION`."""
+    """A static file with its ETag and response headers, excluding the `PROTECTION` headers."""
 
     headers: list[Header]
     tag: bytes
@@ -48,7 +47,7 @@ class File(NamedTuple):
 
 @cache
 def files() -> dict[str, File]:
-    """All files by name, read once; among them the page that says that it only shows."""
+    """Return all files by name, including the read-only variant of the index page. Cached."""
     found = {path.name: path.read_bytes() for path in FOLDER.iterdir() if path.suffix in TYPES}
     found[READ_ONLY_INDEX] = found[INDEX].replace(b"<html", b'<html data-read-only="server"', 1)
     return {name: _file(Path(name).suffix, body) for name, body in sorted(found.items())}

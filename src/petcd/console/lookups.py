@@ -1,7 +1,7 @@
-"""The console's requests, answered from a member's own store.
+"""Serves the console's Children and Search requests from a member's local store.
 
-Users need the right to read the whole range that they ask about. Both requests are answered without
-the other members, so that the console also shows what a member holds that has lost them.
+The user needs read permission for the whole requested range. Both requests are serializable reads,
+so the console also works on a member that has lost quorum.
 """
 
 from __future__ import annotations
@@ -30,18 +30,18 @@ CHILDREN: Final = b"/petcd.Console/Children"
 SEARCH: Final = b"/petcd.Console/Search"
 CHILDREN_A_SLICE: Final = 50
 KEYS_A_READ: Final = 2_000
-"""So many stay in the processor's cache from one look to the next."""
+"""This many keys stay in the CPU cache between two passes over them."""
 READS_A_SLICE: Final = 5
 KEYS_A_SLICE: Final = 5_000
-"""In the order of memory. Others have their turn after each slice, so on a busy member a search by
-smaller ones takes longer."""
+"""Keys per time slice of an unordered search. Other requests run after each slice, so smaller
+slices would make a search slower on a busy member."""
 VALUES_A_SLICE: Final = 500
 
 Asked = ChildrenRequest | SearchRequest
 Answer = ChildrenResponse | SearchResponse
 Slice = tuple[list[tuple[bytes, bytes]], int, bytes]
-"""Keys and values to look at, how many keys were read for them, and the key to go on from, empty at
-the end."""
+"""The key-value pairs to examine, the number of keys scanned, and the next key (empty at the end).
+"""
 
 
 class Lookups:
@@ -57,11 +57,11 @@ class Lookups:
         router.add(Method(SEARCH, UNARY, self.search))
 
     def children(self, call: LastingCall, body: bytes) -> None:
-        """One level of the tree."""
+        """Handle Children, which lists one level of the key tree."""
         self._begin(call, ChildrenRequest, body, self.list_children)
 
     def search(self, call: LastingCall, body: bytes) -> None:
-        """Keys by a text in them, or in their values."""
+        """Handle Search, which finds keys whose name or value contains a text."""
         self._begin(call, SearchRequest, body, self.look_through)
 
     def _begin(
@@ -80,8 +80,8 @@ class Lookups:
         def go_on() -> None:
             work = steps(request)
             call.on_cancel = work.close
-            # Changes since the first look may be in the answer or not: whoever follows them begins
-            # there.
+            # The response may or may not include changes after this revision, so the page starts
+            # its watch from here.
             self._host.drive(work, self._answer, (call, request, self._store.revision))
 
         if self._host.callers.are_checked:
@@ -104,7 +104,7 @@ class Lookups:
             call.fail(CANCELLED, "the client has left")
             return
         callers = self._host.callers
-        if callers.are_checked:  # rights may have been taken away between two slices
+        if callers.are_checked:  # permission can be revoked between time slices
             outcome = callers.why_not(call, self._check, request) or outcome
         if isinstance(outcome, ChildrenResponse | SearchResponse):
             outcome.header = header_message(self._host, revision)
@@ -114,7 +114,7 @@ class Lookups:
             call.fail(*status_of(outcome))
 
     def list_children(self, request: ChildrenRequest) -> Generator[None, None, ChildrenResponse]:
-        """A page of them; each costs a look-up in the index, whatever is below."""
+        """Return one page of children. Each child costs one index lookup, whatever its size."""
         walk = children(request)
         try:
             wanted = next(walk)
@@ -129,7 +129,7 @@ class Lookups:
         return answer
 
     def look_through(self, request: SearchRequest) -> Generator[None, None, SearchResponse]:
-        """The keys of a range; the rows of those alone whose values are asked for."""
+        """Search a range. Rows are read from the backend only for a search in values."""
         key = request.key or FROM_KEY
         if not request.in_values and key == request.range_end == FROM_KEY:
             answer = yield from self._look_everywhere(request)
@@ -155,8 +155,11 @@ class Lookups:
     def _look_everywhere(
         self, request: SearchRequest
     ) -> Generator[None, None, SearchResponse | None]:
-        """All hits, unless they are more than a page, or keys come and go: then the order of the
-        keys has to be followed."""
+        """Search all keys in memory order, which is faster than key order.
+
+        Returns None if the matches fill a page, or if keys are created or deleted during the scan.
+        The caller must then search in key order.
+        """
         search, looked_at, hits = Search(request), 0, []
         for keys in self._store.keys_in_memory(KEYS_A_SLICE):
             if keys is None:
@@ -193,6 +196,6 @@ class Lookups:
                 if left <= 0:
                     looked_at, next_key = count, each + b"\0"
                     break
-        if search.place_in(b"".join([pair for _, pair in pairs])) < 0:  # most often
+        if search.place_in(b"".join([pair for _, pair in pairs])) < 0:  # the common case
             return [], looked_at, next_key
         return [(each, kv_value(pair)) for each, pair in pairs], looked_at, next_key

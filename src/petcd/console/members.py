@@ -1,7 +1,7 @@
-"""How all members are: versions, revisions and sizes, asked by the member that serves the page.
+"""Collects the status (version, revision, size) of all members for the console.
 
-Members of petcd answer each other on the port for members. Those of etcd do not know the question,
-and those that are away do not answer: both are missing in the answer.
+The member that serves the page queries the other petcd members on their peer ports. The response
+omits etcd members, which do not support this query, and unreachable members.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ from petcd.wire.maintenance import StatusResponse
 
 MEMBERS: Final = b"/petcd.Console/Members"
 DEFRAGMENT: Final = b"/petcd.Console/Defragment"
-"""Of `petcd console` alone: members cannot ask each other with a user's rights."""
+"""Served only by `petcd console`, because members cannot call each other as a user."""
 
 AskStatus = Callable[[int, Callable[[int, bytes], None]], None]
-"""Asks the member with an id; calls back with the HTTP status and a StatusResponse."""
+"""Queries a member by ID, and calls back with the HTTP status and an encoded StatusResponse."""
 
 
 class OtherMembers:
-    """The handler."""
+    """Handler of the Members method."""
 
     def __init__(self, host: Host, ask: AskStatus) -> None:
         self._host = host
@@ -39,8 +39,8 @@ class OtherMembers:
         router.add(Method(MEMBERS, UNARY, self.show))
 
     def show(self, call: LastingCall, _: bytes) -> None:
-        """Answer once all have, or had their time."""
-        if self._host.callers.are_checked:  # for every user, as a member's own status
+        """Respond once every member has responded or timed out."""
+        if self._host.callers.are_checked:  # any user is allowed, as for Status
             self._host.callers.admit(
                 call,
                 lambda who: None,

@@ -1,7 +1,7 @@
-"""What `petcd console --read-only` serves: every method, of which those that change are refused.
+"""Implements `petcd console --read-only` by rejecting every method that can write.
 
-Whatever is not known to read alone counts as a change, be it a transaction that happens to write
-nothing. A login stays possible; it changes nothing that anybody sees.
+Any method that is not known to be read-only counts as a write, including a transaction that happens
+to write nothing. Logging in is allowed, because it changes no visible data.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ REFUSED: Final = "this console is read-only: start petcd console without --read-
 
 
 def reading_only(router: Router) -> Router:
-    """A router with the same methods, which lets only those through that read."""
+    """Return a router with the same methods, in which the methods that can write always fail."""
     front = Router()
     for method in router.methods():
         handler = method.handler
@@ -49,7 +49,7 @@ def _refuse_stream(call: Any) -> None:
 
 
 def _look_at_alarms(handler: Any, call: Any, body: bytes) -> None:
-    """One method lists alarms, raises and clears them."""
+    """Allow an Alarm request only if it lists alarms. The method can also raise and clear them."""
     try:
         is_reading = AlarmRequest.decode(body).action == AlarmAction.GET
     except DecodeError:

@@ -1,11 +1,11 @@
-"""One level of a tree of keys, and the search for a text: what to read next, and what is found.
+"""Algorithms that list one level of the key tree and search for a text, without doing I/O.
 
-Each walk is a generator. It yields a range to be read and is sent what that holds, so that members
-read from their store and `petcd console` over the network. A walk does a bounded amount of work and
-says where the next one begins.
+Each walk is a generator that yields a range to read and receives the result. A member can therefore
+run it on its local store, and `petcd console` over the network. A walk does a bounded amount of
+work and returns the key at which the next request continues.
 
-    children   one read for each child: behind `a/1` comes what begins with `a0`, whatever is below
-    search     ranges of up to some thousand keys, until enough is found or looked at
+    children   one read per child: after `a/1`, it skips the subtree and continues at `a0`
+    search     reads up to a few thousand keys at a time, until the match or scan limit is reached
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ FOUND_MAX: Final = 200
 KEYS_A_READ_MIN: Final = 50
 KEYS_A_READ_MAX: Final = 5_000
 READ_BYTES: Final = 1 << 20
-"""Of values in an answer, as far as the answer before it tells."""
+"""The target size of the values in one read, estimated from the previous read."""
 LOOKED_AT_MAX: Final = 20_000
-"""Keys whose values one request looks through: a tenth of a second on a member."""
+"""The most keys that one search request scans: about 0.1 s of searching values on a member."""
 EXCERPT_BYTES: Final = 60
-"""On both sides of what was found."""
+"""The context included on each side of a match."""
 
 
 class Read(NamedTuple):
-    """What a range holds: the pairs that were asked for, and how many there are in all."""
+    """The result of reading a range: the returned key-value pairs and the range's total count."""
 
     kvs: list[KeyValue]
     total: int
@@ -48,23 +48,23 @@ Walk = Generator[RangeRequest, Read, T]
 
 
 def behind(prefix: bytes) -> bytes:
-    """The first key behind all that begin with a prefix; empty if there is none."""
+    """Return the first key after all keys with `prefix`, or b"" if there is none."""
     end = prefix_end(prefix)
     return b"" if end == FROM_KEY else end
 
 
 def is_before(key: bytes, range_end: bytes) -> bool:
-    """Whether a range that has this end may hold the key."""
+    """Return whether `key` is non-empty and precedes `range_end`."""
     return bool(key) and (range_end == FROM_KEY or key < range_end)
 
 
 def bounded(limit: int, most: int) -> int:
-    """How many to give to somebody who asks for so many."""
+    """Return `limit` capped at `most`, or `most` if no limit is set."""
     return min(limit, most) if limit > 0 else most
 
 
 def children(request: ChildrenRequest) -> Walk[ChildrenResponse]:
-    """The children of a level, from the request's key on."""
+    """List the children of one level, starting at the request's key."""
     key, end, separator = request.key or FROM_KEY, request.range_end, request.separator
     limit = bounded(request.limit, CHILDREN_MAX)
     read = yield _first_from(key, end)
@@ -88,7 +88,7 @@ def _first_from(key: bytes, end: bytes) -> RangeRequest:
 
 
 class Search:
-    """Keys are shown to it one after the other; `answer` is what it has found."""
+    """Matches keys or values against a text, and collects the results in `response`."""
 
     __slots__ = ("_any_case", "_in_values", "_text", "answer", "limit")
 
@@ -96,17 +96,19 @@ class Search:
         self.answer = SearchResponse()
         self._text = request.text
         small, capital = request.text.lower(), request.text.upper()
-        self._any_case = request.text == small != capital  # capitals count if there are any
+        self._any_case = request.text == small != capital  # lowercase text matches any case
         self._in_values = request.in_values
         self.limit = bounded(request.limit, FOUND_MAX)
 
     def place_in(self, data: bytes) -> int:
-        """Where the text stands, -1 if nowhere."""
+        """Return the offset of the search text in `data`, or -1 if it does not occur."""
         return (data.lower() if self._any_case else data).find(self._text)
 
     def look_at(self, pairs: Iterable[tuple[bytes, bytes]]) -> bool:
-        """Take the keys that hold the text, or whose values do; whether there are enough, and the
-        answer says where the next request begins."""
+        """Add the matching pairs to the response.
+
+        Returns True if the limit is reached. The response then has the key at which to continue.
+        """
         answer = self.answer
         for key, value in pairs:
             answer.looked_at += 1
@@ -121,7 +123,7 @@ class Search:
 
 
 def search(request: SearchRequest) -> Walk[SearchResponse]:
-    """The keys that hold a text, or whose values do."""
+    """Find the keys whose name or value contains the request's text."""
     search, key, limit = Search(request), request.key or FROM_KEY, KEYS_A_READ_MIN
     while search.answer.looked_at < LOOKED_AT_MAX:
         read = yield RangeRequest(

@@ -1,1 +1,1 @@
-"""etcd's v2 API over HTTP: translation only; the tree itself is `petcd.member.v2`."""
+"""etcd's v2 API over HTTP. This package only translates; `petcd.member.v2` has the key tree."""

@@ -1,8 +1,8 @@
-"""Headers and bodies of answers of /v2/keys.
+"""Writes the headers and bodies of /v2/keys responses.
 
-X-Etcd-Cluster-Id    always
-X-Etcd-Index         the store's revision; of an error the one that it names
-X-Raft-Index, -Term  only with success
+    X-Etcd-Cluster-Id    always present
+    X-Etcd-Index         the store's revision, or the index that an error refers to
+    X-Raft-Index, -Term  present only on success
 """
 
 from collections.abc import Sequence
@@ -17,25 +17,25 @@ from petcd.transport.http import Header, HttpResponder
 JSON: Header = (b"content-type", b"application/json")
 TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 NOSNIFF: Header = (b"x-content-type-options", b"nosniff")
-# A longer body is not put together: it goes out in portions, as its client takes them.
+# Larger bodies are not joined in memory. They are streamed in portions as the client reads them.
 WHOLE_BYTES_MAX: Final = 2 << 20
 PORTION_BYTES: Final = 256 << 10
 
 
 class Answers:
-    """Writes answers; `more` are headers of the request's own, such as CORS."""
+    """Writes responses. `more` always holds extra per-request headers, such as CORS headers."""
 
     __slots__ = ("_applied", "_fixed", "_member", "_of_raft", "_term")
 
     def __init__(self, host: Host) -> None:
         self._member = host.member
-        # Headers that stay are the same objects in each answer, by which the engine knows them.
+        # Reuse the objects of unchanged headers, because the HTTP engine caches them by identity.
         self._fixed: list[Any] = [JSON, cluster_header(host)]
         self._applied = self._term = -1
         self._of_raft: list[Any] = []
 
     def headers(self, index: int, more: Sequence[Header]) -> list[Header]:
-        """Headers of a success."""
+        """Return the headers of a successful response."""
         applied, term = self._member.applied_index, self._member.node.raft.term
         if term != self._term:
             self._applied, self._term = -1, term
@@ -48,7 +48,7 @@ class Answers:
     def send(
         self, respond: HttpResponder, status: int, index: int, more: Sequence[Header], body: bytes
     ) -> None:
-        """A success."""
+        """Send a successful response."""
         respond.send(status, self.headers(index, more), body)
 
     def send_parts(
@@ -59,7 +59,7 @@ class Answers:
         more: Sequence[Header],
         parts: Sequence[bytes],
     ) -> None:
-        """A success whose body comes in parts."""
+        """Send a successful response whose body is given in parts."""
         headers = self.headers(index, more)
         if sum([len(part) for part in parts]) <= WHOLE_BYTES_MAX:
             respond.send(status, headers, b"".join(parts))
@@ -70,13 +70,13 @@ class Answers:
         portions.write()
 
     def fail(self, respond: HttpResponder, error: KeysError, more: Sequence[Header]) -> None:
-        """An error."""
+        """Send an error response."""
         headers = [*self._fixed, (b"x-etcd-index", b"%d" % error.index), *more]
         respond.send(error.status, headers, error.body())
 
 
 class Portions:
-    """A long body on its way to a client; nothing of it is copied before its turn comes."""
+    """Streams a large body to a client. Each portion is copied only when it is about to be sent."""
 
     __slots__ = ("_next", "_parts", "_respond")
 
@@ -86,7 +86,7 @@ class Portions:
         self._next = 0
 
     def write(self) -> None:
-        """Write until enough waits for the client, or to the end of the body."""
+        """Write until the send queue is full or the body is complete."""
         respond, parts = self._respond, self._parts
         while self._next < len(parts) and not respond.closed:
             if respond.queued_bytes >= PORTION_BYTES:
@@ -102,21 +102,21 @@ class Portions:
 
 
 def cluster_header(host: Host) -> Header:
-    """Which cluster answers."""
+    """Return the X-Etcd-Cluster-Id header."""
     return (b"x-etcd-cluster-id", format_id(host.member.membership.cluster_id).encode())
 
 
 def send_not_allowed(respond: HttpResponder, allowed: str, headers: Sequence[Header] = ()) -> None:
-    """405 with the methods that are allowed, if any are named."""
+    """Send a 405 response, with an Allow header if `allowed` is not empty."""
     allow = [(b"allow", allowed.encode())] if allowed else []
     respond.send(405, [TEXT, NOSNIFF, *allow, *headers], b"Method Not Allowed\n")
 
 
 def send_not_found(respond: HttpResponder, headers: Sequence[Header]) -> None:
-    """Go's 404."""
+    """Send Go's standard 404 response."""
     respond.send(404, [TEXT, NOSNIFF, *headers], b"404 page not found\n")
 
 
 def say(respond: HttpResponder, status: int, text: str, headers: Sequence[Header]) -> None:
-    """A message as JSON: errors of everything but /v2/keys."""
+    """Send a JSON message. All v2 endpoints except /v2/keys report errors in this format."""
     respond.send(status, [JSON, *headers], b'{"message":%b}' % quote_json(text.encode()))

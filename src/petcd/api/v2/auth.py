@@ -1,11 +1,11 @@
-"""/v2/auth: access control of API 2, with the users and roles of API 3.
+"""/v2/auth: v2 access control, backed by the users and roles of the v3 API.
 
-    /v2/auth/enable                        on and off; everybody may ask which
+    /v2/auth/enable                        enables or disables authentication; anyone may GET it
     /v2/auth/users, /v2/auth/users/NAME    `auth_users`
     /v2/auth/roles, /v2/auth/roles/NAME    `auth_roles`
 
-Everything else is for users with the role root, while it is on. Requests are answered from what the
-cluster has agreed on.
+While authentication is enabled, all other requests require the root role. Every request first waits
+for a linearizable read.
 """
 
 from collections.abc import Sequence
@@ -29,7 +29,7 @@ _METHODS = ("GET", "PUT", "DELETE")
 
 
 class AuthHandler:
-    """Answers /v2/auth."""
+    """Handles requests under /v2/auth."""
 
     def __init__(self, host: Host, callers: V2Callers) -> None:
         self._host = host
@@ -38,7 +38,7 @@ class AuthHandler:
     def handle(
         self, rest: str, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> None:
-        """Answer a request; `rest` is what follows /v2/auth."""
+        """Handle a request. `rest` is the part of the path after /v2/auth."""
         what, *names = rest.strip("/").split("/")
         if what not in ("enable", "users", "roles") or (what == "enable" and rest != "/enable"):
             send_not_found(respond, more)
@@ -102,8 +102,11 @@ class AuthHandler:
 
     @staticmethod
     def _enable(exchange: Exchange, context: None, old_member: object) -> None:
-        """Turn it on, as API 2 understands that: the user root has the role root, and those who
-        give no credentials may do what they could before until somebody changes the role guest."""
+        """Enable authentication with v2 semantics.
+
+        The root user gets the root role. Clients without credentials keep full access until an
+        administrator changes the guest role.
+        """
         if isinstance(old_member, Exception):
             exchange.fail(Failure(409, str(old_member)))
             return

@@ -1,7 +1,7 @@
-"""One request of /v2/auth: the JSON that it brings, the entries that it makes, its answer.
+"""One /v2/auth request: parses its JSON body, proposes its changes and sends its response.
 
-Whatever a request changes goes through the log as API 3's own entries, one after the other: members
-of etcd and snapshots know no others. When one is refused, those before it stay.
+Changes are proposed one at a time as v3 auth entries, because etcd members and snapshots know no
+other kind. A request is not atomic: if one entry is rejected, the earlier entries stay applied.
 """
 
 import json
@@ -23,7 +23,7 @@ _BLANKS = " \t\r\n"
 
 
 class Failure(Exception):
-    """What the client is told."""
+    """An error to return to the client, with its HTTP status."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -31,7 +31,7 @@ class Failure(Exception):
 
 
 class Exchange:
-    """A request whose user `who` may have it done."""
+    """A request that the user `who` is authorized to make."""
 
     def __init__(
         self,
@@ -53,8 +53,10 @@ class Exchange:
     # -- what it brings -----------------------------------------------------------------------
 
     def document(self) -> dict[str, Any]:
-        """The members of the JSON object, their names in lower case, since Go takes any. Raises
-        Failure."""
+        """Return the fields of the JSON body. Raises Failure.
+
+        Field names are lowercased, because Go matches them case-insensitively.
+        """
         try:
             text = self._body.decode("utf-8", "replace").lstrip(_BLANKS)
             found, _ = json.JSONDecoder().raw_decode(text)
@@ -65,11 +67,11 @@ class Exchange:
     # -- its answer ---------------------------------------------------------------------------
 
     def reply(self, status: int, body: bytes = b"") -> None:
-        """A success; a body gets its newline."""
+        """Send a successful response. A newline is appended to a non-empty body."""
         self._respond.send(status, [JSON, *self._headers], body and body + b"\n")
 
     def fail(self, error: Exception) -> None:
-        """Say why nothing, or not all, was done."""
+        """Send an error response. Some of the request's changes may already be applied."""
         if isinstance(error, Failure):
             say(self._respond, error.status, str(error), self._headers)
         else:
@@ -79,7 +81,7 @@ class Exchange:
     # -- what it changes ----------------------------------------------------------------------
 
     def carry_out(self, changes: Sequence[Change], done: Callable[[], None]) -> None:
-        """Have the changes applied in order; `done` is called after the last one."""
+        """Propose the changes one at a time, and call `done` after the last is applied."""
         left = list(changes)
 
         def go_on(context: None, outcome: object) -> None:
@@ -97,7 +99,7 @@ class Exchange:
 
 
 def members_of(value: object) -> dict[str, Any]:
-    """Those of a JSON object, none for null. Raises ValueError."""
+    """Return a JSON object's fields with lowercase names, or {} for null. Raises ValueError."""
     if value is None:
         return {}
     if not isinstance(value, dict):
@@ -106,14 +108,14 @@ def members_of(value: object) -> dict[str, Any]:
 
 
 def text_of(value: object) -> str:
-    """A string, empty for null. Raises ValueError."""
+    """Return a JSON string, or "" for null. Raises ValueError."""
     if not isinstance(value, str | None):
         raise ValueError
     return replace_surrogates(value or "")
 
 
 def texts_of(value: object) -> list[str] | None:
-    """An array of strings, or null. Raises ValueError."""
+    """Return a JSON array of strings, or None for null. Raises ValueError."""
     if value is None:
         return None
     if not isinstance(value, list):
@@ -122,20 +124,20 @@ def texts_of(value: object) -> list[str] | None:
 
 
 def patterns_of(value: object) -> Patterns:
-    """`{"kv":{"read":[...],"write":[...]}}`. Raises ValueError."""
+    """Parse `{"kv":{"read":[...],"write":[...]}}`. Raises ValueError."""
     kv = members_of(members_of(value).get("kv"))
     return {kind: texts_of(kv.get(kind)) for kind in (READ, WRITE)}
 
 
 def texts_json(texts: Sequence[str] | None) -> bytes:
-    """Inverse of `texts_of`."""
+    """Encode a list of strings as a JSON array, or None as null."""
     if texts is None:
         return b"null"
     return b"[%b]" % b",".join([quote_json(text_bytes(text)) for text in texts])
 
 
 def role_json(name: str, read: Sequence[str] | None, write: Sequence[str] | None) -> bytes:
-    """A role with its patterns."""
+    """Encode a role and its read and write patterns as JSON."""
     return b'{"role":%b,"permissions":{"kv":{"read":%b,"write":%b}}}' % (
         quote_json(text_bytes(name)),
         texts_json(read),
@@ -144,5 +146,5 @@ def role_json(name: str, read: Sequence[str] | None, write: Sequence[str] | None
 
 
 def rights_json(name: str, rights: Rights) -> bytes:
-    """A role with what it has."""
+    """Encode a role and its permissions as JSON."""
     return role_json(name, rights.patterns(READ), rights.patterns(WRITE))

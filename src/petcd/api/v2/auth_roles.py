@@ -1,4 +1,4 @@
-"""/v2/auth/roles: the roles of API 3, with patterns in the place of ranges (`patterns`)."""
+"""/v2/auth/roles: the v3 roles, with key ranges shown as path patterns (`patterns`)."""
 
 from collections.abc import Callable
 
@@ -25,13 +25,13 @@ from petcd.auth.store import GUEST, ROOT, AuthStore
 from petcd.member import user_requests as log_fields
 from petcd.wire import auth as a
 
-# What the role root has, whatever else is granted to it.
+# The patterns shown for the root role, regardless of what was granted to it.
 _EVERYTHING = ["/*"]
 _NO_RIGHTS = Rights({})
 
 
 def shown(users: AuthStore, name: str) -> bytes | None:
-    """A role as JSON; None when there is none."""
+    """Return a role as JSON, or None if it does not exist."""
     if name == ROOT:
         return role_json(name, _EVERYTHING, _EVERYTHING)
     role = users.role(name)
@@ -57,7 +57,7 @@ def get(exchange: Exchange, name: str) -> None:
 
 
 def delete(exchange: Exchange, name: str) -> None:
-    """DELETE /v2/auth/roles/NAME; users lose it, too."""
+    """DELETE /v2/auth/roles/NAME. The role is also revoked from all users."""
     _check_not_root(name)
     if exchange.users.role(name) is None:
         raise Failure(404, f"auth: Role {name} doesn't exist.")
@@ -66,7 +66,7 @@ def delete(exchange: Exchange, name: str) -> None:
 
 
 def put(exchange: Exchange, name: str) -> None:
-    """PUT /v2/auth/roles/NAME: make a role, or with `grant` or `revoke` change it."""
+    """PUT /v2/auth/roles/NAME. Creates a role, or updates it if `grant` or `revoke` is given."""
     document = exchange.document()
     try:
         named = text_of(document.get("role"))
@@ -111,14 +111,14 @@ def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) ->
 
 
 def guest_with_all_rights() -> list[Change]:
-    """The entries that make the role guest as etcd does when access control is turned on."""
+    """Return the entries that create the guest role, as etcd does when v2 auth is enabled."""
     everything = _NO_RIGHTS.granted({READ: _EVERYTHING, WRITE: _EVERYTHING})
     made = log_fields.ROLE_ADD, a.AuthRoleAddRequest(name=GUEST)
     return [made, *changes(GUEST, [], everything)]
 
 
 def missing(name: str) -> Failure:
-    """There is no such role."""
+    """Return the error for a role that does not exist."""
     return Failure(404, f"auth: Role {name} does not exist.")
 
 

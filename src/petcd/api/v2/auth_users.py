@@ -1,4 +1,4 @@
-"""/v2/auth/users: the users of API 3."""
+"""/v2/auth/users: the v2 interface to the v3 users."""
 
 import base64
 from collections.abc import Callable, Iterable, Sequence
@@ -16,7 +16,7 @@ from petcd.wire.walking import text_bytes
 
 
 class Wanted(NamedTuple):
-    """What a PUT says of a user; `roles` is None when it says nothing of them."""
+    """The body of a PUT request for a user. `roles` is None if the body omits it."""
 
     name: str
     password: str
@@ -38,7 +38,7 @@ def get(exchange: Exchange, name: str) -> None:
 
 
 def _shown(users: AuthStore, name: str, roles: Iterable[str]) -> bytes:
-    """A user with the roles themselves."""
+    """Return a user as JSON, including the full definition of each role."""
     found = [role for role in (auth_roles.shown(users, one) for one in roles) if role is not None]
     shown = b',"roles":[%b]' % b",".join(found) if found else b""
     return b'{"user":%b%b}' % (quote_json(text_bytes(name)), shown)
@@ -55,7 +55,7 @@ def delete(exchange: Exchange, name: str) -> None:
 
 
 def put(exchange: Exchange, name: str) -> None:
-    """PUT /v2/auth/users/NAME: make a user, or change password or roles."""
+    """PUT /v2/auth/users/NAME. Creates a user, or changes a user's password or roles."""
     wanted = _read(exchange)
     if wanted.name != name:
         raise Failure(400, "User JSON name does not match the name in the URL")
@@ -131,7 +131,7 @@ def _update(exchange: Exchange, wanted: Wanted) -> None:
 
 
 def _roles_after(roles: set[str], wanted: Wanted) -> list[str]:
-    """The user's roles with what is granted and without what is revoked, sorted."""
+    """Return the user's roles after applying the grants and revocations, sorted."""
     for role in wanted.grant:
         if role in roles:
             raise Failure(409, f"auth: Granting duplicate role {role} for user {wanted.name}")
@@ -157,7 +157,7 @@ def _check_roles(users: AuthStore, roles: Iterable[str]) -> None:
 
 
 def grant(user: str, role: str) -> Change:
-    """The entry that gives a user a role."""
+    """Return the entry that grants a role to a user."""
     return log_fields.USER_GRANT_ROLE, a.AuthUserGrantRoleRequest(user=user, role=role)
 
 
@@ -175,7 +175,7 @@ def _told(name: str, roles: Sequence[str] | None) -> bytes:
 
 
 def _with_hash(exchange: Exchange, password: str, go_on: Callable[[str], None]) -> None:
-    """The log gets the password's hash only."""
+    """Hash a password and pass the hash to `proceed`. Only the hash enters the Raft log."""
 
     def hashed(context: None, outcome: object) -> None:
         if isinstance(outcome, bytes):

@@ -1,16 +1,16 @@
-"""Who sends a request of API 2 while authentication is on, and whether they may.
+"""Authenticates and authorizes v2 requests while authentication is enabled.
 
-    Authorization: Basic ...         a user with the password, compared with each request; one that
-                                     is known to be right costs next to nothing
-    none, with --client-cert-auth    the user that the CN of the client's certificate names
-    none                             nobody: the rights of the role `guest`, where those count
+    Authorization: Basic ...            the named user; the password is checked on every request,
+                                        which is cheap once a valid password is cached
+    no header, with --client-cert-auth  the user named by the CN of the client's certificate
+    no header                           anonymous, with the `guest` role's permissions, if any
 
-A certificate speaks for the client at the other end of this very connection. It counts for nothing
-when a proxy says that it only hands on what somebody else sent, or a browser, which shows it
-unasked, that a page of another site is behind the request.
+A certificate authenticates only the direct peer of the connection. It is ignored if a proxy marks
+the request as forwarded. It is also ignored on cross-origin browser requests, because browsers
+present certificates automatically.
 
-A member that lags behind does not know the latest users and rights. So nobody is refused before it
-has heard what the cluster has agreed on, unless there is no leader to ask.
+A lagging member may not know the latest users and permissions. Before denying a request, the member
+therefore waits for a linearizable read and checks again, unless there is no leader.
 """
 
 import binascii
@@ -27,12 +27,12 @@ from petcd.auth.errors import LoginFailed, NotEnabled, OldRevision
 from petcd.auth.identity import NOBODY
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
-# Returns when this user may, else raises an AuthRefused.
+# Returns if the user has permission, and raises AuthError otherwise.
 Check = Callable[[Identity], None]
 
 
 class V2Callers:
-    """Asks on behalf of the handlers. `with_certificates`: --client-cert-auth."""
+    """Checks callers for the v2 handlers. `with_certificates` is --client-cert-auth."""
 
     def __init__(self, host: Host, with_certificates: bool) -> None:
         self.host = host
@@ -47,8 +47,10 @@ class V2Callers:
         go_on: Callable[[Identity], None],
         refuse: Callable[[Exception], None],
     ) -> None:
-        """Call one of the two, now or later. While authentication is off everybody is NOBODY, and
-        nothing is checked."""
+        """Call `proceed` or `reject`, immediately or later.
+
+        While authentication is disabled, nothing is checked and every caller is NOBODY.
+        """
         if self.users.enabled:
             visit = _Visit(self, request, respond, check=check, go_on=go_on, refuse=refuse)
             visit.begin()
@@ -62,7 +64,7 @@ class V2Callers:
         more: Sequence[Header],
         go_on: Callable[[Identity], None],
     ) -> None:
-        """Go on for users with the role root, and answer others."""
+        """Call `proceed` if the user has the root role, and send an error response otherwise."""
 
         def refuse(refusal: Exception) -> None:
             if isinstance(refusal, AuthRefused):
@@ -76,7 +78,7 @@ class V2Callers:
         self.admit(request, respond, check, go_on, refuse)
 
     def without_password(self, request: HttpRequest) -> Identity:
-        """Who sends a request without a password."""
+        """Return the identity of a request that has no Authorization header."""
         name = request.common_name if self._with_certificates else ""
         if name and (not self.users.has_user(name) or _is_for_others(request)):
             name = ""
@@ -84,7 +86,7 @@ class V2Callers:
 
 
 class _Visit:
-    """One request on its way; see `petcd.api.service_host.PasswordLogin`."""
+    """The access check of one request. Implements `api.service_host.PasswordLogin`."""
 
     __slots__ = (
         *("_callers", "_check", "_go_on", "_has_asked", "_refusal", "_refuse", "_request"),
@@ -107,23 +109,23 @@ class _Visit:
         self._check = check
         self._go_on = go_on
         self._refuse = refuse
-        self._has_asked = False  # what the cluster has agreed on
+        self._has_asked = False  # whether a linearizable read was requested
         self._revision = 0
         self._refusal: Exception | None = None
         self.name = self.password = ""
 
     @property
     def address(self) -> str:
-        """The client's."""
+        """The client's `host:port`."""
         return self._request.peer
 
     @property
     def has_ended(self) -> bool:
-        """Whether nobody waits for the answer any more."""
+        """Whether the client has stopped waiting for the response."""
         return self._respond.closed
 
     def begin(self) -> None:
-        """Find out who it is."""
+        """Identify the user, then check permissions."""
         callers = self._callers
         self._revision = callers.users.revision
         if not callers.users.enabled:
@@ -141,7 +143,7 @@ class _Visit:
         callers.host.logins.check(self)
 
     def checked(self, refusal: Exception | None, revision: int) -> None:
-        """See `petcd.api.service_host.PasswordLogin`."""
+        """Continue with the result of the password check."""
         if refusal is None:
             self._decide(Identity(self.name, revision))
         elif isinstance(refusal, NotEnabled):
@@ -152,7 +154,7 @@ class _Visit:
     def _decide(self, who: Identity) -> None:
         try:
             self._check(who)
-        except OldRevision:  # users have changed while the password was compared
+        except OldRevision:  # users or roles changed during the password check
             self.begin()
         except AuthRefused as refusal:
             self._doubt(refusal)
@@ -160,7 +162,7 @@ class _Visit:
             self._go_on(who)
 
     def _doubt(self, refusal: Exception) -> None:
-        """Refuse, unless this member has yet to hear of what allows it."""
+        """Reject the request, or first catch up if this member's auth state may be stale."""
         host = self._callers.host
         if self._has_asked or not host.member.leader_id or not isinstance(refusal, AuthRefused):
             self._refuse(refusal)
@@ -170,7 +172,7 @@ class _Visit:
         host.read(_look_again, self)
 
     def look_again(self, failure: object) -> None:
-        """This member knows what the cluster had agreed on, unless that has failed."""
+        """After the linearizable read, check again if users or roles changed; otherwise reject."""
         assert self._refusal is not None
         if failure is None and self._callers.users.revision != self._revision:
             self.begin()
@@ -179,7 +181,7 @@ class _Visit:
 
 
 def _is_for_others(request: HttpRequest) -> bool:
-    """Whether the client sends what somebody else wants sent."""
+    """Return whether the request was forwarded by a proxy or sent by a cross-origin page."""
     if any(map(request.header, BY_PROXIES)):
         return True
     origin = request.header(b"origin")
@@ -191,12 +193,12 @@ def _look_again(visit: Any, failure: object) -> None:
 
 
 def basic_credentials(given: bytes) -> tuple[str, str] | None:
-    """Name and password of an Authorization header; None for any other kind, as for Go."""
+    """Parse a Basic Authorization header as Go does. Returns (name, password), or None."""
     if given[:6].lower() != b"basic " or len(given) % 4 != 2:
         return None
     try:
         name, colon, password = binascii.a2b_base64(given[6:], strict_mode=True).partition(b":")
     except binascii.Error:
         return None
-    # A name that is not UTF-8 is nobody's.
+    # A name that is not valid UTF-8 matches no user.
     return (name.decode("utf-8", "replace"), password.decode("utf-8", "replace")) if colon else None

@@ -1,4 +1,4 @@
-"""The door to /v2/: which handler a request belongs to.
+"""Routes each request under /v2/ to its handler.
 
     /v2/keys, /v2/keys/...        keys
     /v2/members, /v2/members/...  members
@@ -6,11 +6,11 @@
     /v2/stats/NAME                stats
     /v2/auth/...                  auth
 
-Paths are decoded as Go does; one with empty or dotted parts is answered with a redirect to the
-clean one, which is what Go's router does before etcd sees it.
+Paths are decoded as in Go. A path with empty or dot segments is redirected to its cleaned form, as
+Go's router does before etcd sees the request.
 
-While authentication is on, keys need rights (`keys`), users, roles and changes of members the role
-root, and what shows members and statistics is for everybody, as in etcd.
+While authentication is enabled, keys require permissions (`keys`). Users, roles and membership
+changes require the root role. As in etcd, the member list and the statistics are public.
 """
 
 from collections.abc import Callable, Sequence
@@ -35,16 +35,16 @@ from petcd.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 PREFIX: Final = "/v2/"
-# What is answered below it; a path that begins with none of these is not found.
+# The prefixes that are served. Any other path gets a 404 response.
 ROUTES: Final = (keys.PREFIX, members.PREFIX, members.MACHINES, stats.PREFIX, auth.PREFIX)
 _HTML: Header = (b"content-type", b"text/html; charset=utf-8")
 _TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
-# What Go leaves as it is in the path of a URL.
+# The characters that Go does not escape in a URL path.
 _PATH_SAFE: Final = "/$&+,:;=@-_.~"
 
 
 class V2Endpoints:
-    """Answers everything under /v2/."""
+    """Handles all requests under /v2/."""
 
     def __init__(
         self,
@@ -56,9 +56,13 @@ class V2Endpoints:
         appends: AppendStats | None = None,
         with_certificates: bool = False,
     ) -> None:
-        """`watchers` and `listings` are told of all changes; `clock_ns` is the time since 1970;
-        `appends` counts them, None when there are no peers; `with_certificates`: the CN of a
-        client's certificate names a user (--client-cert-auth)."""
+        """Create the handlers.
+
+        `watchers` and `listings` must be notified of every change to the store. `clock_ns` returns
+        Unix time. `appends` provides Raft append statistics, and is None if there are no peers.
+        `with_certificates` is --client-cert-auth: the CN of a client certificate identifies the
+        user.
+        """
         self._callers = V2Callers(host, with_certificates)
         self._keys = KeysHandler(
             host=host,
@@ -73,7 +77,7 @@ class V2Endpoints:
         self._stats = StatsHandler(host, clock_ns, appends)
 
     def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
-        """Answer a request whose target begins with PREFIX; `more`: headers to add."""
+        """Handle a request under PREFIX, and add the headers in `more` to the response."""
         if self._keys.handle_plain(request, respond, more):
             return
         encoded, _, query = request.target.partition("?")

@@ -1,8 +1,8 @@
-"""The one place where refusals become v2's error numbers, messages and statuses.
+"""Maps exceptions to the error codes, messages and HTTP statuses of the v2 API.
 
     {"errorCode":100,"message":"Key not found","cause":"/foo","index":7}
 
-Clients match on numbers and messages. Source: etcd's error table as of 3.5.
+Clients match on the codes and messages. Source: etcd's error table as of 3.5.
 """
 
 from typing import Final
@@ -31,10 +31,10 @@ REFRESH_TTL_REQUIRED: Final = 212
 RAFT_INTERNAL: Final = 300
 EVENT_INDEX_CLEARED: Final = 401
 
-# What everybody is told who may not have something, whatever the reason.
+# The message for every authentication or permission failure, regardless of the cause.
 NO_CREDENTIALS: Final = "Insufficient credentials"
 
-# number -> (status, message)
+# error code -> (HTTP status, message)
 _TABLE: dict[int, tuple[int, str]] = {
     KEY_NOT_FOUND: (404, "Key not found"),
     COMPARE_FAILED: (412, "Compare failed"),
@@ -68,7 +68,7 @@ _NUMBERS: dict[type[Exception], int] = {
 
 
 class KeysError(Exception):
-    """An error of /v2/keys as it is answered."""
+    """An error response of /v2/keys."""
 
     def __init__(self, number: int, cause: str = "", index: int = 0) -> None:
         super().__init__(f"{number} {cause}")
@@ -82,7 +82,7 @@ class KeysError(Exception):
         return _TABLE[self.number][0]
 
     def body(self) -> bytes:
-        """The JSON, with its newline."""
+        """Return the JSON body, including the trailing newline."""
         cause = b""
         if self.cause:
             cause = b',"cause":' + quote_json(self.cause.encode("utf-8", "surrogateescape"))
@@ -95,13 +95,13 @@ class KeysError(Exception):
 
 
 def keys_error(refusal: Exception) -> KeysError:
-    """What a refusal is answered with; anything but a refusal of v2 is a 300 with its text."""
+    """Convert an exception to a v2 error. The default is code 300 with the exception's message."""
     if isinstance(refusal, KeysError):
         return refusal
     if isinstance(refusal, v2.V2Refused):
         return KeysError(_NUMBERS[type(refusal)], refusal.cause, refusal.index)
     if isinstance(refusal, AuthRefused):
         return KeysError(UNAUTHORIZED, NO_CREDENTIALS)
-    if isinstance(refusal, V2NotWritable):  # etcd's clients take a 500 for "has no leader"
+    if isinstance(refusal, V2NotWritable):  # etcd's clients would read a 500 as "no leader"
         return KeysError(ROOT_READ_ONLY, status_of(refusal)[1])
     return KeysError(RAFT_INTERNAL, status_of(refusal)[1])

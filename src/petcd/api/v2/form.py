@@ -1,11 +1,12 @@
-"""Queries and form bodies as Go's net/http reads them, and the errors it has.
+"""Parses query strings and form bodies as Go's net/http does, with the same errors.
 
     query ---------------------------.
-                                      >--- Form: the first value of a name counts, body before query
+                                      >--- Form: the first value of a name wins, body before query
     urlencoded body (PUT, POST) -----'
-    any other body                     is not looked at, but its type must be one
+    any other body                     is ignored, but its Content-Type must be well-formed
 
-A semicolon is an ordinary character: etcd 3.5.1 splits at it and so cuts values in silence.
+A semicolon is an ordinary character. etcd 3.5.1 treats it as a separator and silently truncates
+values.
 """
 
 import re
@@ -16,37 +17,38 @@ from petcd.go_text.quoting import quote
 from petcd.transport.http import HttpRequest
 
 URLENCODED: Final = b"application/x-www-form-urlencoded"
-# More pairs than this are not taken apart: names are looked for when they are asked for. There are
-# 14 names, so only who means harm sends so many. Go reads them all, since 1.25.6 up to 10,000.
+# A form with more pairs is not split; each name is searched for on demand. The API has only 14
+# parameters, so only a malicious client sends this many. Go parses all pairs (since 1.25.6, up to
+# 10,000).
 PAIRS_MAX: Final = 100
-# Every digit of an escape looks like a zero.
+# `_ZEROS` maps every hexadecimal digit to 0, so that every valid escape becomes %00.
 _PERCENT: Final = 0x25
 _PLUS: Final = 0x2B
 _ZEROS: Final = bytes.maketrans(b"123456789abcdefABCDEF", b"0" * 21)
 _QUOTED_PRINTABLE: Final = bytes.maketrans(b"%", b"=")
 _TOKEN: Final = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]++"
 _token: Final = re.compile(_TOKEN).match
-# `*+` gives nothing back, so that a long run of blanks is read once.
+# The possessive `*+` never backtracks, so a long run of whitespace is scanned only once.
 _media_parameters: Final = re.compile(
     rb'(?:\s*+;\s*+%b\s*+=\s*+(?:%b|"(?:[^"\\]|\\.)*"))*\s*+;?\s*+' % (_TOKEN, _TOKEN)
 ).fullmatch
 
 
 class BadEscape(ValueError):
-    """A percent sign without two hexadecimal digits behind it."""
+    """A percent sign is not followed by two hexadecimal digits."""
 
     def __init__(self, text: bytes) -> None:
         super().__init__(f"invalid URL escape {quote(text)}")
 
 
 class Form:
-    """The fields of name=value pairs by name; none when `error` says what is wrong with them."""
+    """The name=value pairs of a form. If the form is malformed, it is empty and `error` is set."""
 
     __slots__ = ("_crowd", "_fields", "error")
 
     def __init__(self, encoded: bytes) -> None:
         self._fields: dict[bytes, bytes] = {}
-        self._crowd = b""  # more than PAIRS_MAX pairs, each with an ampersand on both sides
+        self._crowd = b""  # used above PAIRS_MAX: all pairs, each enclosed in ampersands
         encoded = encoded.replace(b"+", b" ")
         self.error = _fault_of(encoded)
         if self.error is not None:
@@ -59,26 +61,26 @@ class Form:
             self._fields.setdefault(_decoded(name), _decoded(value))
 
     def get(self, name: bytes) -> bytes | None:
-        """The first value, None without one."""
+        """Return the first value of a field, or None if the field is absent."""
         if not self._crowd:
             return self._fields.get(name)
         found = re.search(b"&%b(?:=([^&]*))?&" % re.escape(name), self._crowd)
         return None if found is None else _decoded(found[1] or b"")
 
     def text(self, name: bytes) -> bytes:
-        """The first value, empty without one."""
+        """Return the first value of a field, or b"" if the field is absent."""
         return self.get(name) or b""
 
 
 def unescape(text: bytes) -> bytes:
-    """A query component decoded. Raises BadEscape."""
+    """Decode a query component. Raises BadEscape."""
     if _PERCENT not in text and _PLUS not in text:
         return text
     return unescape_path(text.replace(b"+", b" "))
 
 
 def unescape_path(text: bytes) -> bytes:
-    """A path decoded, where a plus is a plus. Raises BadEscape."""
+    """Decode a path, in which a plus sign is literal. Raises BadEscape."""
     at = _broken_at(text)
     if at >= 0:
         raise BadEscape(text[at : at + 3])
@@ -86,7 +88,7 @@ def unescape_path(text: bytes) -> bytes:
 
 
 def _broken_at(text: bytes) -> int:
-    """Where a percent sign stands without two hexadecimal digits behind it; -1 for nowhere."""
+    """Return the offset of the first invalid percent escape, or -1 if there is none."""
     if text.find(b"%") < 0:
         return -1
     zeros = text.translate(_ZEROS)
@@ -96,23 +98,28 @@ def _broken_at(text: bytes) -> int:
 
 
 def _decoded(text: bytes) -> bytes:
-    """A text without broken escapes decoded: as quoted-printable, which is the same with another
-    sign, for Python has that in C."""
+    """Decode valid percent escapes.
+
+    Quoted-printable is the same encoding with `=` as the escape character, and Python implements it
+    in C.
+    """
     if text.find(b"%") < 0:
         return text
     return a2b_qp(text.replace(b"=", b"%3D").translate(_QUOTED_PRINTABLE))
 
 
 def _decoded_names(pairs: bytes) -> bytes:
-    """Pairs with every escape decoded but those of %, & and =: these signs would be taken for
-    others. What is left is decoded with the value."""
+    """Decode all escapes except those for %, & and =, which would be mistaken for syntax.
+
+    The remaining escapes are decoded when a value is looked up.
+    """
     for kept in (b"%25", b"%26", b"%3D", b"%3d"):
         pairs = pairs.replace(kept, b"%25" + kept[1:])
     return _decoded(pairs)
 
 
 def _fault_of(pairs: bytes) -> str | None:
-    """What is wrong with the first broken escape; None without one."""
+    """Return the error message for the first invalid escape, or None if there is none."""
     at = _broken_at(pairs)
     if at < 0:
         return None
@@ -123,7 +130,7 @@ def _fault_of(pairs: bytes) -> str | None:
 
 
 def media_type_fault(kind: bytes) -> str:
-    """What is wrong with a Content-Type, in Go's words; "" for nothing."""
+    """Return Go's error message for a malformed Content-Type, or "" if it is valid."""
     head, semicolon, parameters = kind.partition(b";")
     major, slash, minor = head.strip().partition(b"/")
     token = _token(major)
@@ -142,7 +149,7 @@ def media_type_fault(kind: bytes) -> str:
 
 
 def form_of(request: HttpRequest, query: bytes) -> Form:
-    """The fields of query and urlencoded body."""
+    """Return the form that combines a request's URL-encoded body and its query string."""
     fault, encoded = "", query
     if request.method in ("PUT", "POST", "PATCH"):
         kind = request.header(b"content-type") or b""

@@ -1,6 +1,6 @@
-"""Nodes and events as Go's JSON encoder writes them, byte for byte.
+"""Encodes v2 nodes and events byte for byte as Go's JSON encoder does.
 
-Members that are empty are left out; their order is etcd's.
+Empty fields are omitted, and the field order matches etcd's.
 """
 
 from datetime import UTC, datetime
@@ -14,7 +14,7 @@ _NS_PER_S: Final = 1_000_000_000
 
 
 def file_json(path: bytes, value: bytes, modified: int, created: int) -> bytes:
-    """A file that stays."""
+    """Encode a file node that has no TTL."""
     return b'{"key":%b,"value":%b,"modifiedIndex":%d,"createdIndex":%d}' % (
         quote_json(path),
         quote_json(value),
@@ -24,31 +24,31 @@ def file_json(path: bytes, value: bytes, modified: int, created: int) -> bytes:
 
 
 def node_json(node: Node, now_ns: int) -> bytes:
-    """A node without what it holds; `now_ns` is what a time to live is counted from."""
+    """Encode a node without its children. The remaining TTL is computed from `now_ns`."""
     if node.value is not None and not node.expiration_ns:
         return file_json(node.path, node.value, node.modified, node.created)
     return text_at(leaf_of(node), now_ns)
 
 
 def text_at(piece: Piece, now_ns: int) -> bytes:
-    """A piece as it stands at a time."""
+    """Return the bytes of a fragment, with any TTL computed from `now_ns`."""
     return piece if isinstance(piece, bytes) else piece.at(now_ns)
 
 
 def leaf_of(node: Node) -> Piece:
-    """A node without what it holds, whenever it is shown."""
+    """Return the fragment for a node without its children. Any TTL is filled in later."""
     if node.value is not None and not node.expiration_ns:
         return file_json(node.path, node.value, node.modified, node.created)
     return _piece(node, closing_of(node))
 
 
 def opening_of(node: Node) -> Piece:
-    """A directory's members in front of its nodes."""
+    """Return the fragment with the fields that precede a directory's children."""
     return _piece(node, b"")
 
 
 def closing_of(node: Node) -> bytes:
-    """A node's members behind its nodes."""
+    """Return the fields that follow a node's children, and the closing brace."""
     tail = _tail(node)
     return b",%b}" % tail if tail else b"}"
 
@@ -78,7 +78,8 @@ def _tail(node: Node) -> bytes:
 
 
 def event_json(event: Event, now_ns: int, with_nodes: bool = True) -> bytes:
-    """An event, with its newline; without nodes only what was done."""
+    """Encode an event with a trailing newline. Without `with_nodes`, only the action is included.
+    """
     action = b'{"action":"%b"' % event.action.encode()
     if not with_nodes:
         return action + b"}\n"
@@ -89,7 +90,7 @@ def event_json(event: Event, now_ns: int, with_nodes: bool = True) -> bytes:
 
 
 def time_text(time_ns: int) -> str:
-    """RFC 3339 in UTC with up to nine digits, trailing zeros cut."""
+    """Format a time as RFC 3339 in UTC, with up to nine fractional digits and no trailing zeros."""
     seconds, rest = divmod(time_ns, _NS_PER_S)
     whole = datetime.fromtimestamp(min(seconds, 253402300799), UTC).strftime("%Y-%m-%dT%H:%M:%S")
     fraction = f".{rest:09d}".rstrip("0").rstrip(".")

@@ -1,15 +1,15 @@
-"""/v2/keys: reads from the view, writes through the log, watches.
+"""/v2/keys: reads from the v2 view, writes through the Raft log, and watches.
 
-    GET, HEAD             local state; with quorum=true once a linearizable read may be served
-    GET wait=true         headers at once, then one event, or with stream=true one after another
-    PUT, POST, DELETE     one entry of the log
+    GET, HEAD             reads local state; with quorum=true, after a linearizable read barrier
+    GET wait=true         sends headers immediately, then one event (all events with stream=true)
+    PUT, POST, DELETE     proposes one Raft entry
 
-Two requests come most and have a straight path: a plain GET of a file, and a PUT of nothing but a
-value. Everything else is read parameter by parameter (`keys_request`).
+The two most common requests have a fast path: a plain GET of a file, and a PUT with only a value.
+`keys_request` parses all other requests.
 
-While authentication is on, users are asked for their rights (`petcd.member.v2.access`) right before
-something is shown or begins, and members ask again when they apply a write. One that comes too late
-there, because users or roles have changed meanwhile, begins anew.
+While authentication is enabled, permissions (`petcd.member.v2.access`) are checked immediately
+before data is returned or an operation starts, and again when a write is applied. A write that
+fails on apply because users or roles changed in the meantime is retried.
 """
 
 import re
@@ -44,11 +44,11 @@ from petcd.wire.v2hot import plain_set
 
 PREFIX: Final = "/v2/keys"
 _METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")
-# A target whose path needs neither decoding nor cleaning, and that has no query.
+# Matches a target that has no query and whose path needs neither decoding nor cleaning.
 _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
-# Shorter paths cannot have too many parts.
+# A path up to this length cannot exceed the limit on path segments.
 PLAIN_PATH_BYTES_MAX: Final = 2 * paths.PARTS_MAX
-# Clients of API 2 ask for the same files again and again: answers are kept until the next write.
+# v2 clients poll the same files repeatedly, so response bodies are cached until the next write.
 AMPERSAND: Final = 0x26
 BODIES_MAX: Final = 256
 KEPT_BODY_BYTES_MAX: Final = 4096
@@ -56,19 +56,19 @@ _DONE: Final = (nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP)
 
 
 class Signed(NamedTuple):
-    """A write with its user; `again` begins it anew."""
+    """The user of an authenticated write, and a callback `again` that retries the write."""
 
     who: Identity
     again: Callable[[], None]
 
 
-# Where the answer to a write goes, more headers for it, whether to leave out what was written; and
-# whose it is, None while authentication is off.
+# The context of a write: the responder, extra headers, whether to omit the nodes from the response,
+# and the user (None while authentication is disabled).
 Context = tuple[HttpResponder, Sequence[Header], bool, Signed | None]
 
 
 class Reading(NamedTuple):
-    """A request that reads, and its user."""
+    """A read request and its user."""
 
     asked: KeysRequest
     request: HttpRequest
@@ -78,7 +78,7 @@ class Reading(NamedTuple):
 
 
 class KeysHandler:
-    """Answers /v2/keys. `clock_ns` is nanoseconds since 1970."""
+    """Handles requests under /v2/keys. `clock_ns` returns Unix time in nanoseconds."""
 
     def __init__(
         self,
@@ -107,7 +107,7 @@ class KeysHandler:
         )
         self.look_at_rights = self._watching.look_at_rights
         self._clock_ns = clock_ns
-        self._finish_write: Finish = self._answer_write  # bound once
+        self._finish_write: Finish = self._answer_write  # bind the method only once
         self._bodies: dict[bytes, bytes] = {}
         self._bodies_revision = 0
 
@@ -116,7 +116,7 @@ class KeysHandler:
     def handle_plain(
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> bool:
-        """Answer if the request is one of the two that come most; else False."""
+        """Handle the request if a fast path applies, and return whether it was handled."""
         match = _plain_target(request.target)
         if match is None or len(match[1]) > PLAIN_PATH_BYTES_MAX:
             return False
@@ -142,7 +142,7 @@ class KeysHandler:
         return True
 
     def _plain_body(self, path: bytes) -> bytes:
-        """The answer for a file that stays; empty for anything else."""
+        """Return the response body for a file without a TTL, or b"" for any other path."""
         kv = self._store.get(path)
         if kv is None:
             return b""
@@ -200,7 +200,7 @@ class KeysHandler:
         respond: HttpResponder,
         more: Sequence[Header],
     ) -> None:
-        """Answer a request; `path` is decoded, as it stands behind the prefix."""
+        """Handle any request. `path` is the decoded part of the path after the prefix."""
         method = request.method
         if method not in _METHODS:
             send_not_allowed(respond, ",".join(_METHODS), more)
@@ -254,7 +254,7 @@ class KeysHandler:
         self._propose_now(request_id, body, context)
 
     def _look_again(self, write: tuple[int, bytes, Context], refusal: object) -> None:
-        """Everything that was committed is applied here now: who is petcd has had its say."""
+        """Check again after catching up, when all committed petcd announcements are applied."""
         request_id, body, context = write
         is_refused = self._host.member.membership.v2_writes == REFUSED
         if not isinstance(refusal, Exception) and not is_refused:
@@ -312,7 +312,7 @@ class KeysHandler:
     # -- reading ------------------------------------------------------------------------------
 
     def _admit(self, reading: Reading, check: Check, go_on: Callable[[Reading], None]) -> None:
-        """Go on with the request if its user may."""
+        """Call `proceed` if the user passes `check`, and send an error response otherwise."""
         _, request, respond, more, _ = reading
 
         def admitted(who: Identity) -> None:
@@ -339,10 +339,10 @@ class KeysHandler:
             self._show(reading)
 
     def _show(self, reading: Any, listing: Listing | None = None) -> None:
-        """Answer with what is at the path now; for a directory `listing` has to be there."""
+        """Respond with the node at the path. For a directory, first obtain its `listing`."""
         asked, _, respond, more, who = reading
         if listing is not None and self._users.enabled:
-            try:  # it may have taken a while
+            try:  # permissions may have changed while the listing was built
                 self._access.check_read(who, asked.path)
             except AuthRefused:
                 self._read(reading, None)

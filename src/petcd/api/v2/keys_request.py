@@ -1,8 +1,8 @@
-"""The parameters of /v2/keys: checked in etcd's order, the first failure is the answer.
+"""Parses the parameters of /v2/keys. They are validated in etcd's order, up to the first error.
 
-    HttpRequest + path -> KeysRequest -> etcdserverpb.Request for the log
+    HttpRequest + path -> KeysRequest -> etcdserverpb.Request for the Raft log
 
-Source: behaviour of etcd 3.5's v2 API.
+Source: the behavior of etcd 3.5's v2 API.
 """
 
 from typing import Final
@@ -29,10 +29,10 @@ _NS_PER_S: Final = 1_000_000_000
 
 
 class KeysRequest:
-    """One request with all its parameters; raises KeysError when one is wrong.
+    """A parsed request. The constructor raises KeysError if a parameter is invalid.
 
-    `path` is cleaned; `peer` names the connection; `ttl_s`, `prev_exist` and `refresh` are None
-    when they were not given.
+    `path` is the cleaned path, and `peer` identifies the connection. `ttl_s`, `prev_exist` and
+    `refresh` are None if the request omits them.
     """
 
     __slots__ = (
@@ -64,7 +64,7 @@ class KeysRequest:
         self.prev_index = _index(form, b"prevIndex")
         self.wait_index = _index(form, b"waitIndex")
         self.recursive = _flag(form, b"recursive")
-        _flag(form, b"sorted")  # listings are sorted always
+        _flag(form, b"sorted")  # only validated; listings are always sorted
         self.wait = _flag(form, b"wait")
         self.is_dir = _flag(form, b"dir")
         self.quorum = _flag(form, b"quorum")
@@ -86,12 +86,12 @@ class KeysRequest:
                 raise KeysError(REFRESH_TTL_REQUIRED, "No TTL value set")
 
     def entry(self, method: str, request_id: int, now_ns: int) -> Request:
-        """The request for the log, asked at `now_ns` (nanoseconds since 1970)."""
+        """Return the request to propose. `now_ns` is the Unix time that a TTL starts from."""
         expiration_ns = 0
         if self.ttl_s is not None:
             expiration_ns = now_ns + self.ttl_s * _NS_PER_S
             if expiration_ns > INT64_MAX:
-                expiration_ns = 0  # beyond what the format holds: for ever
+                expiration_ns = 0  # too large for the format, so never expire
         return Request(
             ID=request_id,
             Method=method,

@@ -1,18 +1,19 @@
-"""One directory's listing, kept in step with the store.
+"""The cached listing of one v2 directory, updated incrementally from the store.
 
-    walk       every key below the directory once, in slices, as it stands when its turn comes
-    changes    a changed key is due: it is looked at anew, whenever there is time
-    join       chunks of pieces that changed are joined
+    walk       reads every key under the directory once, in time slices, at its current value
+    changes    marks each changed key as due; a later step reads the key again
+    join       rejoins the chunks whose fragments changed
 
-When nothing of this is left to do, the listing shows the store's present revision, whatever
-happened in between; so neither the first listing of a huge directory nor one after many changes
-holds the loop for long, and one after few changes costs little.
+When no work remains, the listing matches the store's current revision, regardless of the writes in
+between. Neither the first listing of a huge directory nor a listing after many changes blocks the
+event loop for long, and a listing after a few changes is cheap.
 
-Not shown are names with an underscore in front, keys that are no path, and what lies below a key
-that is a file. Source: what etcd's v2 store shows.
+The listing omits names that start with an underscore, keys that are not valid paths, and keys under
+a path that is a file. Source: the behavior of etcd's v2 store.
 
-Invariant: when a key is looked at, no smaller one that the walk has passed is due. That is why the
-due ones come before the walk and in order: a file is known before what it hides.
+Invariant: when a key is read, no smaller key that the walk has passed is due. Due keys are
+therefore processed in order and before the walk continues, so that a file is known before the keys
+that it hides.
 """
 
 from __future__ import annotations
@@ -29,26 +30,26 @@ from petcd.member.v2.nodes import Node
 from petcd.member.v2.view import V2View
 from petcd.slices import SLICE_BYTES
 
-# Keys looked at between two looks at the sockets: 4 to 8 us each.
+# Keys processed per time slice, at 4 to 8 us each.
 SLICE_KEYS: Final = 250
-# As many more as became due since the last slice, so that work never grows faster than it is done;
-# a turn of the loop brings so many puts at most.
+# Each slice also processes as many keys as became due since the last slice, so that the backlog
+# cannot grow. This limit is the most puts that one event-loop iteration can bring.
 ARRIVED_KEYS_MAX: Final = 1_000
-# What may be joined in a slice: about half a millisecond.
+# The budget for joining chunks in one time slice: about half a millisecond.
 JOIN_COST_MAX: Final = 5_000
-# So many due keys are kept at least; beyond it half as many as there are pieces.
+# A listing is stale when its due keys exceed both this number and half of its fragments.
 DUE_KEYS_MIN: Final = 1_000
-# Shorter keys cannot have too many parts.
+# A key shorter than this cannot exceed the limit on path segments.
 PLAIN_KEY_BYTES_MAX: Final = 2 * paths.PARTS_MAX
 _UNDERSCORE: Final = 0x5F
-# Neither hidden nor odd, and its order is the name itself.
+# Matches a name that is not hidden, needs no escaping, and is its own sort order.
 _plain_name: Final = re.compile(rb"[0-9A-Za-z][!-.0-~]*").fullmatch
 
 Done = Callable[[Any, "Listing"], None]
 
 
 class Listing:
-    """What two ways to list have in common; `waiters` want it when it shows the present."""
+    """Base class of flat and recursive listings. `waiters` wait for it to become up to date."""
 
     __slots__ = (
         "_arrived",
@@ -71,16 +72,16 @@ class Listing:
         self.prefix = paths.below(path)
         self._start = len(self.prefix)
         self._end = self.prefix[:-1] + b"0"
-        self.asked = True  # since somebody last looked who wants it
-        self.waiters: list[tuple[Done, Any, int]] = []  # and when each asked, in ns
+        self.asked = True  # whether it was requested since the last sweep
+        self.waiters: list[tuple[Done, Any, int]] = []  # (callback, context, request time in ns)
         self._now_ns = 0
         self._full_at_bytes = 0
         self.restart()
 
     def restart(self) -> None:
-        """Begin anew, with nothing."""
+        """Discard the contents and restart the walk."""
         self._pieces = Pieces()
-        self._cursor: bytes | None = self.prefix  # where the walk goes on
+        self._cursor: bytes | None = self.prefix  # where the walk resumes
         self._due: list[bytes] = []  # a heap
         self._due_keys: set[bytes] = set()
         self._arrived = 0
@@ -88,33 +89,33 @@ class Listing:
     # -- what is asked of it ------------------------------------------------------------------
 
     def note(self, key: bytes) -> None:
-        """A key below the directory has changed."""
+        """Record that a key under the directory has changed."""
         self._make_due(key)
 
     @property
     def is_far_behind(self) -> bool:
-        """Whether beginning anew is cheaper than catching up."""
+        """Whether rebuilding the listing is cheaper than catching up."""
         due = len(self._due)
         return due > DUE_KEYS_MIN and due > len(self._pieces) // 2
 
     @property
     def memory_bytes(self) -> int:
-        """About how much it takes."""
+        """The approximate memory use of the listing."""
         return self._pieces.memory_bytes
 
     @property
     def pieces(self) -> Pieces:
-        """What there is of it."""
+        """The fragments built so far."""
         return self._pieces
 
     def begin(self, now_ns: int) -> None:
-        """Times to live are shown as of now (ns since 1970) from here on."""
+        """Compute remaining TTLs from `now_ns` (Unix time) until the next call."""
         self._now_ns = now_ns
         self._arrived = 0
         self._pieces.forget_times()
 
     def step(self) -> bool:
-        """Work for a millisecond or two; False when the listing shows the present revision."""
+        """Work for a millisecond or two. Returns False once the listing is up to date."""
         budget = SLICE_KEYS + min(self._arrived, ARRIVED_KEYS_MAX)
         self._arrived = 0
         self._full_at_bytes = self._pieces.memory_bytes + SLICE_BYTES
@@ -133,14 +134,14 @@ class Listing:
         return self._pieces.join(self._now_ns, JOIN_COST_MAX)
 
     def parts(self, directory: Node) -> list[bytes]:
-        """The JSON of the directory's node, joined they are it; after `step` has said False."""
+        """Return the directory's JSON in parts. Call this only after `step` returned False."""
         opening = text_at(opening_of(directory), self._now_ns)
         return self._pieces.parts(opening, closing_of(directory))
 
     # -- inside -------------------------------------------------------------------------------
 
     def _is_slice_full(self) -> bool:
-        """Whether the values read in this step are long enough for one slice."""
+        """Return whether this step has reached its limit on value bytes."""
         return self._pieces.memory_bytes >= self._full_at_bytes
 
     def _make_due(self, key: bytes) -> None:
@@ -150,19 +151,19 @@ class Listing:
             self._arrived += 1
 
     def _look_at(self, key: bytes) -> None:
-        """Show what is there now."""
+        """Update the listing with the current state of a key."""
         raise NotImplementedError
 
     def _walk(self, cursor: bytes, count: int) -> bytes | None:
-        """Look at the next keys; where to go on, None at the end."""
+        """Process up to `count` keys. Returns the next cursor, or None at the end."""
         raise NotImplementedError
 
 
 class LevelListing(Listing):
-    """The children of the directory; what is due are their paths."""
+    """Lists a directory's direct children. The due keys are the children's paths."""
 
     def note(self, key: bytes) -> None:
-        """A key below the directory has changed."""
+        """Mark the child that contains a changed key as due."""
         self._make_due(self._child_of(key))
 
     def _child_of(self, key: bytes) -> bytes:
@@ -190,18 +191,17 @@ class LevelListing(Listing):
 
 
 class TreeListing(Listing):
-    """Everything below the directory; what is due are keys of the store."""
+    """Lists a directory recursively. The due keys are keys of the store."""
 
     __slots__ = ("_open", "_open_order")
 
     def restart(self) -> None:
-        """Begin anew, with nothing."""
+        """Discard the contents and restart the walk."""
         super().restart()
         self._enter(self.prefix[:-1])
 
     def _enter(self, path: bytes) -> None:
-        """Remember a directory that is open, where the next key probably lies, and what the orders
-        in it begin with."""
+        """Cache an open directory and its order prefix, since the next key is likely inside it."""
         inside = len(path) > self._start
         self._open = path if inside else self.prefix[:-1]
         self._open_order = self._order_of(path) + b"\0" if inside else b""
@@ -232,14 +232,14 @@ class TreeListing(Listing):
             self._put_file(self._order_of(path), node)
 
     def _is_plain(self, key: bytes) -> bool:
-        """Whether a key is what most are: a file of a plain name beside the one before it."""
+        """Return whether a key is the common case: a plainly named file in the cached directory."""
         slash = key.rfind(b"/")
         if key[:slash] != self._open or len(key) >= PLAIN_KEY_BYTES_MAX:
             return False
         return _plain_name(key, slash + 1) is not None
 
     def _put_file(self, order: bytes, node: Node) -> None:
-        # v3 may put a file where a directory is.
+        # A v3 write can create a file at the path of a directory.
         if self._pieces.put(order, LEAF, leaf_of(node)) == OPEN:
             self._pieces.discard_range(order + b"\0", order + b"\1")
 
@@ -252,7 +252,7 @@ class TreeListing(Listing):
             self._drop_if_empty(paths.parent_of(path))
 
     def _show_marker(self, path: bytes, node: Node | None) -> None:
-        """A directory has a marker now, or none."""
+        """Update a directory after its marker key was written, or deleted (`node` is None)."""
         if node is not None:
             if not self._view.store.has(path) and self._is_open(paths.parent_of(path)):
                 self._put_directory(node)
@@ -269,7 +269,7 @@ class TreeListing(Listing):
         self._pieces.put(close_order(order), CLOSE, closing_of(node))
 
     def _is_open(self, path: bytes) -> bool:
-        """Open the directory at a path, and those above it; False when one of them is a file."""
+        """Add a directory and its ancestors to the listing. Returns False if one is a file."""
         if path == self._open:
             return True
         missing = []
@@ -285,7 +285,7 @@ class TreeListing(Listing):
         return True
 
     def _drop_if_empty(self, path: bytes) -> None:
-        """Close directories for good that have neither nodes nor a marker, from a path upwards."""
+        """Remove directories that have neither children nor a marker, from `path` upwards."""
         while len(path) > self._start and not self._view.store.has(path + b"/"):
             order = self._order_of(path)
             if not self._pieces.is_empty_directory(order):
@@ -297,5 +297,5 @@ class TreeListing(Listing):
 
 
 def _bare(path: bytes) -> Node:
-    """A directory that only its keys make."""
+    """Return the node of an implicit directory, which exists only because keys are under it."""
     return Node(path, None, True, 0, 0)

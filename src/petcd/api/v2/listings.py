@@ -1,13 +1,13 @@
-"""The listings that somebody asked for not long ago, kept in step with the store.
+"""A cache of recently requested v2 listings, updated incrementally from the store.
 
-    ask ---- the listing shows the present, or does after one slice of work ---> answered at once
-      '----- else it waits, with all others who ask the same ---> answered when `step` gets there
+    request --- the listing is up to date, at most one time slice later ---> immediate response
+       '------- otherwise wait with other requests for the same listing ---> response from `step`
 
-Clients that poll a tree ask for the same again and again; after a write in between only what was
-written is made anew. A listing goes when others push it out, when nobody asks for it any more, or
-when so much below it changed that beginning anew is cheaper.
+Clients that poll a tree request the same listing repeatedly. After a write, only the changed keys
+are encoded again. A listing is dropped when it is evicted, when it is no longer requested, or when
+so many of its keys changed that rebuilding it is cheaper.
 
-Invariant: whoever is answered gets the listing of the store's present revision.
+Invariant: every response shows the store's current revision.
 """
 
 from __future__ import annotations
@@ -20,32 +20,32 @@ from petcd.api.v2.pieces import Pieces
 from petcd.member.v2.view import V2View
 from petcd.mvcc.revision import Change
 
-# Each change is compared with every listing, so there are few.
+# The limit is low because every change is compared with every listing.
 LISTINGS_MAX: Final = 16
-# All listings together; 100,000 files with short values take a third of it.
+# The memory limit for all listings together. 100,000 files with short values use a third of it.
 MEMORY_BYTES_MAX: Final = 96 << 20
-# What nobody asked for between two sweeps is dropped.
+# A listing that was not requested between two sweeps is dropped.
 SWEEP_INTERVAL_S: Final = 60.0
-# Chunks of a dropped listing that are freed in one step, some 10,000 pieces: half a millisecond.
+# Chunks of a dropped listing freed per step: about 10,000 fragments, or half a millisecond.
 FREED_CHUNKS: Final = 24
-# How many who wait for the same are answered in one step.
+# The number of requests waiting for one listing that are served per step.
 ANSWERS_MAX: Final = 8
 
 
 class Listings:
-    """Listings by (path, recursive), the one asked for longest ago first."""
+    """An LRU cache of listings, keyed by (path, recursive)."""
 
     def __init__(
         self, view: V2View, wake: Callable[[], None], sweep_later: Callable[[], object]
     ) -> None:
-        """`wake` is called when `step` has work to do, `sweep_later` when `sweep` should be called
-        after SWEEP_INTERVAL_S."""
+        """The cache calls `wake` when `step` has work to do, and `sweep_later` to schedule a call
+        of `sweep` after SWEEP_INTERVAL_S."""
         self._view = view
         self._wake = wake
         self._sweep_later = sweep_later
         self._sweep_is_due = False
         self._listings: dict[tuple[bytes, bool], Listing] = {}
-        self._revision = view.store.revision  # all changes up to here were told
+        self._revision = view.store.revision  # the last revision whose changes were reported
         self._dropped: list[Pieces] = []
 
     def __len__(self) -> int:
@@ -53,15 +53,15 @@ class Listings:
 
     @property
     def memory_bytes(self) -> int:
-        """About how much all listings take."""
+        """The approximate memory use of all listings."""
         return sum([listing.memory_bytes for listing in self._listings.values()])
 
     # -- asking -------------------------------------------------------------------------------
 
     def ask(self, path: bytes, recursive: bool, now_ns: int, done: Done, context: Any) -> None:
-        """Have done(context, listing) called when the listing of a directory shows the present.
+        """Call done(context, listing) once the directory's listing is up to date.
 
-        `now_ns` is the time since 1970.
+        `now_ns` is the current Unix time.
         """
         listing = self._listings.pop((path, recursive), None)
         if listing is None:
@@ -73,7 +73,7 @@ class Listings:
         listing.asked = True
         if not listing.waiters:
             listing.begin(now_ns)
-            # Between the applying of changes and `forget` nothing here can be trusted.
+            # The cache is stale from when changes are applied until `forget` reports them.
             if self._revision == self._view.store.revision and not listing.step():
                 done(context, listing)
                 self._keep_bounds()
@@ -82,13 +82,13 @@ class Listings:
         self._wake()
 
     def step(self) -> bool:
-        """Work for a millisecond or two; False when nobody waits."""
+        """Work for a millisecond or two. Returns False if there is nothing to do."""
         while self._dropped:
             if self._dropped[-1].shed(FREED_CHUNKS):
                 return True
             self._dropped.pop()
         if self._revision != self._view.store.revision:
-            return False  # `forget` wakes
+            return False  # `forget` will call `wake`
         busy = [listing for listing in self._listings.values() if listing.waiters]
         if not busy:
             return False
@@ -106,7 +106,7 @@ class Listings:
     # -- changes ------------------------------------------------------------------------------
 
     def forget(self, changes: Sequence[Change]) -> None:
-        """These changes were applied, all up to the present revision."""
+        """Invalidate the changed keys. `changes` must extend to the current revision."""
         self._revision = changes[-1].revision
         if not self._listings:
             return
@@ -121,7 +121,7 @@ class Listings:
                 self._drop(known)
 
     def forget_all(self, revision: int) -> None:
-        """The store went to this revision, and nobody knows by which changes."""
+        """Invalidate all listings after the store jumped to `revision` by unknown changes."""
         self._revision = revision
         for known, listing in list(self._listings.items()):
             if listing.waiters:
@@ -134,7 +134,7 @@ class Listings:
     # -- bounds -------------------------------------------------------------------------------
 
     def sweep(self) -> None:
-        """Drop what nobody asked for since the last call."""
+        """Drop the listings that were not requested since the last sweep."""
         for known, listing in list(self._listings.items()):
             if not listing.asked and not listing.waiters:
                 self._drop(known)
@@ -144,7 +144,7 @@ class Listings:
             self._sweep_later()
 
     def _keep_bounds(self) -> None:
-        """Drop the listings asked for longest ago while there are too many or they are too big."""
+        """Evict the least recently used listings until the count and memory limits are met."""
         memory_bytes = self.memory_bytes
         count = len(self._listings)
         if memory_bytes <= MEMORY_BYTES_MAX and count <= LISTINGS_MAX:
@@ -158,7 +158,7 @@ class Listings:
                 self._drop(known)
 
     def _drop(self, known: tuple[bytes, bool]) -> None:
-        """Forget a listing; a big one is freed bit by bit."""
+        """Remove a listing from the cache. A large listing is freed incrementally."""
         self._free(self._listings.pop(known).pieces)
 
     def _free(self, pieces: Pieces) -> None:

@@ -1,6 +1,6 @@
-"""/v2/members and /v2/machines: who is in the cluster, and changes of that.
+"""/v2/members and /v2/machines: list members and change the membership.
 
-The same proposals as those of v3; the statuses and texts are v2's.
+Changes use the same proposals as the v3 API, but return v2 statuses and messages.
 """
 
 import json
@@ -17,7 +17,7 @@ PREFIX = "/v2/members"
 MACHINES = "/v2/machines"
 _METHODS = "GET,POST,DELETE,PUT"
 CHANGES = ("POST", "DELETE", "PUT")
-# What Go says of JSON of another shape.
+# Go's error messages for JSON values of the wrong type.
 _UNFIT_DOCUMENT = (
     "json: cannot unmarshal {} into Go value of type "
     'struct {{ PeerURLs []string "json:\\"peerURLs\\"" }}'
@@ -26,7 +26,7 @@ _UNFIT = "json: cannot unmarshal {} into Go struct field .peerURLs of type {}"
 
 
 class MembersHandler:
-    """Answers /v2/members and /v2/machines."""
+    """Handles requests for /v2/members and /v2/machines."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -36,7 +36,7 @@ class MembersHandler:
     def machines(
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> None:
-        """All client URLs, comma and blank between them."""
+        """Respond with the client URLs of all members, separated by ", "."""
         if request.method not in ("GET", "HEAD"):
             send_not_allowed(respond, "GET,HEAD", more)
             return
@@ -47,7 +47,7 @@ class MembersHandler:
     def handle(
         self, rest: str, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> None:
-        """Answer a request; `rest` is what follows /v2/members."""
+        """Handle a request. `rest` is the part of the path after /v2/members."""
         name = rest.strip("/")
         headers = [*self._fixed, *more]
         method = request.method
@@ -126,7 +126,7 @@ class MembersHandler:
     def _peer_urls(
         self, request: HttpRequest, respond: HttpResponder, headers: list[Header]
     ) -> list[str] | None:
-        """The peer URLs of the body; None when that was answered with an error."""
+        """Return the peer URLs in the request body, or send an error response and return None."""
         kind = (request.header(b"content-type") or b"").decode("latin-1")
         if kind.partition(";")[0].strip().lower() != "application/json":
             text = f"Bad Content-Type {kind}, accept application/json"
@@ -140,9 +140,9 @@ class MembersHandler:
 
 
 def peer_urls_of(body: bytes) -> list[str]:
-    """The peer URLs in a member's JSON, sorted; the field's name in any case, as in Go.
+    """Return the sorted peer URLs from a member's JSON. Raises BadPeerUrls.
 
-    Raises BadPeerUrls.
+    As in Go, the field name is case-insensitive.
     """
     try:
         fields = json.loads(body)
@@ -165,7 +165,7 @@ def peer_urls_of(body: bytes) -> list[str]:
 
 
 def _go_kind(value: object) -> str:
-    """What Go calls a value of JSON."""
+    """Return Go's name for the type of a JSON value."""
     if isinstance(value, bool):
         return "bool"
     if isinstance(value, (int, float)):
@@ -187,7 +187,7 @@ def _why_no_json(error: json.JSONDecodeError) -> str:
 
 
 def member_json(member: MemberInfo) -> bytes:
-    """A member as v2 shows it."""
+    """Encode a member in the v2 JSON format."""
     return b'{"id":%b,"name":%b,"peerURLs":%b,"clientURLs":%b}' % (
         quote_json(format_id(member.id).encode()),
         quote_json(member.name.encode()),
@@ -201,7 +201,7 @@ def _texts(texts: Sequence[str]) -> bytes:
 
 
 def _member_id(name: str) -> int | None:
-    """The id written in hexadecimal; None when it is none."""
+    """Parse a hexadecimal member ID. Returns None if the ID is invalid."""
     if not name or len(name) > 16 or not set(name) <= set("0123456789abcdefABCDEF"):
         return None
     return int(name, 16)

@@ -1,18 +1,18 @@
-"""What a role may read and write, as patterns of paths (API 2) and as ranges of keys (API 3).
+"""Converts a role's permissions between v2 path patterns and v3 key ranges.
 
     /foo        the key /foo
-    /foo/*      all keys that begin with /foo/
-    *           all paths, as /*, on a range of its own (without the key /, which is no path):
-                programs want to read what they wrote
+    /foo/*      all keys with the prefix /foo/
+    *           all paths, like /*. It has its own range (without the key /, which is not a path),
+                so that clients read back the pattern that they wrote.
 
-API 3 can give more than patterns say. That is shown, too, so that nobody overlooks it, and can be
-taken away by the same text, but not given:
+The v3 API can grant ranges that no pattern expresses. They are shown in the notation below so that
+administrators do not overlook them. This notation can revoke a permission but cannot grant one:
 
-    [/a, /c)    a range that is no prefix; [/a, ) without an end, [, ) are all keys
+    [/a, /c)    a range that is not a prefix; [/a, ) has no end, and [, ) is all keys
     [/a*]       a single key that looks like a pattern
 
-A role has one permission for a range, which says whether it is for reading, writing or both; a
-pattern may stand in both lists of API 2.
+A v3 role has one permission per range, of type read, write or both. In the v2 API, a pattern can
+appear in both the read list and the write list.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -39,36 +39,36 @@ _TYPES = {kinds: number for number, kinds in _KINDS.items()}
 _ALL_PATHS = (b"/\0", b"0")
 _NOTHING: frozenset[str] = frozenset()
 
-# Key and range end of a permission.
+# The key and range end of a permission.
 Keys = tuple[bytes, bytes]
-# An entry of the log: its field and the request in it.
+# A Raft entry to propose: its field number and its request.
 Change = tuple[int, Message]
-# Patterns by READ and WRITE; None where a request has null.
+# Maps READ and WRITE to lists of patterns. A list is None if the request has null.
 Patterns = Mapping[str, Sequence[str] | None]
 
 
 class BadPattern(ValueError):
-    """The pattern cannot be that of a path."""
+    """The pattern is not a valid path pattern."""
 
 
 class AlreadyGranted(ValueError):
-    """The role has this right."""
+    """The role already has this permission."""
 
     def __init__(self, kind: str, pattern: str) -> None:
         super().__init__(f"Granting duplicate {kind} permission {pattern}")
 
 
 class Rights(NamedTuple):
-    """What a role has on each range."""
+    """A role's access (READ, WRITE or both) for each key range."""
 
     of: dict[Keys, frozenset[str]]
 
     def patterns(self, kind: str) -> list[str]:
-        """The patterns for reading or writing, sorted."""
+        """Return the sorted patterns that have READ or WRITE access, as selected by `kind`."""
         return sorted(pattern_of(*keys) for keys, kinds in self.of.items() if kind in kinds)
 
     def granted(self, patterns: Patterns) -> "Rights":
-        """With these, too. Raises AlreadyGranted, BadPattern."""
+        """Return a copy with `patterns` granted. Raises AlreadyGranted or BadPattern."""
         after = dict(self.of)
         for kind, pattern in _each(patterns):
             keys = self._keys_of(pattern)
@@ -78,7 +78,7 @@ class Rights(NamedTuple):
         return Rights(after)
 
     def revoked(self, patterns: Patterns) -> "Rights":
-        """Without these; what the role does not have is no error. Raises BadPattern."""
+        """Return a copy without `patterns`, ignoring any not granted. Raises BadPattern."""
         after = dict(self.of)
         for kind, pattern in _each(patterns):
             keys = self._keys_of(pattern)
@@ -93,7 +93,7 @@ class Rights(NamedTuple):
 
 
 def rights_of(permissions: Iterable[Permission]) -> Rights:
-    """What a role's permissions amount to."""
+    """Merge a role's v3 permissions by key range."""
     found: dict[Keys, frozenset[str]] = {}
     for one in permissions:
         keys = one.key, one.range_end
@@ -102,11 +102,11 @@ def rights_of(permissions: Iterable[Permission]) -> Rights:
 
 
 def changes(role: str, held: Sequence[Permission], after: Rights) -> list[Change]:
-    """The entries that bring a role from the permissions that it holds to these rights.
+    """Return the entries that change a role's permissions from `held` to `after`.
 
-    A grant replaces a permission on the same range only where no other begins with the same key
-    before it (`AuthStore.grant_permission`); else the old one would stay. So it is revoked first
-    where something is taken away.
+    A grant replaces the permission on the same range only if no earlier permission starts with the
+    same key (`AuthStore.grant_permission`). Otherwise the old permission would remain, so it is
+    revoked first whenever access is reduced.
     """
     before = rights_of(held).of
     found: list[Change] = []
@@ -125,7 +125,7 @@ def changes(role: str, held: Sequence[Permission], after: Rights) -> list[Change
 
 
 def keys_of(pattern: str) -> Keys:
-    """The range that a pattern stands for. Raises BadPattern."""
+    """Convert a pattern to a key range. Raises BadPattern."""
     if pattern == "*":
         return _ALL_PATHS
     if not pattern.startswith("/"):
@@ -133,11 +133,11 @@ def keys_of(pattern: str) -> Keys:
     if not pattern.endswith("*"):
         return pattern.encode(), b""
     prefix = pattern[:-1].encode()
-    return prefix, prefix[:-1] + bytes([prefix[-1] + 1])  # UTF-8 has no byte 255
+    return prefix, prefix[:-1] + bytes([prefix[-1] + 1])  # cannot overflow: UTF-8 has no byte 255
 
 
 def pattern_of(key: bytes, end: bytes) -> str:
-    """How a range is shown."""
+    """Convert a key range to its pattern or bracket notation."""
     if (key, end) == _ALL_PATHS:
         return "*"
     text = _text(key)

@@ -1,19 +1,19 @@
-"""What a directory holds as JSON: pieces in order, in chunks that are joined beforehand.
+r"""The JSON of a directory listing, stored as sorted fragments in pre-joined chunks.
 
-    piece    order                      of
-    OPEN     a\\0b                       directory a/b: its members in front of "nodes"
-    LEAF     a\\0b\\0name                 a file, or a directory that is shown without its nodes
-    CLOSE    a\\0b\\0\\xff                 directory a/b: its members behind "nodes"
+    kind     order (sort key)    content
+    OPEN     a\\0b                the fields of directory a/b that precede "nodes"
+    LEAF     a\\0b\\0name          a file, or a directory that is shown without its children
+    CLOSE    a\\0b\\0\\xff          the fields of directory a/b that follow "nodes"
 
-Sorted by order this is the listing, sorted by name at every level; what stands between two pieces
-(a comma, a bracket) follows from their kinds. Changing a piece costs the joining of its chunk, and
-an answer takes one part for each chunk, however many pieces there are.
+Sorting the fragments by order sorts the listing by name at every level. The kinds of two adjacent
+fragments determine their separator (a comma or a bracket). Changing a fragment only requires
+rejoining its chunk, and a response has one part per chunk, regardless of the number of fragments.
 
-Invariants: no chunk is empty unless it is the only one; `firsts[i]` is not above the first order of
-chunk i, and above the last one of chunk i - 1; `joined` is None or the chunk's pieces and what
-stands between them.
+Invariants: no chunk is empty unless it is the only chunk. `firsts[i]` is at most the first order of
+chunk i, and greater than the last order of chunk i - 1. `joined` is either None or the chunk's
+fragments joined with their separators.
 
-It does not know of nodes and keys: `listing` does.
+This module knows nothing about nodes and keys; `listing` maps them to fragments.
 """
 
 from __future__ import annotations
@@ -24,15 +24,15 @@ from typing import Final
 OPEN, LEAF, CLOSE = 0, 1, 2
 NONE: Final = -1
 
-# A chunk is split in two when it has more pieces, or several that take more memory together.
+# A chunk with several fragments is split in two when it exceeds either limit.
 CHUNK_PIECES_MAX: Final = 512
 CHUNK_BYTES_MAX: Final = 256 << 10
-# What a piece takes beside its bytes, which are there twice, and those of its order.
+# A fragment's memory overhead, in addition to its order and two copies of its bytes.
 _PIECE_OVERHEAD_BYTES: Final = 80
-# What joining costs: one for a piece and one for so much memory.
+# Joining costs one unit per fragment, plus one unit per this many bytes.
 _BYTES_PER_COST: Final = 1024
 
-# Between a piece of the first kind and one of the second: [first * 3 + second].
+# The separator between two fragments, indexed by first kind * 3 + second kind.
 _BETWEEN: Final = (
     *(b',"nodes":[', b',"nodes":[', b""),
     *(b",", b",", b"]"),
@@ -41,7 +41,7 @@ _BETWEEN: Final = (
 
 
 class Timed:
-    """A piece in which a time to live runs: `before` ends with the expiration."""
+    """A fragment with a TTL that counts down. `before` ends with the expiration field."""
 
     __slots__ = ("after", "before", "expiration_ns")
 
@@ -54,7 +54,8 @@ class Timed:
         return len(self.before) + len(self.after)
 
     def at(self, now_ns: int) -> bytes:
-        """The piece with the seconds that are left at a time in ns since 1970, rounded up."""
+        """Return the bytes with the TTL remaining at `now_ns` (Unix time), rounded up to seconds.
+        """
         ttl_s = -((now_ns - self.expiration_ns) // 1_000_000_000)
         if ttl_s > 0:
             return b'%b,"ttl":%d%b' % (self.before, ttl_s, self.after)
@@ -65,19 +66,19 @@ Piece = bytes | Timed
 
 
 def order_of(path: bytes) -> bytes:
-    """The order of a path of names with slashes between them: a slash is below everything."""
+    """Return the sort key of a path. A slash sorts before every other byte."""
     if b"\0" in path or b"\1" in path:
         path = path.replace(b"\1", b"\1\2").replace(b"\0", b"\1\1")
     return path.replace(b"/", b"\0")
 
 
 def close_order(order: bytes) -> bytes:
-    """Where a directory ends; no name holds byte 255, since all are UTF-8."""
+    """Return the sort key of a directory's CLOSE fragment. UTF-8 names never contain byte 255."""
     return order + b"\0\xff"
 
 
 class Chunk:
-    """A run of pieces: three lists side by side."""
+    """A run of consecutive fragments, stored as three parallel lists."""
 
     __slots__ = ("joined", "kinds", "memory_bytes", "orders", "pieces", "timed")
 
@@ -86,7 +87,7 @@ class Chunk:
         self.kinds = kinds
         self.pieces = pieces
         self.joined: bytes | None = None
-        self.timed = 0  # how many pieces are Timed
+        self.timed = 0  # the number of Timed fragments
         self.memory_bytes = 0
         for order, piece in zip(orders, pieces, strict=True):
             self._count(order, piece, 1)
@@ -97,7 +98,7 @@ class Chunk:
             self.timed += times
 
     def set(self, order: bytes, kind: int, piece: Piece) -> int:
-        """Insert a piece, or put it in the place of the one of its order; the kind of that."""
+        """Insert or replace the fragment at `order`. Returns the replaced kind, or NONE."""
         at = bisect_left(self.orders, order)
         before = NONE
         if at < len(self.orders) and self.orders[at] == order:
@@ -114,7 +115,7 @@ class Chunk:
         return before
 
     def cut(self, low: int, high: int) -> Chunk:
-        """Take the pieces from `low` to before `high` out; they are a chunk of their own."""
+        """Remove the fragments in the index range [low, high), and return them as a new chunk."""
         gone = Chunk(self.orders[low:high], self.kinds[low:high], self.pieces[low:high])
         del self.orders[low:high], self.kinds[low:high], self.pieces[low:high]
         self.memory_bytes -= gone.memory_bytes
@@ -123,7 +124,7 @@ class Chunk:
         return gone
 
     def join(self, now_ns: int) -> int:
-        """Make `joined`; returns what it cost."""
+        """Build `joined`, and return the cost."""
         pieces, kinds = self.pieces, self.kinds
         texts: list[bytes] = []
         for piece in pieces:
@@ -140,19 +141,19 @@ class Chunk:
 
 
 class Pieces:
-    """See the module's text."""
+    """The fragments of one listing, sorted by order and divided into chunks."""
 
     __slots__ = ("_chunks", "_firsts", "memory_bytes")
 
     def __init__(self) -> None:
-        self.memory_bytes = 0  # about what all this takes
+        self.memory_bytes = 0  # approximate
         self._chunks = [Chunk([], bytearray(), [])]
         self._firsts = [b""]
 
     # -- changing -----------------------------------------------------------------------------
 
     def put(self, order: bytes, kind: int, piece: Piece) -> int:
-        """Insert a piece, or put it in the place of the one of its order; the kind of that."""
+        """Insert or replace the fragment at `order`. Returns the replaced kind, or NONE."""
         at = bisect_right(self._firsts, order) - 1
         chunk = self._chunks[at]
         self.memory_bytes -= chunk.memory_bytes
@@ -166,11 +167,11 @@ class Pieces:
         return before
 
     def discard(self, order: bytes) -> None:
-        """Take the piece of an order out, if there is one."""
+        """Remove the fragment at `order`, if there is one."""
         self.discard_range(order, order + b"\0")
 
     def discard_range(self, start: bytes, end: bytes) -> None:
-        """Take out the pieces with start <= order < end."""
+        """Remove the fragments with start <= order < end."""
         chunks, firsts = self._chunks, self._firsts
         at = bisect_right(firsts, start) - 1
         while at < len(chunks) and firsts[at] < end:
@@ -185,20 +186,20 @@ class Pieces:
         firsts[0] = b""
 
     def shed(self, chunks: int) -> bool:
-        """Free some chunks of a listing that nobody needs any more; False when none are left."""
+        """Free some chunks of a dropped listing. Returns whether any chunks remain."""
         del self._chunks[-chunks:]
         return bool(self._chunks)
 
     # -- reading ------------------------------------------------------------------------------
 
     def kind_at(self, order: bytes) -> int:
-        """The kind of the piece of an order; NONE without one."""
+        """Return the kind of the fragment at `order`, or NONE if there is no fragment."""
         chunk = self._chunks[bisect_right(self._firsts, order) - 1]
         at = bisect_left(chunk.orders, order)
         return chunk.kinds[at] if at < len(chunk.orders) and chunk.orders[at] == order else NONE
 
     def is_empty_directory(self, order: bytes) -> bool:
-        """Whether a directory is opened at an order and closed by the very next piece."""
+        """Return whether the fragment at `order` is an OPEN followed directly by a CLOSE."""
         if self.kind_at(order) != OPEN:
             return False
         number = bisect_right(self._firsts, order) - 1
@@ -214,14 +215,16 @@ class Pieces:
         return total
 
     def forget_times(self) -> None:
-        """Times to live have gone on: join anew where there are any."""
+        """Mark the chunks that contain TTLs for rejoining, because time has advanced."""
         for chunk in self._chunks:
             if chunk.timed:
                 chunk.joined = None
 
     def join(self, now_ns: int, cost_max: int) -> bool:
-        """Join chunks that changed, with times to live as of `now_ns`, for about `cost_max`; True
-        when there is more."""
+        """Join changed chunks until about `cost_max` is spent. Returns whether work remains.
+
+        Remaining TTLs are computed from `now_ns`.
+        """
         for chunk in self._chunks:
             if chunk.joined is None:
                 if cost_max <= 0:
@@ -230,7 +233,7 @@ class Pieces:
         return False
 
     def parts(self, opening: bytes, closing: bytes) -> list[bytes]:
-        """The JSON of a directory around its pieces; everything is joined."""
+        """Return the directory's JSON in parts. All chunks must already be joined."""
         parts = [opening]
         last = OPEN
         for chunk in self._chunks:

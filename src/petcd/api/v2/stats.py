@@ -15,17 +15,17 @@ PREFIX = "/v2/stats/"
 
 
 class AppendStats(Protocol):
-    """What is counted about the appends of this member, in etcd's shapes."""
+    """Statistics on this member's Raft append messages, in etcd's JSON format."""
 
     def append_numbers(self) -> dict[str, object]:
-        """What /v2/stats/self shows of them."""
+        """Return the append counters for /v2/stats/self."""
 
     def follower_numbers(self) -> dict[str, object]:
-        """What /v2/stats/leader shows of each follower, by its id."""
+        """Return the statistics of each follower for /v2/stats/leader, keyed by member ID."""
 
 
 class StatsHandler:
-    """Answers /v2/stats/*. Made when the member starts to serve."""
+    """Handles /v2/stats/*. Its creation time is reported as the member's start time."""
 
     def __init__(
         self, host: Host, clock_ns: Callable[[], int], appends: AppendStats | None = None
@@ -34,12 +34,12 @@ class StatsHandler:
         self._appends = appends
         self._clock_ns = clock_ns
         self._start_ns = clock_ns()
-        self._leader_seen = (0, self._start_ns)  # id, since when
+        self._leader_seen = (0, self._start_ns)  # (leader ID, time first seen)
 
     def handle(
         self, name: str, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> None:
-        """Answer a request for the statistics of this name."""
+        """Handle a request for /v2/stats/`name`."""
         make = {"self": self._self, "leader": self._leader, "store": self._store}.get(name)
         if make is None:
             send_not_found(respond, more)

@@ -1,17 +1,19 @@
-"""Long polls and streams of /v2/keys.
+"""Long-poll and streaming watches of /v2/keys.
 
-The head goes out at once, with the index at which the watch began; then one event ends the answer,
-or with stream=true events follow, a line each, until somebody leaves. A client that does not read
-loses the stream when QUEUED_BYTES_MAX wait for it, as in etcd (100 events there): it comes back
-with waitIndex. When the member stops, the answer ends without an event, and clients ask again.
+The response headers are sent immediately, with the index at which the watch began. The first event
+completes the response. With stream=true, events are sent one per line until either side closes the
+connection. A slow client's stream is closed once QUEUED_BYTES_MAX are queued (etcd's limit is 100
+events), and the client resumes with waitIndex. When the member stops, the response ends without an
+event and the client retries.
 
-A transaction of API 3 may be several events with one index, of which an answer has one. A client
-that comes back on the same connection for what is behind that index first gets the others. On a new
-connection nothing tells it from a client that has seen them all, so they are skipped.
+A v3 transaction can produce several events with the same index, but a long poll returns only one
+event. If the client requests the next index on the same connection, it first receives the remaining
+events. On a new connection, the server cannot tell whether the client has seen them all, so the
+remaining events are skipped.
 
-Many may wait for one event, and its value may be long: they all get the same bytes.
+Many watchers may wait for one event with a large value, so they share its encoded bytes.
 
-While authentication is on, a watch without an event ends when its user may no longer have it.
+While authentication is enabled, a waiting watch is closed if its user loses permission.
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -29,14 +31,14 @@ from petcd.mvcc.store import Store
 from petcd.transport.http import Header, HttpResponder
 
 QUEUED_BYTES_MAX = 1024 * 1024
-# Connections whose client has events left of a revision; most come back at once.
+# The limit on connections tracked as having undelivered events. Most clients poll again promptly.
 LEFT_MAX = 1_000
-# Watches looked at in one go when users or roles have changed.
+# Watches checked per time slice after users or roles have changed.
 WATCHES_A_SLICE = 250
 
 
 class Watching:
-    """Answers requests with wait=true."""
+    """Handles requests with wait=true."""
 
     def __init__(
         self,
@@ -52,15 +54,15 @@ class Watching:
         self._store = store
         self._answers = answers
         self._clock_ns = clock_ns
-        self._told: Event | None = None  # the last event, and its JSON
+        self._told: Event | None = None  # the most recently encoded event
         self._told_json = b""
-        # (connection, path, recursive) -> (index, how many events of it were told)
+        # (connection, path, recursive) -> (index, number of its events already delivered)
         self._left: dict[tuple[str, bytes, bool], tuple[int, int]] = {}
 
     def watch(
         self, asked: KeysRequest, respond: HttpResponder, more: Sequence[Header], who: Identity
     ) -> None:
-        """Begin a watch. `who` may have it."""
+        """Start a watch for the user `who`, whose permission has already been checked."""
 
         def deliver(event: Event | None) -> None:
             if event is None:
@@ -88,8 +90,10 @@ class Watching:
         respond.start(200, self._answers.headers(self._store.revision, more))
 
     def look_at_rights(self) -> Generator[None, None, None]:
-        """End the watches that are not allowed any more. Who was not asked for a name when the
-        watch began has the rights of those without credentials."""
+        """Close the watches that are no longer permitted.
+
+        A watch that started before authentication was enabled is treated as anonymous.
+        """
         for count, watch in enumerate(self._watchers.open(), 1):
             if not self._access.may_watch_now(watch.who, watch.path, watch.recursive):
                 self._watchers.end(watch)
@@ -97,21 +101,21 @@ class Watching:
                 yield
 
     def _begin(self, asked: KeysRequest) -> tuple[int, int]:
-        """From which index on, and how many events of that index the client has."""
+        """Return the start index, and how many events at that index the client already has."""
         index, told = self._left.pop((asked.peer, asked.path, asked.recursive), (0, 0))
         if told and asked.wait_index == index + 1 and index > self._store.compact_revision:
             return index, told
         return asked.wait_index, 0
 
     def _leave(self, asked: KeysRequest, index: int, told: int) -> None:
-        """Note what the client was told, in case that it comes back."""
-        if asked.peer:  # clients of a socket file have no names
+        """Record how many events the client received, for its next request."""
+        if asked.peer:  # Unix socket clients have no address to identify them
             self._left[asked.peer, asked.path, asked.recursive] = index, told
             if len(self._left) > LEFT_MAX:
                 del self._left[next(iter(self._left))]
 
     def _json(self, event: Event) -> bytes:
-        """An event's JSON, made for the first who is told; times to live are as of then."""
+        """Return an event's JSON. It is encoded, and its TTLs computed, for the first watcher."""
         if event is not self._told:
             self._told_json = event_json(event, self._clock_ns())
             self._told = event

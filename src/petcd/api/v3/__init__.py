@@ -1,1 +1,1 @@
-"""The v3 gRPC services, one module each, and `register` which adds them all to a router."""
+"""The gRPC services of the v3 API, one module per service, and their supporting modules."""

@@ -1,14 +1,14 @@
-"""Which methods are open to whom while authentication is on.
+"""Defines who may call each method while authentication is enabled.
 
-    OPEN      everybody, without a user
-    BY_KEY    users with a right to the keys: the handler asks, and members when they apply it
-    USER      every user; what else depends on keys is asked in the same way
-    ROOT      users with the role root
-    BY_ALARM  reading alarms is for every user, changing them for root
-    IN_CALL   a stream: its handler asks for each request
+    OPEN      any client, without credentials
+    BY_KEY    users with permission for the keys; checked by the handler and again on apply
+    USER      any authenticated user; key permissions are checked as for BY_KEY
+    ROOT      users with the root role
+    BY_ALARM  any user may list alarms, but only root may change them
+    IN_CALL   a stream, whose handler checks each request
 
-A method that is not in the table is refused. The table is as etcd 3.5.33 has it, and stricter where
-that lets clients without a user go on: they can begin transactions there that touch no key.
+Methods that are not in the table are denied. The table matches etcd 3.5.33, with one stricter rule:
+etcd lets unauthenticated clients run transactions that touch no key, and petcd does not.
 """
 
 from collections.abc import Callable
@@ -49,7 +49,7 @@ TABLE = {
     },
     "etcdserverpb.Auth": {
         "Authenticate": OPEN,
-        **dict.fromkeys(("UserGet", "RoleGet"), USER),  # users see themselves and their roles
+        **dict.fromkeys(("UserGet", "RoleGet"), USER),  # users may read their own record and roles
         **dict.fromkeys(("AuthEnable", "AuthDisable", "AuthStatus", "UserList", "RoleList"), ROOT),
         **dict.fromkeys(("UserAdd", "UserDelete", "UserChangePassword"), ROOT),
         **dict.fromkeys(("UserGrantRole", "UserRevokeRole", "RoleAdd", "RoleDelete"), ROOT),
@@ -67,7 +67,7 @@ Handler = Callable[[Call, bytes], Any]
 
 
 class AccessGate:
-    """Puts the table's checks before the handlers of unary methods."""
+    """Wraps the handlers of unary methods with the checks in TABLE."""
 
     def __init__(self, host: Host) -> None:
         self._callers = host.callers
@@ -75,11 +75,11 @@ class AccessGate:
 
     @property
     def is_closed(self) -> bool:
-        """Whether callers are checked at all."""
+        """Whether authentication is enabled, so that callers must be checked."""
         return self._callers.are_checked
 
     def guard(self, method: Method, handler: Handler) -> Handler:
-        """The handler for while it is closed."""
+        """Return the handler to use for `method` while authentication is enabled."""
         need = TABLE.get(method.service, {}).get(method.name)
         if need in (OPEN, BY_KEY):
             return handler
@@ -102,12 +102,12 @@ class AccessGate:
 
 
 def nobody(who: object) -> None:
-    """The check for methods that the table does not know."""
+    """Deny every user. This is the check for methods that are not in TABLE."""
     raise PermissionDenied
 
 
 def changes_alarms(body: bytes) -> bool:
-    """Whether an AlarmRequest asks for more than to be shown alarms."""
+    """Return whether an encoded AlarmRequest does anything other than list alarms."""
     try:
         return AlarmRequest.decode(body).action != AlarmAction.GET
     except DecodeError:

@@ -1,6 +1,6 @@
-"""etcdserverpb.Auth: users and roles, changed through the log and read from the store.
+"""etcdserverpb.Auth: changes users and roles through the Raft log, and reads them from the store.
 
-Authenticate is in `login`.
+The Authenticate method is in `login`.
 """
 
 import base64
@@ -25,7 +25,7 @@ from petcd.wire.walking import text_bytes
 
 _SERVICE = b"/etcdserverpb.Auth/"
 
-# RPC -> the field of the log's entry, request and response
+# RPC name -> (field number in the Raft entry, request type, response type)
 _CHANGES: dict[bytes, tuple[int, type[Message], type[Message]]] = {
     b"AuthDisable": (log_fields.AUTH_DISABLE, a.AuthDisableRequest, a.AuthDisableResponse),
     b"UserDelete": (log_fields.USER_DELETE, a.AuthUserDeleteRequest, a.AuthUserDeleteResponse),
@@ -81,9 +81,11 @@ class AuthService:
         answer: Callable[[Any], Message],
         check: Callable[[Identity, Any], None] | None = None,
     ) -> Callable[[Call, bytes], None]:
-        """A handler that answers once the cluster has confirmed what this member knows.
+        """Return a handler that responds after a linearizable read barrier.
 
-        `check(user, request)` raises when the user may not see it; None: everybody may."""
+        `check(user, request)` raises if the user lacks permission. If `check` is None, every user
+        is allowed.
+        """
 
         def serve(context: tuple[Call, Message], refusal: object) -> None:
             call, request = context
@@ -138,7 +140,7 @@ class AuthService:
     # -- changing -----------------------------------------------------------------------------
 
     def enable(self, call: Call, body: bytes) -> None:
-        """AuthEnable; refused while the cluster has a member that checks less than others."""
+        """Handle AuthEnable. Fails if any member is too old to check permissions on apply."""
 
         def told(context: None, refusal: object) -> None:
             if isinstance(refusal, Exception):
@@ -166,13 +168,13 @@ class AuthService:
             self._propose(call, field, request, response)
 
     def add_user(self, call: Call, body: bytes) -> None:
-        """UserAdd; the log gets the password's hash only."""
+        """Handle UserAdd. The Raft entry contains only the hash of the password."""
         self._with_password(
             call, body, log_fields.USER_ADD, a.AuthUserAddRequest, a.AuthUserAddResponse
         )
 
     def change_password(self, call: Call, body: bytes) -> None:
-        """UserChangePassword, likewise."""
+        """Handle UserChangePassword. The Raft entry contains only the hash of the password."""
         field, kind = log_fields.USER_CHANGE_PASSWORD, a.AuthUserChangePasswordRequest
         self._with_password(call, body, field, kind, a.AuthUserChangePasswordResponse)
 
@@ -237,7 +239,7 @@ def _answer(host: Host, call: Call, response: Any) -> None:
 
 
 def _check_names(request: Any) -> None:
-    """Raises InvalidManagement for a name that the database cannot have."""
+    """Raise InvalidManagement if a user or role name is too long for the database."""
     for field in ("name", "user", "role"):
         if len(text_bytes(getattr(request, field, ""))) > NAME_BYTES_MAX:
             raise InvalidManagement

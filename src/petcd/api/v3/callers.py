@@ -1,11 +1,11 @@
-"""Who calls while authentication is on, and whether they may have what they ask for.
+"""Identifies the user of each call and checks permissions while authentication is enabled.
 
-A handler asks right before it shows or does something, after all waiting: then the rights are those
-of the moment to which its answer belongs. Who a client is was found out when it called, and is
-found out again when users or roles have changed since.
+A handler checks permissions after all waiting, immediately before it returns data or acts. The
+check therefore uses the permissions at the moment that the response describes. The user's identity
+is cached on the call, and is resolved again if users or roles have changed.
 
-Members that lag behind do not know the latest users and rights. So nobody is refused without a look
-at what the cluster has agreed on, unless there is no leader to ask.
+A lagging member may not know the latest users and permissions. Before denying a request, the member
+therefore waits for a linearizable read and checks again, unless there is no leader.
 """
 
 from collections.abc import Callable
@@ -16,14 +16,14 @@ from petcd.auth import AuthRefused, Identity
 from petcd.auth.errors import OldRevision, UserNameEmpty
 from petcd.transport.http2.call import UnaryCall
 
-# Who a call comes from; None: the client gave no sign of a user. Raises InvalidToken.
+# Returns the user of a call, or None if the call has no credentials. Raises InvalidToken.
 Identify = Callable[[Any], Identity | None]
-# Returns when this user may, else raises an AuthRefused.
+# Returns if the user has permission, and raises AuthError otherwise.
 Check = Callable[[Identity], None]
 
 
 class Callers:
-    """Asks on behalf of the services. Only to be used while `are_checked`."""
+    """Checks callers for the services. Use it only while `are_checked` is true."""
 
     def __init__(self, host: Host, identify: Identify) -> None:
         self._identify = identify
@@ -32,11 +32,11 @@ class Callers:
 
     @property
     def are_checked(self) -> bool:
-        """Whether authentication is on."""
+        """Whether authentication is enabled."""
         return self._users.enabled
 
     def who(self, call: UnaryCall) -> Identity:
-        """The user behind a call, which keeps the answer. Raises UserNameEmpty, InvalidToken."""
+        """Return a call's user, and cache it on the call. Raises UserNameEmpty or InvalidToken."""
         known: Identity | None = call.identity
         if known is None or known.revision != self._users.revision:
             known = call.identity = self._identify(call)
@@ -45,7 +45,7 @@ class Callers:
         return known
 
     def why_not(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
-        """The refusal of `check(user, *what)`, None when it is allowed."""
+        """Run `check(user, *what)` and return the error that it raises, or None if it passes."""
         try:
             check(self.who(call), *what)
         except AuthRefused as refusal:
@@ -53,8 +53,11 @@ class Callers:
         return None
 
     def were_others(self, call: UnaryCall, outcome: object) -> bool:
-        """Whether a write was refused when it was applied only because users were turned on, or
-        changed, since it went into the log: it has done nothing, and is to be asked for anew."""
+        """Return whether a write that failed on apply should be proposed again.
+
+        This is the case if the write failed only because authentication was enabled, or users or
+        roles changed, after it was proposed. The failed write had no effect.
+        """
         if not isinstance(outcome, (UserNameEmpty, OldRevision)) or not self._users.enabled:
             return False
         known: Identity | None = call.identity
@@ -67,7 +70,9 @@ class Callers:
         go_on: Callable[[], None],
         refuse: Callable[[Exception], None],
     ) -> None:
-        """Call one of the two; later, when this member may not know the latest."""
+        """Call `proceed` if `check` passes. Otherwise catch up, check again and call `reject` if it
+        still fails.
+        """
         refusal = self.why_not(call, check)
         if refusal is None:
             go_on()
@@ -78,7 +83,7 @@ class Callers:
 
     def _admit_again(self, context: Any, failure: object) -> None:
         call, check, go_on, refuse, refusal = context
-        if failure is None:  # authentication may be off by now
+        if failure is None:  # authentication may have been disabled in the meantime
             refusal = self.why_not(call, check) if self._users.enabled else None
         if refusal is None:
             go_on()
@@ -87,4 +92,4 @@ class Callers:
 
 
 def anybody(who: Identity) -> None:
-    """The check for what every user may do."""
+    """Allow every authenticated user."""

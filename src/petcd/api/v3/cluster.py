@@ -1,4 +1,4 @@
-"""etcdserverpb.Cluster: the list of members and its changes."""
+"""etcdserverpb.Cluster: lists members and changes the membership."""
 
 from petcd.api.errors import INVALID_ARGUMENT, status_of
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
@@ -27,7 +27,7 @@ _BAD_URLS = "etcdserver: given member URLs are invalid"
 
 
 def member_message(member: MemberInfo) -> Member:
-    """A member as clients see it."""
+    """Convert a member to its API message."""
     return Member(
         ID=member.id,
         name=member.name,
@@ -55,7 +55,7 @@ class ClusterService:
             router.add(Method(_SERVICE + name, UNARY, handler))
 
     def member_list(self, call: Call, body: bytes) -> None:
-        """MemberList; linearizable when asked."""
+        """Handle MemberList. The read is linearizable if the request says so."""
         try:
             request = MemberListRequest.decode(body)
         except DecodeError as error:
@@ -71,7 +71,7 @@ class ClusterService:
         self._answer((call, MemberListResponse), outcome)
 
     def member_add(self, call: Call, body: bytes) -> None:
-        """MemberAdd; answers with the new member, which is to be started now, and all of them."""
+        """Handle MemberAdd. The response has the new, unstarted member and the full list."""
         try:
             request = MemberAddRequest.decode(body)
             urls = read_peer_urls(request.peerURLs)
@@ -96,7 +96,7 @@ class ClusterService:
         call.reply(response.encode())
 
     def member_remove(self, call: Call, body: bytes) -> None:
-        """MemberRemove; the id never comes back."""
+        """Handle MemberRemove. A removed member ID can never rejoin."""
         try:
             request = MemberRemoveRequest.decode(body)
         except DecodeError as error:
@@ -106,8 +106,11 @@ class ClusterService:
         self._host.member_changes.remove(request.ID, self._answer, context)
 
     def member_update(self, call: Call, body: bytes) -> None:
-        """MemberUpdate: other peer URLs. etcd does not look into them here, and then the other
-        members end when they cannot use them."""
+        """Handle MemberUpdate, which changes a member's peer URLs.
+
+        Unlike etcd, petcd validates the URLs here, because other members exit when they apply
+        invalid URLs.
+        """
         try:
             request = MemberUpdateRequest.decode(body)
             read_peer_urls(request.peerURLs)
@@ -120,7 +123,7 @@ class ClusterService:
             self._host.member_changes.update(request.ID, request.peerURLs, self._answer, context)
 
     def member_promote(self, call: Call, body: bytes) -> None:
-        """MemberPromote: a learner that is in sync becomes a voter."""
+        """Handle MemberPromote, which turns a learner that has caught up into a voter."""
         try:
             request = MemberPromoteRequest.decode(body)
         except DecodeError as error:
@@ -130,12 +133,12 @@ class ClusterService:
         self._host.member_changes.promote(request.ID, self._answer, context)
 
     def _answer(self, context: tuple[Call, type[MemberListResponse]], outcome: object) -> None:
-        """All answers but MemberAdd's have the same two fields."""
+        """Send the member list. All responses except MemberAdd's have the same two fields."""
         call, kind = context
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))
             return
         assert isinstance(outcome, list), outcome
-        # As in etcd the header of the Cluster service has revision 0.
+        # As in etcd, response headers of the Cluster service have revision 0.
         members = [member_message(member) for member in outcome]
         call.reply(kind(header=header_message(self._host, 0), members=members).encode())

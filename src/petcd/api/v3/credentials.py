@@ -1,10 +1,11 @@
-"""What a call brings to prove who sends it.
+"""Extracts the credentials from a call. The sources, in order of precedence, are:
 
-    metadata `token`, else `authorization`, with or without `Bearer ` before the token
-    else, with --client-cert-auth, the CN of the certificate that the client has shown
+    1. the metadata `token` or `authorization`, with or without the prefix `Bearer `
+    2. with --client-cert-auth, the CN of the client's certificate
 
-A certificate speaks for the client at the other end of this very connection. What comes through a
-gateway or a proxy shows theirs, so it counts for nothing there; a token counts, theirs or not.
+A certificate authenticates only the direct peer of the connection. A request forwarded by a gateway
+or proxy arrives with the proxy's certificate, so the certificate is ignored. Tokens are always
+accepted, whether they belong to the proxy or to its client.
 """
 
 from typing import Final
@@ -15,19 +16,19 @@ from petcd.auth import Identity
 from petcd.transport.http2.call import Call
 
 _BEARER: Final = b"Bearer "
-# How the names of fields begin that come through etcd's gateway from JSON.
+# The prefix of the metadata that etcd's JSON gateway adds to the requests that it forwards.
 _BY_GATEWAY: Final = b"grpcgateway-"
 
 
 class Credentials:
-    """`with_certificates`: --client-cert-auth."""
+    """Identifies callers. `with_certificates` is the value of --client-cert-auth."""
 
     def __init__(self, host: Host, with_certificates: bool) -> None:
         self._host = host
         self._with_certificates = with_certificates
 
     def identify(self, call: Call) -> Identity | None:
-        """Who sends the call; None when nothing tells. Raises InvalidToken."""
+        """Return the user of a call, or None if it has no credentials. Raises InvalidToken."""
         head = call.head
         token = head.first(b"token")
         if token is None:

@@ -1,5 +1,8 @@
-"""v3electionpb.Election: the leader is the first place in the queue for a name (`queue_place`); its
-value is what it proclaims."""
+"""v3electionpb.Election: leader election built on `lock_queue`.
+
+The leader is the first waiter in the queue for a name. The value of its key is the value that it
+proclaims.
+"""
 
 from typing import Final
 
@@ -39,7 +42,7 @@ class ElectionService:
         router.add(Method(_SERVICE + b"Observe", SERVER_STREAM, self._observations.begin))
 
     def _campaign(self, call: LastingCall, request: e.CampaignRequest) -> Waits:
-        """Answers once the caller leads."""
+        """Handle Campaign. Responds once the caller is the leader."""
         place = QueuePlace(self._queues, call, request.name, request.lease)
         yield from place.take(request.value, _NOT_LEADER)
         leader = e.LeaderKey(
@@ -48,7 +51,7 @@ class ElectionService:
         return e.CampaignResponse(header=place.joined, leader=leader)
 
     def _proclaim(self, call: LastingCall, request: e.ProclaimRequest) -> Waits:
-        """The leader's new value. Without a lease the key gets a new one, as in etcd."""
+        """Set the leader's value. As in etcd, a new lease is granted if the request has none."""
         leader = _given(request.leader)
         lease_id = yield from self._queues.lease_or_new(call, leader.lease)
         put = PutRequest(key=leader.key, value=request.value, lease=lease_id)
@@ -66,7 +69,7 @@ class ElectionService:
         return e.LeaderResponse(header=found.header, kv=found.kvs[0])
 
     def _resign(self, call: LastingCall, request: e.ResignRequest) -> Waits:
-        """Who does not lead any more has resigned, too."""
+        """Handle Resign. The request also succeeds if the caller is no longer the leader."""
         leader = _given(request.leader)
         delete = DeleteRangeRequest(key=leader.key)
         resign = TxnRequest(

@@ -1,11 +1,11 @@
-"""The header of every response: cluster, member, revision, raft term."""
+"""Builds the response header: cluster ID, member ID, revision and Raft term."""
 
 from petcd.api.service_host import Host
 from petcd.wire.header import ResponseHeader
 
 
 def header_message(host: Host, revision: int) -> ResponseHeader:
-    """The header as a message, for answers that are not hot."""
+    """Return the response header as a message object. The hot paths encode it directly instead."""
     member = host.member
     return ResponseHeader(
         cluster_id=member.membership.cluster_id,

@@ -1,4 +1,4 @@
-"""grpc.health.v1.Health: what load balancers and grpc clients ask."""
+"""grpc.health.v1.Health: the standard health check used by load balancers and gRPC clients."""
 
 from petcd.api.errors import NOT_FOUND, status_of
 from petcd.api.service_host import Host
@@ -22,7 +22,7 @@ class HealthService:
         router.add(Method(_SERVICE + b"Watch", SERVER_STREAM, self.watch))
 
     def check(self, call: Call, body: bytes) -> None:
-        """Check: SERVING for "", NOT_FOUND for any other service."""
+        """Handle Check. Returns SERVING for the name "", and NOT_FOUND for any other service."""
         try:
             request = HealthCheckRequest.decode(body)
         except DecodeError as error:
@@ -34,7 +34,7 @@ class HealthService:
             call.reply(HealthCheckResponse(status=ServingStatus.SERVING).encode())
 
     def watch(self, call: Call) -> None:
-        """Watch: the status now; it does not change while the listener is open."""
+        """Handle Watch. Sends the status once, since it is constant while the listener is open."""
 
         def on_message(body: bytes) -> None:
             try:

@@ -1,10 +1,11 @@
-"""Services that are made of others: a call whose handler asks the handlers of KV and Lease.
+"""Support for services that are implemented by calling the KV and Lease handlers.
 
-    call -> steps -> request -> handler -> answer -> steps -> ... -> answer of the call
+    call -> steps -> request -> handler -> response -> steps -> ... -> response to the call
 
-The steps are a generator. It yields what it waits for, and goes on with the outcome; a refusal is
-raised in it. The other handlers see the caller's own credentials, so that rights are asked for
-where they always are. When the caller leaves, the steps go on: they may have to tidy up.
+The steps are a generator that yields each operation to wait for. The generator resumes with the
+operation's result, or the operation's error is raised inside it. The inner handlers see the
+caller's credentials, so they check permissions as usual. The steps continue after the client
+disconnects, because they may need to clean up.
 """
 
 from __future__ import annotations
@@ -18,17 +19,18 @@ from petcd.wire.codec import DecodeError, Message
 
 MessageT = TypeVar("MessageT", bound=Message)
 Resume = Callable[[object], None]
-# Begins something, and has `resume` called once, now or later, with what came of it.
+# Starts an operation and calls `resume` exactly once with the result, immediately or later.
 Wait = Callable[[Resume], None]
 Waits = Generator[Wait, Any, Any]
-"""The waits of one call, one after the other; not slices of work, which end by themselves."""
+"""A generator of the operations that one call waits for. Unlike time-sliced work, it does not
+advance until the current operation completes."""
 
-# etcd passes refusals on as errors without a code. Those that clients act on by code keep theirs.
+# etcd returns inner errors with the code Unknown. petcd keeps the codes that clients act on.
 _CODES_KEPT: Final = frozenset((UNAVAILABLE, PERMISSION_DENIED, UNAUTHENTICATED))
 
 
 class Refused(Exception):
-    """A request that was made for a call has failed, or the call itself."""
+    """A call, or an inner request made for it, failed with a gRPC status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(code, text)
@@ -37,7 +39,7 @@ class Refused(Exception):
 
 
 class InnerCall:
-    """A request on behalf of a call; see `petcd.transport.http2.call.UnaryCall`."""
+    """A request made on behalf of another call. Implements `transport.http2.call.UnaryCall`."""
 
     __slots__ = ("_call", "_resume")
 
@@ -50,7 +52,7 @@ class InnerCall:
 
     @property
     def identity(self) -> Any:
-        """Whose it is."""
+        """The user of the outer call."""
         return self._call.identity
 
     @identity.setter
@@ -58,25 +60,25 @@ class InnerCall:
         self._call.identity = known
 
     def reply(self, body: bytes) -> None:
-        """The answer, encoded."""
+        """Resume the outer call with the encoded response."""
         self._resume(body)
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """The same in parts."""
+        """Resume the outer call with an encoded response that is given in parts."""
         self._resume(b"".join(parts))
 
     def fail(self, code: int, message: str) -> None:
-        """A refusal."""
+        """Resume the outer call with a CallError."""
         self._resume(Refused(code, message))
 
 
 def ask(call: LastingCall, handler: Callable[..., Any], request: Message) -> Wait:
-    """Wait for the answer of another service's handler, encoded."""
+    """Return an operation that calls another service's handler and yields the encoded response."""
     return lambda resume: handler(InnerCall(call, resume), request.encode())
 
 
 def follow(steps: Waits, done: Resume) -> None:
-    """Take all steps; `done` gets what they return, or the exception that ended them."""
+    """Run `steps` to completion, and pass its return value or exception to `done`."""
 
     def go_on(outcome: object) -> None:
         try:
@@ -95,7 +97,7 @@ def follow(steps: Waits, done: Resume) -> None:
 
 
 def answer(call: LastingCall, steps: Waits) -> None:
-    """Answer a unary call with the message that the steps return."""
+    """Run `steps`, and respond to a unary call with the message that it returns."""
 
     def done(outcome: object) -> None:
         if isinstance(outcome, Message):
@@ -110,7 +112,7 @@ def answer(call: LastingCall, steps: Waits) -> None:
 def handler_of(
     kind: type[MessageT], waits: Callable[[LastingCall, MessageT], Waits]
 ) -> Callable[[LastingCall, bytes], Any]:
-    """The handler of a unary method whose request is of this kind."""
+    """Return a unary handler that decodes a request of type `kind` and runs `waits` on it."""
 
     def handle(call: LastingCall, body: bytes) -> None:
         try:
@@ -124,6 +126,6 @@ def handler_of(
 
 
 def refusal_of(error: Exception) -> tuple[int, str]:
-    """(gRPC code, text) as etcd's services of this kind answer."""
+    """Return the gRPC code and message for an error, as etcd's Lock and Election services do."""
     code, text = (error.code, error.text) if isinstance(error, Refused) else status_of(error)
     return code if code in _CODES_KEPT else UNKNOWN, text

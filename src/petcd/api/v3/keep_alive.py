@@ -1,7 +1,8 @@
-"""LeaseKeepAlive: the renewals of one stream, answered in the order in which they were asked for.
+"""LeaseKeepAlive: renews leases and responds in request order.
 
-They go on side by side, so that those that a leader gets together share one confirmation. Of a
-client that asks for more than `UNANSWERED_MAX` nothing is read until it has answers.
+The renewals of a stream run concurrently, so that the leader can confirm a batch of them with one
+quorum round trip. Once `PENDING_MAX` renewals are pending, the server stops reading from the stream
+until half of them have completed.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ UNANSWERED_MAX = 1_000
 
 
 class _Renewal:
-    """One of them; `outcome` is None until it is known."""
+    """A pending renewal. `outcome` is None until the result is known."""
 
     __slots__ = ("header", "lease_id", "outcome")
 
@@ -31,7 +32,7 @@ class _Renewal:
 
 
 class Renewals:
-    """Those of one call, until the client will ask for no more and has every answer."""
+    """Serves one stream until the client has half-closed it and received every response."""
 
     def __init__(self, host: Host, call: Call) -> None:
         self._host = host
@@ -48,8 +49,8 @@ class Renewals:
         except DecodeError as error:
             self._call.finish(*status_of(error))
             return
-        # The header is taken before the renewal, so that its revision is never above the one at
-        # which a lease that expires now is revoked.
+        # Build the header before renewing, so that its revision is never higher than the revision
+        # at which a lease that expires now is revoked.
         renewal = _Renewal(request.ID, header_message(host, host.member.store.revision))
         self._unanswered.append(renewal)
         if len(self._unanswered) == UNANSWERED_MAX:
@@ -60,9 +61,9 @@ class Renewals:
             host.leases.renew(request.ID, self._renewed, renewal)
 
     def _renew_if_allowed(self, renewal: _Renewal) -> None:
-        """Those who may write all keys of a lease may keep it."""
+        """Renew the lease if the user has write permission for all of its keys."""
         host, lease_id = self._host, renewal.lease_id
-        self._call.identity = None  # streams outlive tokens, whose time begins anew with each use
+        self._call.identity = None  # revalidate the token, which also extends its TTL
         host.callers.admit(
             self._call,
             lambda who: host.member.applier.access.check_lease(who, lease_id),

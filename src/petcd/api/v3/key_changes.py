@@ -1,7 +1,7 @@
-"""Watches of the member itself, for services that wait for changes of keys on behalf of a client.
+"""Internal watches, for services that wait for key changes on behalf of a client.
 
-What came is handed over once the watch hub has served everybody else, so that whoever gets it may
-begin and end watches.
+Events are delivered only after the watch hub has served its other streams, so the callback can
+safely create and cancel watches.
 """
 
 from __future__ import annotations
@@ -13,12 +13,12 @@ from petcd.api.service_host import Host
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
 
-# Responses that may wait to be handed over; what is behind them stays in the store's history.
+# The limit on undelivered responses. Later events are read from the store's history afterwards.
 _WAITING_MAX: Final = 100
 
 
 class KeyChanges:
-    """One stream of the hub. `changed` gets the responses that have events, or end a watch."""
+    """An internal watch stream. `changed` receives responses with events or a cancellation."""
 
     def __init__(
         self, hub: WatchHub, host: Host, changed: Callable[[list[WatchResponse]], None]
@@ -30,21 +30,21 @@ class KeyChanges:
         self._is_closed = self._owes_drained = False
 
     def watch(self, request: WatchCreateRequest) -> None:
-        """Begin a watch."""
+        """Create a watch."""
         self.stream.create(request)
 
     def close(self) -> None:
-        """End all watches. Nothing is handed over any more."""
+        """Cancel all watches and stop delivering responses."""
         self._is_closed = True
         self.stream.close()
 
     def ready(self) -> bool:
-        """See `petcd.mvcc.watch_groups.WatchSink`."""
+        """Return whether the hub may send more responses (`mvcc.watch_groups.WatchSink`)."""
         self._owes_drained = len(self._waiting) >= _WAITING_MAX
         return not self._owes_drained
 
     def send(self, response: bytes) -> None:
-        """See `WatchSink`."""
+        """Queue an encoded response for delivery if it has events or cancels a watch."""
         told = WatchResponse.decode(response)
         if told.canceled or told.events:
             self._waiting.append(told)
@@ -52,7 +52,7 @@ class KeyChanges:
                 self._host.drive(_behind_the_others(), self._hand_over, None)
 
     def send_many(self, responses: list[bytes]) -> None:
-        """See `WatchSink`."""
+        """Queue several encoded responses, in order."""
         for response in responses:
             self.send(response)
 

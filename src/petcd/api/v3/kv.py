@@ -1,8 +1,9 @@
-"""etcdserverpb.KV: Range, Put, DeleteRange, Txn, Compact; `range_stream` has RangeStream.
+"""etcdserverpb.KV: Range, Put, DeleteRange, Txn and Compact. RangeStream is in `range_stream`.
 
-The two hot calls have a straight path: a put body goes into the log as it came (after a parse that
-checks it), and a plain read of one key is answered from the index and the backend without building
-a request object. So has a transaction of plain puts. Everything else takes the general messages.
+Three kinds of request have a fast path. A Put body is validated and then proposed unchanged. A
+plain single-key read is served from the index and the backend without building a request object. A
+transaction of plain puts is also proposed without building one. All other requests are fully
+decoded.
 """
 
 from collections.abc import Callable
@@ -55,16 +56,16 @@ from petcd.wire.kv import (
 )
 
 _SERVICE: Final = b"/etcdserverpb.KV/"
-SLASH: Final = 0x2F  # what hidden keys end with
-# Tag and length before a key that `parse_range_key` takes.
+SLASH: Final = 0x2F  # hidden keys end with a slash
+# The maximum size of the tag and length that precede a key accepted by `parse_range_key`.
 KEY_HEAD_BYTES_MAX: Final = 3
-# Runs of pairs that are joined into one message; more are sent as they are.
+# Up to this many runs of key-value pairs are joined into one buffer. More are sent unjoined.
 RUNS_JOINED: Final = 4
-# The same for the answer to a read-only transaction, whose runs may be small.
+# Transaction responses are joined up to this size instead, because their runs may be small.
 JOINED_BYTES_MAX: Final = 256 << 10
-# A range end that is written out though it is empty: of a range or delete, of a comparison. Members
-# of etcd take it for "all keys from here on" when they find it in the log, and for nothing when a
-# client sends it; so it must not get there.
+# Encodings of an explicitly empty range end, in a range or delete and in a comparison. etcd members
+# read it as "all keys from here on" in a Raft entry, but as absent in a client request. It must
+# therefore never reach the Raft log.
 EMPTY_RANGE_ENDS: Final = (b"\x12\0", b"\x82\x04\0")
 
 
@@ -82,7 +83,7 @@ class KvService:
         self._users = host.member.applier.users
         self._put_runs = host.member.applier.put_runs
         self._rules = host.member.applier.access
-        self._finish_put: Finish = self._answer_put  # bound once
+        self._finish_put: Finish = self._answer_put  # bind the method only once
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
@@ -101,7 +102,7 @@ class KvService:
         return header_bytes(self._header_prefix, revision, self._member.node.raft.term)
 
     def _header_now(self) -> bytes:
-        """The field for the newest revision, which all reads between two writes share."""
+        """Return the encoded header field for the current revision, cached between writes."""
         revision, term = self._store.revision, self._member.node.raft.term
         if revision != self._last_revision or term != self._last_term:
             self._last_revision, self._last_term = revision, term
@@ -111,7 +112,7 @@ class KvService:
     # -- range --------------------------------------------------------------------------------
 
     def range(self, call: UnaryCall, body: bytes) -> None:
-        """Range: one key straight away when nothing must be waited for."""
+        """Handle Range. A single-key read is served immediately if it needs no read barrier."""
         try:
             key = parse_range_key(body)
             if key is None:
@@ -120,7 +121,7 @@ class KvService:
         except (DecodeError, MvccError) as error:
             call.fail(*status_of(error))
             return
-        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # nothing else can follow
+        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # the only extra field
         if is_serializable or self._member.read_is_confirmed():
             self._answer_key(call, key)
         else:
@@ -144,7 +145,7 @@ class KvService:
             call.reply(key_response(self._header_now(), kv))
 
     def _may_read_key(self, call: UnaryCall, key: bytes) -> bool:
-        """Apart, like `_may_put`: a function with a closure pays for it at every call."""
+        """Check read permission. Like `_may_put`, this keeps a closure off the hot path."""
         return self._may(call, lambda: self._answer_key(call, key), self._rules.check_range, key)
 
     def _range_general(self, call: UnaryCall, body: bytes) -> None:
@@ -174,7 +175,7 @@ class KvService:
             _fail(call, outcome)
             return
         header = self._header(outcome.revision)
-        # Fields may come in any order: here the header and the count before the pairs.
+        # Protobuf fields may be in any order, so the header and count precede the key-value pairs.
         head = range_response(header, [], outcome.more, outcome.count)
         runs = outcome.kvs
         self._host.range_ended(started_s, request, len(head) + sum(map(len, runs)))
@@ -184,11 +185,11 @@ class KvService:
             call.reply(b"".join((head, *runs)))
 
     def range_stream(self, call: Call) -> None:
-        """RangeStream: a range of any size in pieces."""
+        """Handle RangeStream, which returns a range of any size in chunks."""
         RangeStreamSender(self._host, call)
 
     def _why_not_read(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
-        """Asked again when it has been read: rights may be taken away between two slices."""
+        """Check again after a read, because permission can be revoked between time slices."""
         if not self._users.enabled:
             return None
         return self._host.callers.why_not(call, self._check_read, request)
@@ -202,8 +203,11 @@ class KvService:
     def _may(
         self, call: UnaryCall, again: Callable[[], None], check: Callable[..., None], *what: object
     ) -> bool:
-        """Whether the caller has the right to it. When not, the call is refused or, if only this
-        member did not know better, made `again`. So what is forbidden does not get into the log."""
+        """Return whether the caller has permission, so that denied writes are never proposed.
+
+        If the result is False, the member catches up and checks again. It then either rejects the
+        call or retries it by calling `again`.
+        """
         callers = self._host.callers
         if callers.why_not(call, check, *what) is None:
             return True
@@ -218,7 +222,7 @@ class KvService:
     # -- put ----------------------------------------------------------------------------------
 
     def put(self, call: UnaryCall, body: bytes) -> None:
-        """Put: the body itself becomes the log entry."""
+        """Handle Put. The request body is embedded unchanged in the Raft entry."""
         try:
             key, value, lease, prev_kv, ignore_value, ignore_lease = parse_put(body)
             if not key or ignore_value or ignore_lease:
@@ -270,7 +274,7 @@ class KvService:
     # -- delete -------------------------------------------------------------------------------
 
     def delete_range(self, call: UnaryCall, body: bytes) -> None:
-        """DeleteRange."""
+        """Handle DeleteRange."""
         try:
             request = DeleteRangeRequest.decode(body)
             check_delete(request)
@@ -299,7 +303,7 @@ class KvService:
     # -- txn ----------------------------------------------------------------------------------
 
     def txn(self, call: UnaryCall, body: bytes) -> None:
-        """Txn: a read-only one is served like a read, any other goes through the log."""
+        """Handle Txn. A read-only transaction is served as a read; any other is proposed."""
         host = self._host
         puts = parse_puts(body)
         if puts is not None and are_valid_puts(puts, host.max_txn_ops):
@@ -325,7 +329,7 @@ class KvService:
             call, lambda: self.txn(call, body), self._rules.check_txn, request
         ):
             return
-        if any(end in body for end in EMPTY_RANGE_ENDS):  # or something that looks like one
+        if any(end in body for end in EMPTY_RANGE_ENDS):  # false positives are harmless
             body = request.encode()
         propose_body(host, call, TXN, body, self._answer_txn, (call, body), request)
 
@@ -381,7 +385,7 @@ class KvService:
     # -- compact ------------------------------------------------------------------------------
 
     def compact(self, call: UnaryCall, body: bytes) -> None:
-        """Compact; with `physical` the answer waits until the rows are gone and it is on disk."""
+        """Handle Compact. With `physical`, respond only after the rows are deleted on disk."""
         try:
             request = CompactionRequest.decode(body)
         except DecodeError as error:
@@ -401,7 +405,8 @@ class KvService:
             header = header_message(self._host, self._store.revision)
             call.reply(CompactionResponse(header=header).encode())
 
-        # Who is late hears so only when the compaction before is through, as in etcd.
+        # As in etcd, a physical compaction at an already compacted revision returns its error only
+        # after the running compaction ends.
         if request.physical and isinstance(outcome, (int, Compacted)):
             self._host.maintenance.when_compacted(self._store.compact_revision, answer)
         else:

@@ -1,13 +1,12 @@
-"""The gate before the handlers: what is refused while there is no leader, or on a learner; then,
-while authentication is on, what `access_gate` asks.
+"""Rejects calls that a learner or a leaderless member cannot serve, then applies `access_gate`.
 
     learner      only Status, serializable Range and Snapshot are served
-    no leader    calls with the metadata `hasleader: true` are refused, unless one is just handing
-                 over to the next; their streams that are open are ended once that has lasted for
-                 three election time-outs
+    no leader    calls with the metadata `hasleader: true` are rejected, except during a leadership
+                 transfer; open streams with that metadata are closed after three election timeouts
 
-As a rule none of this is the case, and then the methods have their own handlers and the gate costs
-nothing: it exchanges the handlers when things change. Only new streams always pass through it.
+In the normal state, unary methods use their own handlers and the gate costs nothing: it swaps the
+handlers when the state changes. Only new streams always pass through the gate.
+
 Source: etcd 3.5's interceptors.
 """
 
@@ -23,17 +22,17 @@ from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import RangeRequest
 
-# Election time-outs without a leader after which open streams are ended.
+# Open streams are closed after this many election timeouts without a leader.
 ELECTIONS_WITHOUT_LEADER = 3
 _STATUS = "Status"
 _RANGE = "Range"
 _SNAPSHOT = "Snapshot"
-# How many streams are noted before those that have ended are looked for.
+# Closed streams are pruned from the tracked set once it has at least this many entries.
 _STREAMS_MIN = 64
 
 
 class Gate:
-    """Guards the methods of a router. `look` is to be called after every turn."""
+    """Guards the methods of a router. Call `refresh` after every Raft cycle."""
 
     def __init__(self, host: Host, router: Router, election_timeout_s: float) -> None:
         self._host = host
@@ -50,7 +49,7 @@ class Gate:
         self.look()
 
     def look(self) -> None:
-        """Open or narrow the gate as things are now."""
+        """Install or remove the guards to match the member's current state."""
         member = self._host.member
         is_leaderless = not member.leader_id
         is_narrow = is_leaderless or member.node.raft.is_learner
@@ -115,10 +114,10 @@ class Gate:
         try:
             return RangeRequest.decode(body).serializable
         except DecodeError:
-            return True  # whatever else is to be said of it
+            return True  # let the handler report the decoding error
 
     def _note(self, call: Call) -> None:
-        """Remember a stream that is to end when the leader is lost."""
+        """Track a stream that must be closed if the member loses its leader."""
         if len(self._streams) >= self._streams_max:
             self._streams = {known for known in self._streams if not known.has_ended}
             self._streams_max = max(_STREAMS_MIN, 2 * len(self._streams))
@@ -126,5 +125,5 @@ class Gate:
 
 
 def needs_leader(call: Call) -> bool:
-    """Whether the client would rather be refused than served without a leader."""
+    """Return whether the client asked for the call to fail when the member has no leader."""
     return call.metadata().get(b"hasleader") == b"true"

@@ -1,4 +1,4 @@
-"""etcdserverpb.Lease: grant and revoke go through the log, keep-alive and queries to the leader."""
+"""etcdserverpb.Lease: grants and revocations are proposed; renewals and TTLs go to the leader."""
 
 from collections.abc import Generator, Iterable
 
@@ -29,7 +29,7 @@ from petcd.wire.lease import (
 
 _SERVICE = b"/etcdserverpb.Lease/"
 _POSITIVE_IDS = (1 << 63) - 1
-# Leases and keys looked at in one go, when it depends on the caller's rights who sees them.
+# Leases and keys checked per time slice when the caller's permissions must be verified.
 KEYS_A_SLICE = 500
 
 
@@ -54,7 +54,7 @@ class LeaseService:
         router.add(Method(_SERVICE + b"LeaseKeepAlive", BIDI, self.keep_alive))
 
     def grant(self, call: Call, body: bytes) -> None:
-        """LeaseGrant; id 0 lets the server choose a positive id."""
+        """Handle LeaseGrant. If the ID is 0, the server chooses a positive ID."""
         host = self._host
         try:
             request = LeaseGrantRequest.decode(body)
@@ -81,7 +81,7 @@ class LeaseService:
         call.reply(LeaseGrantResponse(header=header, ID=lease_id, TTL=ttl_s).encode())
 
     def revoke(self, call: Call, body: bytes) -> None:
-        """LeaseRevoke; the lease's keys are deleted in one revision."""
+        """Handle LeaseRevoke. The lease's keys are deleted in a single revision."""
         try:
             request = LeaseRevokeRequest.decode(body)
         except DecodeError as error:
@@ -114,11 +114,11 @@ class LeaseService:
         call.reply(LeaseRevokeResponse(header=header).encode())
 
     def keep_alive(self, call: Call) -> None:
-        """LeaseKeepAlive: one answer for each request; TTL 0 says that the lease is gone."""
+        """Handle LeaseKeepAlive. Each request gets one response; TTL 0 means not found."""
         Renewals(self._host, call)
 
     def time_to_live(self, call: Call, body: bytes) -> None:
-        """LeaseTimeToLive; an unknown lease is no error but TTL -1."""
+        """Handle LeaseTimeToLive. An unknown lease returns TTL -1 instead of an error."""
         try:
             request = LeaseTimeToLiveRequest.decode(body)
         except DecodeError as error:
@@ -141,7 +141,7 @@ class LeaseService:
         else:
             assert isinstance(outcome, tuple), outcome
             (response.TTL, response.grantedTTL), response.keys = outcome
-        if response.keys:  # the leader's: this member may know neither them nor the latest rights
+        if response.keys:  # from the leader; catch up before checking permissions
             self._host.read(self._show, (call, response))
         else:
             call.reply(response.encode())
@@ -156,7 +156,7 @@ class LeaseService:
             call.fail(*status_of(refusal))
 
     def _why_not_show(self, call: Call, keys: Iterable[bytes]) -> Exception | None:
-        """Keys of leases are shown to those who may read them all."""
+        """Return an error unless the caller has read permission for all of `keys`."""
         if not self._users.enabled:
             return None
         callers = self._host.callers
@@ -169,7 +169,7 @@ class LeaseService:
         return callers.why_not(call, check)
 
     def leases(self, call: Call, body: bytes) -> None:
-        """LeaseLeases: all ids, the next to expire first."""
+        """Handle LeaseLeases. Returns all lease IDs, ordered by expiry time."""
         try:
             LeaseLeasesRequest.decode(body)
         except DecodeError as error:
@@ -178,7 +178,7 @@ class LeaseService:
         self._host.drive(self._list_steps(call), self._answer_leases, call)
 
     def _list_steps(self, call: Call) -> Generator[None, None, list[int]]:
-        """The ids. Raises the refusal when the caller may not read all keys of all leases."""
+        """Return all lease IDs. Raises unless the caller may read every key of every lease."""
         ids = self._lessor.leases()
         if not self._users.enabled or self._users.is_root(self._host.callers.who(call).user):
             return ids

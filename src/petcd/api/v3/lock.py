@@ -1,4 +1,4 @@
-"""v3lockpb.Lock: a lock is the first place in the queue for its name (`queue_place`)."""
+"""v3lockpb.Lock: the lock holder is the first waiter in the `lock_queue` for the lock's name."""
 
 from typing import Final
 
@@ -25,13 +25,13 @@ class LockService:
         router.add(Method(_SERVICE + b"Unlock", UNARY, handler_of(UnlockRequest, self._unlock)))
 
     def _lock(self, call: LastingCall, request: LockRequest) -> Waits:
-        """Answers once the caller has it."""
+        """Handle Lock. Responds once the caller holds the lock."""
         place = QueuePlace(self._queues, call, request.name, request.lease)
         yield from place.take(None, _SESSION_EXPIRED)
         return LockResponse(header=place.header, key=place.key)
 
     def _unlock(self, call: LastingCall, request: UnlockRequest) -> Waits:
-        """Deletes the key, whoever has put it there."""
+        """Handle Unlock. Deletes the key, regardless of which client created it."""
         delete = DeleteRangeRequest(key=request.key)
         deleted: bytes = yield ask(call, self._queues.kv.delete_range, delete)
         return UnlockResponse(header=DeleteRangeResponse.decode(deleted).header)

@@ -1,11 +1,13 @@
-"""etcdserverpb.Auth/Authenticate: a password for a token.
+"""etcdserverpb.Auth/Authenticate: exchanges a password for a token.
 
-    confirmed read -> password compared (`Logins.check`) -> entry in the log -> token
+    linearizable read -> password check (`Logins.check`) -> Raft entry -> token
 
-The entry holds the name and the token's random letters, never the password. Users may change while
-a password is compared: the entry is applied with the revision that counts, and if that is another
-one, the password is compared again, as in etcd. Clients that are given a name and a password log in
-before anything else, and take the refusal while authentication is off for leave to go on without.
+The entry contains the user name and the random part of the token, never the password. Users can
+change while a password is being checked. As in etcd, the password is checked again if the auth
+revision at apply time differs from the revision of the check.
+
+Clients configured with a name and password always log in first. If authentication is disabled, they
+receive NotEnabled and continue without a token.
 """
 
 from typing import Any, Final
@@ -24,11 +26,11 @@ from petcd.wire.hot import header_bytes, uvarint
 from petcd.wire.internal import InternalAuthenticateRequest
 
 _PATH: Final = b"/etcdserverpb.Auth/Authenticate"
-_HEADER_TAG: Final = b"\x0a"  # of an AuthenticateResponse
+_HEADER_TAG: Final = b"\x0a"  # tag of the header field of an AuthenticateResponse
 
 
 class LoginService:
-    """Handler of the method."""
+    """Handler of the Authenticate method."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -38,7 +40,7 @@ class LoginService:
         router.add(Method(_PATH, UNARY, self.authenticate))
 
     def authenticate(self, call: Call, body: bytes) -> None:
-        """Authenticate."""
+        """Handle Authenticate."""
         try:
             request = AuthenticateRequest.decode(body)
         except DecodeError as error:
@@ -48,7 +50,7 @@ class LoginService:
 
 
 class _Attempt:
-    """One call on its way; see `petcd.api.service_host.PasswordLogin`."""
+    """One Authenticate call in progress. Implements `api.service_host.PasswordLogin`."""
 
     __slots__ = ("_call", "_host", "_revision", "name", "password")
 
@@ -61,23 +63,23 @@ class _Attempt:
 
     @property
     def address(self) -> str:
-        """The client's."""
+        """The client's `host:port`."""
         return self._call.peer
 
     @property
     def has_ended(self) -> bool:
-        """Whether nobody waits for the outcome any more."""
+        """Whether the client has stopped waiting for the result."""
         return self._call.has_ended
 
     def begin(self) -> None:
-        """Have the password compared."""
+        """Start the password check, or fail if authentication is disabled."""
         if self._host.member.applier.users.enabled:
             self._host.logins.check(self)
         else:
             self.refuse(NotEnabled())
 
     def checked(self, refusal: Exception | None, revision: int) -> None:
-        """See `petcd.api.service_host.PasswordLogin`."""
+        """Propose the login if the password is valid, and fail the call otherwise."""
         if refusal is not None:
             self.refuse(refusal)
             return
@@ -88,11 +90,11 @@ class _Attempt:
 
     def _propose(self, entry: bytes) -> None:
         if not self.has_ended:
-            context = self._call, self  # the call comes first, for warnings of slow ones
+            context = self._call, self  # the slow-request warning expects the call first
             propose_body(self._host, self._call, AUTHENTICATE, entry, _applied, context)
 
     def applied(self, outcome: object) -> None:
-        """The entry is applied, or refused."""
+        """Respond once the entry is applied, or start again if the auth revision changed."""
         if not isinstance(outcome, Login):
             assert isinstance(outcome, Exception), outcome
             self.refuse(outcome)
@@ -114,7 +116,7 @@ class _Attempt:
         self._call.reply(b"".join((_HEADER_TAG, uvarint(len(header)), header, rest)))
 
     def refuse(self, refusal: Exception) -> None:
-        """Answer with the reason."""
+        """Fail the call with an error."""
         self._call.fail(*status_of(refusal))
 
 

@@ -1,6 +1,6 @@
 """etcdserverpb.Maintenance: Status, Alarm, Hash, HashKV, Defragment, Snapshot, Downgrade.
 
-There is no member of petcd below 3.5, so a cluster has nothing to go down to: Downgrade refuses
+petcd implements no version older than 3.5, so there is nothing to downgrade to. Downgrade rejects
 every version, with the errors that etcd's clients know.
 """
 
@@ -45,13 +45,13 @@ _ALARMS = (AlarmType.NONE, AlarmType.NOSPACE, AlarmType.CORRUPT)
 
 
 def alarm_text(alarm: AlarmMember) -> str:
-    """An alarm as Go prints the message: what clients of Status and the command line show."""
+    """Format an alarm as Go prints the message. Status responses and etcdctl show this text."""
     kind = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}.get(alarm.alarm, "NONE")
     return f"memberID:{alarm.memberID} alarm:{kind} "
 
 
 def status_message(host: Host) -> StatusResponse:
-    """How this member is, as it knows by itself."""
+    """Return this member's status, using only local state."""
     member = host.member
     errors = [] if member.leader_id else [status_of(NoLeader())[1]]
     errors += [alarm_text(alarm) for alarm in member.alarms.get()]
@@ -94,7 +94,7 @@ class MaintenanceService:
         router.add(Method(_SERVICE + b"Snapshot", SERVER_STREAM, self.snapshot))
 
     def status(self, call: Call, body: bytes) -> None:
-        """Status of this member alone; answered also when there is no leader."""
+        """Handle Status. Reports on this member only, and works without a leader."""
         try:
             StatusRequest.decode(body)
         except DecodeError as error:
@@ -103,7 +103,7 @@ class MaintenanceService:
         call.reply(status_message(self._host).encode())
 
     def move_leader(self, call: Call, body: bytes) -> None:
-        """MoveLeader: only the leader can, and only to a voter."""
+        """Handle MoveLeader. This member must be the leader, and the target must be a voter."""
         try:
             request = MoveLeaderRequest.decode(body)
         except DecodeError as error:
@@ -119,7 +119,7 @@ class MaintenanceService:
             call.reply(MoveLeaderResponse().encode())
 
     def downgrade(self, call: Call, body: bytes) -> None:
-        """Downgrade: refused, see above."""
+        """Handle Downgrade. Always fails, because petcd has no older version to downgrade to."""
         try:
             request = DowngradeRequest.decode(body)
         except DecodeError as error:
@@ -133,9 +133,10 @@ class MaintenanceService:
         call.fail(*status_of(refusal))
 
     def alarm(self, call: Call, body: bytes) -> None:
-        """Alarm: all three actions go through the log, as in etcd.
+        """Handle Alarm. As in etcd, all three actions go through the Raft log.
 
-        Not so an action or alarm that does not exist: members of etcd die of it when they apply it.
+        An unknown action or alarm type is not proposed, because etcd members crash when they apply
+        it.
         """
         try:
             request = AlarmRequest.decode(body)
@@ -159,7 +160,7 @@ class MaintenanceService:
         return AlarmResponse(header=header, alarms=alarms).encode()
 
     def hash(self, call: Call, body: bytes) -> None:
-        """Hash over all buckets; for tests only, as in etcd."""
+        """Handle Hash, which covers all buckets. As in etcd, it is intended only for tests."""
         try:
             HashRequest.decode(body)
         except DecodeError as error:
@@ -177,7 +178,7 @@ class MaintenanceService:
             call.fail(*status_of(outcome))
 
     def hash_kv(self, call: Call, body: bytes) -> None:
-        """HashKV at a revision; equal on every member, and on etcd, for the same history."""
+        """Handle HashKV. For the same history, all petcd and etcd members return the same hash."""
         try:
             request = HashKVRequest.decode(body)
         except DecodeError as error:
@@ -203,7 +204,7 @@ class MaintenanceService:
             call.fail(*status_of(outcome))
 
     def defragment(self, call: Call, body: bytes) -> None:
-        """Defragment this member's file in the background; serving goes on."""
+        """Handle Defragment. The member keeps serving requests while it rewrites its file."""
         try:
             DefragmentRequest.decode(body)
         except DecodeError as error:
@@ -218,5 +219,5 @@ class MaintenanceService:
             call.reply(DefragmentResponse().encode())
 
     def snapshot(self, call: Call) -> None:
-        """Snapshot: the whole database as a bbolt file."""
+        """Handle Snapshot, which streams the whole database as a bbolt file."""
         SnapshotSender(self._host, call)

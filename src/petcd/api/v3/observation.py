@@ -1,11 +1,11 @@
-"""Election.Observe: the leader of a name with its value, and each change from then on.
+"""Election.Observe: streams the current leader of an election and every later change.
 
-    ask for the oldest key --found--> send it, watch it --changed--> send it
-            ^      '------none------> watch the name until there is one
+    read the oldest key --found--> send it, watch it --changed--> send it
+            ^      '------none------> watch the prefix until a key is created
             '------------------------ deleted
 
-A client that reads slowly misses values but gets the latest. It may no longer read the keys: the
-stream ends with the reason, as watches do.
+A slow client misses intermediate values but always receives the latest value. As with watches, the
+stream ends with an error if the user loses read permission for the keys.
 """
 
 from __future__ import annotations
@@ -27,23 +27,23 @@ from petcd.wire.watch import FilterType, WatchCreateRequest, WatchResponse
 
 
 class Observations:
-    """All who observe at this member."""
+    """All Observe streams on this member."""
 
     def __init__(self, queues: Queues) -> None:
         self.queues = queues
         self.rights = WatchRights(queues.host)
 
     def look(self) -> None:
-        """Users and rights may have changed. To be called after every turn."""
+        """Recheck permissions if users or roles changed. Call this after every Raft cycle."""
         self.rights.look()
 
     def begin(self, call: Call) -> None:
-        """Observe."""
+        """Handle Observe."""
         _Observation(self, call)
 
 
 class _Observation:
-    """One of them."""
+    """One Observe stream."""
 
     def __init__(self, all_: Observations, call: Call) -> None:
         self._all = all_
@@ -68,7 +68,7 @@ class _Observation:
         self._look()
 
     def _look(self) -> None:
-        """Who leads now?"""
+        """Read the current leader."""
         self._stop_watching()
         asked = InnerCall(self._call, self._found)
         self._all.queues.kv.range(asked, first_place(self._name).encode())
@@ -89,7 +89,7 @@ class _Observation:
             self._watch(*places(self._name), found.header.revision + 1)
 
     def _watch(self, key: bytes, end: bytes, revision: int) -> None:
-        """Go on with this watch and no other."""
+        """Replace the current watch with a watch of the given range."""
         self._stop_watching()
         self._is_vacant = bool(end)
         self._changes = KeyChanges(self._all.queues.hub, self._all.queues.host, self._changed)
@@ -121,7 +121,7 @@ class _Observation:
                     return
 
     def _canceled(self, response: WatchResponse) -> None:
-        """The history is gone, which is only to be looked up again; or the right to it is."""
+        """Reread the leader after a compaction, or end the stream if permission was revoked."""
         if response.compact_revision:
             self._look()
         else:
@@ -131,7 +131,7 @@ class _Observation:
     def _tell(self, header: ResponseHeader, kv: KeyValue) -> None:
         told = LeaderResponse(header=header, kv=kv).encode()
         if self._call.queued_bytes < STREAM_QUEUE_BYTES:
-            self._unsent = b""  # it is older
+            self._unsent = b""  # superseded by this response
             self._call.send(told)
         else:
             self._unsent = told

@@ -1,4 +1,4 @@
-"""Putting a client's request into the log."""
+"""Proposes a client's request to the Raft log."""
 
 from typing import Any
 
@@ -20,10 +20,10 @@ def propose_body(
     context: Any,
     decoded: TxnRequest | None = None,
 ) -> None:
-    """Propose an encoded request under its field number of InternalRaftRequest.
+    """Propose an encoded request as the field `field_number` of an InternalRaftRequest.
 
-    `finish(context, outcome)` is called with the outcome; a request that is too large is refused
-    on the call at once. `decoded` is what `body` was decoded to, when that was a transaction.
+    `finish(context, outcome)` receives the outcome. If the request is too large, the call fails
+    immediately instead. For a transaction, `decoded` may give the already decoded form of `body`.
     """
     request_id = host.next_request_id()
     data = internal_request(request_id, field_number, body, *(call.identity or NOBODY))

@@ -1,7 +1,8 @@
-"""Plain puts that one read of a socket brings, proposed and answered together.
+"""Proposes and responds to plain puts in batches, one batch per socket read.
 
-Each stays an entry and a request of its own, and is finished alone unless the log has the batch
-whole. A batch is taken only when `KvService.put` would propose every put of it as it is.
+Each put remains its own request and its own Raft entry. The responses are sent together only if the
+whole batch is applied contiguously. A batch is accepted only if `KvService.put` would propose each
+of its puts unchanged.
 """
 
 from itertools import repeat
@@ -14,13 +15,13 @@ from petcd.transport.http2.call import Call
 from petcd.wire.hot_answers import HeaderFields
 from petcd.wire.hot_puts import internal_puts, parse_plain_puts
 
-# More than an entry's data has beside the value: a short key, tags, lengths, the id.
+# An upper bound on an entry's size without the value: a short key, tags, lengths and the ID.
 BESIDE_VALUE_BYTES: Final = 160
 
 
 class PutBatches:
-    """`finish_one` gets the context (call, body) and the outcome of a put that is applied, or
-    refused, apart from the others."""
+    """Batches puts. `finish_one` receives the context (call, body) and the outcome of each put that
+    is applied or rejected separately from its batch."""
 
     def __init__(self, host: Host, finish_one: Finish) -> None:
         self._host = host
@@ -29,7 +30,7 @@ class PutBatches:
         self._header_fields = HeaderFields(host.header_prefix)
 
     def take(self, calls: list[Call], bodies: list[bytes]) -> bool:
-        """See `Method.take_many`."""
+        """Propose the puts as a batch, or return False to decline (`Method.take_many`)."""
         host = self._host
         if self._applier.users.enabled:
             return False
@@ -45,7 +46,7 @@ class PutBatches:
         return True
 
     def _finish(self, context: tuple[Any, ...], outcome: object) -> None:
-        """Of a batch that is applied whole, the first put is told the revisions of all."""
+        """Respond to a put. If the whole batch was applied, its first put gets all revisions."""
         if not isinstance(outcome, Revisions):
             self._finish_one(context[:2], outcome)
             return

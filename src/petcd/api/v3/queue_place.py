@@ -1,21 +1,21 @@
-"""A place in the queue for a name: what locks and elections are made of.
+"""The waiter queue that implements locks and elections.
 
-    name/<lease in hex>   the place: a key with that lease; the oldest key under name/ has the turn
+    name/<lease in hex>   a waiter key, attached to that lease; the oldest key holds the lock
 
-    lease -> put the key -> wait until no older one is left -> confirm that it is still there
+    lease -> put the key -> wait until no older key is left -> confirm that the key still exists
 
-As in etcd, and by the same keys, so that clients that queue by themselves stand in one line with
-those that leave it to the member. Each place waits for the one before it, so that a key that goes
-wakes one client.
+The algorithm and the keys match etcd's, so client-side locks and server-side locks share one queue.
+Each waiter watches only its predecessor, so deleting a key wakes one client.
 
 Invariants
-* Nobody is told that it is his turn unless a confirmed read has found his key, unchanged, after
-  all older ones were gone.
-* A key that may have the turn already is not deleted because its client has left: with the same
-  lease he may ask again at another member, and be told that it is his. Such a key goes with its
-  lease. A lease that was made for the call is known to nobody else and is revoked.
+* A client is told that it holds the lock only if a linearizable read found its key unchanged after
+  all older keys were deleted.
+* A key that may already hold the lock is not deleted when its client disconnects, because the
+  client may retry on another member with the same lease and be granted the lock. The key expires
+  with its lease. A lease that was granted for the call is unknown to any client and is revoked.
 
-Does not do: keep leases alive.
+This module does not keep leases alive.
+
 Source: etcd 3.5.33, client/v3/concurrency.
 """
 
@@ -57,12 +57,12 @@ from petcd.wire.queue_requests import (
 )
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
-# Of leases that are made for calls that bring none.
+# The TTL of the lease that is granted for a request without a lease.
 LEASE_TTL_S: Final = 60
 
 
 class Queues:
-    """All who wait at this member."""
+    """All lock and election waiters on this member."""
 
     def __init__(self, hub: WatchHub, host: Host) -> None:
         self.hub = hub
@@ -72,7 +72,7 @@ class Queues:
         self.waiting: set[QueuePlace] = set()
 
     def lease_or_new(self, call: LastingCall, lease_id: int) -> Waits:
-        """The lease, or a new one if it is 0."""
+        """Return `lease_id`, or the ID of a newly granted lease if `lease_id` is 0."""
         if lease_id:
             return lease_id
         request = LeaseGrantRequest(TTL=LEASE_TTL_S)
@@ -80,13 +80,15 @@ class Queues:
         return LeaseGrantResponse.decode(granted).ID
 
     def txn(self, call: LastingCall, request: TxnRequest) -> Waits:
-        """The answer to a transaction."""
+        """Run a transaction and return its response."""
         answer: bytes = yield ask(call, self.kv.txn, request)
         return TxnResponse.decode(answer)
 
     def put_in_place(self, call: LastingCall, revision: int, put: PutRequest) -> Waits:
-        """Change the value of a place that was taken at this revision. Returns the header, or None
-        if it is not there any more."""
+        """Update the value of a waiter key that was created at `revision`.
+
+        Returns the response header, or None if that key no longer exists.
+        """
         request = TxnRequest(
             compare=[created_at(put.key, revision)], success=[RequestOp(request_put=put)]
         )
@@ -94,17 +96,17 @@ class Queues:
         return answer.header if answer.succeeded else None
 
     def close(self) -> None:
-        """The member stops: who waits is told so at once, and keeps his place."""
+        """Fail all waiting calls immediately at shutdown. Their keys stay in the queue."""
         for place in list(self.waiting):
             place.end(Refused(*status_of(Stopped())))
 
 
 class QueuePlace:
-    """The place of one call."""
+    """One Lock or Campaign call and its key in the queue."""
 
     def __init__(self, queues: Queues, call: LastingCall, name: bytes, lease_id: int) -> None:
-        self.joined: ResponseHeader | None = None  # of the answer that gave the place
-        self.header: ResponseHeader | None = None  # of the one that gave the turn
+        self.joined: ResponseHeader | None = None  # from the response that created the key
+        self.header: ResponseHeader | None = None  # from the response that confirmed the lock
         self.key = b""
         self.revision = 0
         self.lease_id = lease_id
@@ -119,8 +121,11 @@ class QueuePlace:
     # -- the steps --------------------------------------------------------------------------------
 
     def take(self, value: bytes | None, lost: str) -> Waits:
-        """Queue up and wait for the turn. `value` None is for places whose value says nothing;
-        `lost` is the text for when the key goes before the turn comes, be it with its lease."""
+        """Join the queue and wait until this waiter is first.
+
+        `value` is None if the key's value is irrelevant. `lost` is the error message to use if the
+        key is deleted, or its lease expires, during the wait.
+        """
         call, queues = self._call, self._queues
         yield self._may_read
         self.lease_id = yield from queues.lease_or_new(call, self.lease_id)
@@ -136,7 +141,7 @@ class QueuePlace:
             raise
 
     def _may_read(self, resume: Resume) -> None:
-        """Who queues up learns of the others, and needs the right to read their keys."""
+        """Check read permission for the whole queue, because a waiter observes the other keys."""
         host = self._queues.host
         check_range = host.member.applier.access.check_range
         if host.callers.are_checked:
@@ -150,7 +155,7 @@ class QueuePlace:
             resume(None)
 
     def _join(self, value: bytes | None, lost: str) -> Waits:
-        """Put the key, unless the lease has its place already. Returns the place before it."""
+        """Create the key, unless the lease is already in the queue. Returns the predecessor."""
         self.key = place_of(self._name, self.lease_id)
         put = PutRequest(key=self.key, value=value or b"", lease=self.lease_id)
         joined: TxnResponse = yield from self._queues.txn(self._call, joining(put))
@@ -166,7 +171,7 @@ class QueuePlace:
         return (yield from self._older(lost))
 
     def _wait(self, older: tuple[bytes, int, int], lost: str) -> Waits:
-        """Until no older key is left."""
+        """Wait until no older key is left."""
         place: tuple[bytes, int, int] | None = older
         self._queues.waiting.add(self)
         try:
@@ -177,9 +182,10 @@ class QueuePlace:
             self._queues.waiting.discard(self)
 
     def _older(self, lost: str) -> Waits:
-        """(key, create revision, revision of the store) of the place before this one, or None.
+        """Return the predecessor's (key, create revision, store revision), or None.
 
-        This member's own store will do: it has our key, so older ones that it lacks are gone.
+        A local read is sufficient: the local store has this waiter's key, so any older key that it
+        lacks has been deleted.
         """
         if self._end is not None:
             raise self._end
@@ -199,7 +205,7 @@ class QueuePlace:
         return key, created, found.revision
 
     def _deletion(self, place: tuple[bytes, int, int]) -> Waits:
-        """Until the place before this one is gone, or this one, or the call."""
+        """Wait until the predecessor's key or this waiter's key is deleted, or the call ends."""
         changes = KeyChanges(self._queues.hub, self._queues.host, lambda _: self._go_on())
         for key in (place[0], self.key):
             changes.watch(
@@ -213,7 +219,7 @@ class QueuePlace:
             raise self._end
 
     def _confirm(self, lost: str) -> Waits:
-        """The key may have gone with its lease while this member did not hear of it."""
+        """Confirm the key with a linearizable read, in case its lease expired unnoticed."""
         answer: bytes = yield ask(self._call, self._queues.kv.range, RangeRequest(key=self.key))
         found = RangeResponse.decode(answer)
         if not found.kvs or found.kvs[0].create_revision != self.revision:
@@ -223,7 +229,7 @@ class QueuePlace:
     # -- the end ----------------------------------------------------------------------------------
 
     def end(self, reason: Refused) -> None:
-        """Wait no longer."""
+        """Stop waiting, and fail the call with `reason`."""
         if self._end is None:
             self._end = reason
             self._go_on()
@@ -239,18 +245,18 @@ class QueuePlace:
             resume(None)
 
     def _leave(self) -> Waits:
-        """Tidy up after a call that did not get its turn."""
+        """Clean up after a call that did not acquire the lock."""
         queues = self._queues
         try:
             if self._has_own_lease:
                 yield ask(self._call, queues.leases.revoke, LeaseRevokeRequest(ID=self.lease_id))
             elif isinstance(self._end, _Left) and self.revision:
                 yield from self._delete_while_waiting()
-        except Exception:  # then the key goes with its lease
+        except Exception:  # the key is deleted when its lease expires
             return
 
     def _delete_while_waiting(self) -> Generator[Any, Any, None]:
-        """Delete the key, as long as there is an older one."""
+        """Delete this waiter's key, but only while an older key exists."""
         self._end = None
         while (older := (yield from self._older(""))) is not None:
             delete = DeleteRangeRequest(key=self.key)
@@ -264,7 +270,7 @@ class QueuePlace:
 
 
 class _Left(Refused):
-    """The client has."""
+    """The client canceled the call or disconnected."""
 
     def __init__(self) -> None:
         super().__init__(UNAVAILABLE, "the client has left")

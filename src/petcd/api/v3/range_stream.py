@@ -1,11 +1,10 @@
-"""KV.RangeStream: a range of any size in pieces, as the client takes them.
+"""KV.RangeStream: streams a range of any size in chunks, at the speed of the client.
 
-    piece, piece, ... piece + header, more, count
+    chunk, chunk, ... last chunk + header, more, count
 
-All pieces are of one revision. What is in memory is what waits for the client, QUEUE_BYTES at most
-and a piece; between two pieces others have their turn. When the revision is compacted while the
-client takes its time, the call ends with that error, as in etcd. A reader whose rights are taken
-away gets no further piece.
+All chunks are read at the same revision. At most QUEUE_BYTES plus one chunk are buffered, and other
+requests run between chunks. As in etcd, the call fails if the revision is compacted before the
+client has read everything. A user who loses read permission receives no further chunks.
 """
 
 from collections.abc import Generator
@@ -28,7 +27,7 @@ _RANGE_RESPONSE = b"\x0a"  # tag of the only field of a RangeStreamResponse
 
 
 class RangeStreamSender:
-    """One call. Begins with the request."""
+    """Serves one RangeStream call, starting when its request arrives."""
 
     def __init__(self, host: Host, call: Call) -> None:
         self._host = host
@@ -36,8 +35,8 @@ class RangeStreamSender:
         self._store = host.member.store
         self._request: RangeRequest | None = None
         self._is_reading = self._is_open = False
-        self._revision = 0  # of the pieces
-        self._newest = 0  # the store's, when it began
+        self._revision = 0  # the revision that all chunks are read at
+        self._newest = 0  # the store's revision when the call began
         self._behind = b""
         self._sent = 0
         call.on_message = self._begin
@@ -47,7 +46,7 @@ class RangeStreamSender:
 
     def _begin(self, body: bytes) -> None:
         if self._request is not None:
-            return  # there is one request, and nobody reads on
+            return  # ignore any message after the first
         try:
             request = RangeRequest.decode(body)
             check_range_stream(request)
@@ -98,7 +97,7 @@ class RangeStreamSender:
         self._go()
 
     def _whole(self, context: None, outcome: object) -> None:
-        """A count or a single key: one message."""
+        """Send the result of a count or a single-key read as one message."""
         if isinstance(outcome, RangeResult):
             self._send_last(b"".join(outcome.kvs), outcome.revision, outcome.more, outcome.count)
         else:
@@ -106,7 +105,7 @@ class RangeStreamSender:
             self._refused(outcome)
 
     def _go(self) -> None:
-        """Read on, unless that is under way or enough waits for the client."""
+        """Continue reading, unless a read is in progress or the send queue is full."""
         if self._is_open and not self._is_reading and self._call.queued_bytes < QUEUE_BYTES:
             self._is_reading = True
             self._host.drive(self._pieces(), self._paused, None)
@@ -116,10 +115,10 @@ class RangeStreamSender:
         if isinstance(outcome, Exception):
             self._refused(outcome)
         else:
-            self._go()  # the client may have taken all of it by now
+            self._go()  # the send queue may have drained in the meantime
 
     def _pieces(self) -> Generator[None, None, None]:
-        """Send until enough waits for the client, or the range is at its end."""
+        """Send chunks until the send queue is full or the range is complete."""
         request, callers = self._request, self._host.callers
         assert request is not None
         limit = request.limit if request.limit > 0 else NO_LIMIT
@@ -140,7 +139,7 @@ class RangeStreamSender:
             yield
 
     def _count_rest(self) -> Generator[None, None, int]:
-        """How many pairs the limit leaves out."""
+        """Count the keys in the range that the limit excluded."""
         request = self._request
         assert request is not None
         if not self._behind:
@@ -156,7 +155,7 @@ class RangeStreamSender:
     def _send_last(self, kvs: bytes, revision: int, more: bool, count: int) -> None:
         host = self._host
         header = header_bytes(host.header_prefix, revision, host.member.node.raft.term)
-        answer = range_response(header, [], more, count) + kvs  # fields may come in any order
+        answer = range_response(header, [], more, count) + kvs  # field order is free
         self._is_open = False
         self._call.send(_RANGE_RESPONSE + uvarint(len(answer)) + answer)
         self._call.finish()

@@ -1,7 +1,7 @@
-"""Maintenance.Snapshot: the file that the host makes, in pieces, and its SHA-256 at the end.
+"""Maintenance.Snapshot: streams the host's snapshot file in chunks, followed by its SHA-256.
 
-A client that reads slowly is waited for (`api.export_reader`). The file stays until the client has
-all of it, cancels or is lost.
+`api.export_reader` applies backpressure for slow clients. The file is kept until the client has
+received all of it, cancels or disconnects.
 """
 
 from petcd.api.errors import INTERNAL, status_of
@@ -12,12 +12,12 @@ from petcd.version import CLUSTER_VERSION
 from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
-# etcd's size of a piece; clients need not care.
+# The chunk size that etcd uses. Clients do not depend on it.
 PIECE_BYTES = 32 * 1024
 
 
 class SnapshotSender:
-    """One call. Begins with the request."""
+    """Serves one Snapshot call, starting when its request arrives."""
 
     def __init__(self, host: Host, call: Call) -> None:
         self._host = host
@@ -31,7 +31,7 @@ class SnapshotSender:
 
     def _begin(self, body: bytes) -> None:
         if self._begun:
-            return  # there is one request, and nobody reads on
+            return  # ignore any message after the first
         try:
             SnapshotRequest.decode(body)
         except DecodeError as error:

@@ -1,11 +1,11 @@
-"""etcdserverpb.Watch: one stream of many watches.
+"""etcdserverpb.Watch: a stream that carries many watches.
 
-The hub decides what goes to whom; this module hands it to the call and tells the hub when the
-client takes no more. A stream holds at most STREAM_QUEUE_BYTES that the client has not accepted;
-beyond that its watchers wait in the hub and read history once it has drained.
+The watch hub routes the events. This module writes them to the call and reports backpressure to the
+hub. A stream buffers at most STREAM_QUEUE_BYTES that the client has not accepted. Beyond that, its
+watchers pause in the hub and catch up from history once the buffer has drained.
 
-While authentication is on, a watch is created only for users that may read its range, and ends when
-they may no longer (`watch_rights`).
+While authentication is enabled, a watch requires read permission for its range, and is canceled
+when the user loses that permission (`watch_permissions`).
 """
 
 from collections import deque
@@ -20,12 +20,12 @@ from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchRequest
 
-# etcd holds 1,024 responses for a stream; here it is bytes, since responses differ in size.
+# etcd buffers 1,024 responses per stream. petcd limits bytes, because responses vary in size.
 STREAM_QUEUE_BYTES = 1024 * 1024
 
 
 class CallSink:
-    """A watch stream's way out: the call it came in on."""
+    """Writes the responses of a watch stream to its gRPC call."""
 
     __slots__ = ("_call",)
 
@@ -33,15 +33,15 @@ class CallSink:
         self._call = call
 
     def ready(self) -> bool:
-        """Whether the client keeps up."""
+        """Return whether the send queue has space for more responses."""
         return self._call.queued_bytes < STREAM_QUEUE_BYTES
 
     def send(self, response: bytes) -> None:
-        """One response."""
+        """Send one encoded response."""
         self._call.send(response)
 
     def send_many(self, responses: list[bytes]) -> None:
-        """Several responses, in order."""
+        """Send several encoded responses, in order."""
         self._call.send_many(responses)
 
 
@@ -58,17 +58,17 @@ class WatchService:
         router.add(Method(b"/etcdserverpb.Watch/Watch", BIDI, self.watch))
 
     def look(self) -> None:
-        """Users and rights may have changed. To be called after every turn."""
+        """Recheck permissions if users or roles changed. Call this after every Raft cycle."""
         self._rights.look()
 
     def watch(self, call: Call) -> None:
-        """Watch."""
+        """Handle Watch."""
         _Requests(self._hub, self._host, self._rights, call)
 
 
 class _Requests:
-    """The requests of one stream, done in order. While it is being found out whether a watch is
-    allowed, those behind it wait."""
+    """Processes the requests of one stream in order. Later requests wait while a permission check
+    is pending."""
 
     __slots__ = ("_call", "_host", "_is_asking", "_is_busy", "_rights", "_stream", "_waiting")
 
@@ -80,7 +80,7 @@ class _Requests:
         self._waiting: deque[WatchRequest] = deque()
         self._is_asking = self._is_busy = False
         rights.streams[self._stream] = call
-        # A client that will ask no more still hears of changes until it cancels, as in etcd.
+        # As in etcd, a client that half-closes the stream receives events until it cancels.
         call.on_message = self._receive
         call.on_cancel = self._close
         call.on_drain = self._stream.drained
@@ -97,7 +97,7 @@ class _Requests:
             self._call.pause_reading()
 
     def _go_on(self) -> None:
-        """Do what waits, until something has to be found out."""
+        """Process queued requests until one has to wait for a permission check."""
         if self._is_busy:
             return
         self._is_busy = True
@@ -113,7 +113,7 @@ class _Requests:
         assert request.create_request is not None
         keys = range_to_watch(request.create_request)
         check_range = self._host.member.applier.access.check_range
-        # The token may have expired since the stream began. The watches that are open go on then.
+        # Revalidate the token. If it has expired, the stream's existing watches continue.
         call = self._call
         call.context, call.identity = call.identity, None
 

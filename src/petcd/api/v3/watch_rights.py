@@ -1,9 +1,9 @@
-"""Open watches end when their user may no longer read what they watch.
+"""Cancels open watches whose user has lost read permission for the watched range.
 
-    users or roles changed -> all streams, some watches at a time -> "canceled" with the reason
+    users or roles change -> check all watches in time slices -> "canceled" with the reason
 
-Those that are still allowed notice nothing. Their users stay who they were when the stream began,
-also when their token has expired since. etcd lets all of them go on.
+Watches that are still permitted are unaffected. A watch keeps the user that its stream started
+with, even if that user's token has since expired. etcd, by contrast, never cancels open watches.
 """
 
 from collections.abc import Generator
@@ -16,17 +16,17 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 
-# Watches looked at in one go: some tenths of a millisecond.
+# Watches checked per time slice, which takes a few tenths of a millisecond.
 WATCHES_A_SLICE = 250
 
 
 def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
-    """Key and range end as the rights are asked for; a watch of no key begins with the first."""
+    """Return the key and range end to check permissions for. An empty key means the first key."""
     return request.key or b"\0", request.range_end
 
 
 class WatchRights:
-    """Looks after the streams of one service."""
+    """Rechecks the permissions of one service's watch streams."""
 
     def __init__(self, host: Host) -> None:
         self.streams: dict[WatchStream, Call] = {}
@@ -46,11 +46,11 @@ class WatchRights:
                     yield
 
     def _why_end(self, call: Call, key: bytes, end: bytes) -> str:
-        """Why this watch may not go on, "" when it may."""
+        """Return the reason to cancel a watch, or "" if the watch is still permitted."""
         if not self._users.enabled:
             return ""
         try:
-            # While a further watch is asked about, the context has whose the open ones are.
+            # While a new watch is being checked, `call.context` holds the stream's user.
             who: Identity = call.identity or call.context or self._host.callers.who(call)
             now = Identity(who.user, self._users.revision)
             self._host.member.applier.access.check_range(now, key, end)
