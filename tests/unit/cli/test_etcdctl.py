@@ -4,7 +4,9 @@ import io
 import json
 
 import pytest
+from commands import run
 
+from petcd.cli import etcdutl
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import ROOT
@@ -12,9 +14,15 @@ from petcd.cli.flags import FlagSet
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 
-def test_version_is_two_lines(etcdctl) -> None:
+def test_version_names_etcd_and_petcd(etcdctl) -> None:
     assert etcdctl("version").out == (
         f"etcdctl version: {ETCD_VERSION}\nAPI version: 3.5\npetcd version: {PETCD_VERSION}\n"
+    )
+
+
+def test_etcdutl_version_names_etcd_and_petcd() -> None:
+    assert run(etcdutl, "version").out == (
+        f"etcdutl version: {ETCD_VERSION}\nAPI version: 3.5\npetcd version: {PETCD_VERSION}\n"
     )
 
 
@@ -77,7 +85,7 @@ def test_a_command_set_that_is_not_there_is_refused(etcdctl, api: str) -> None:
         (("get", "a", "--endpoints=https://h:1", "--cacert=no"), 128, "cannot read no: no such"),
         (("get", "a", "--cert=x"), 128, "KeyFile and CertFile must both be present[key: , cert"),
         (("get", "a", "-d", "no..domain"), 1, "dns lookup errors: "),
-        (("defrag", "--data-dir=x"), 1, "no data of a member in x"),
+        (("defrag", "--data-dir=x"), 1, "no member data found in x"),
     ],
 )
 def test_a_mistake_is_one_line_and_an_exit_code(etcdctl, words, code: int, complaint: str) -> None:

@@ -1,14 +1,19 @@
 """Progress lines name the unit of their numbers."""
 
+import hashlib
 import io
+from types import SimpleNamespace
+from typing import Any
 
 import pytest
 from commands import run
 
 import petcd
+from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.progress import BYTES, KEYS, Progress
 from petcd.cli.keys import bar, program
+from petcd.wire.maintenance import SnapshotResponse
 
 
 @pytest.mark.parametrize(
@@ -39,3 +44,18 @@ def test_each_key_command_shows_its_unit_on_a_terminal(
     assert " 2 keys " in run(program, "diff", petcd_server.endpoint, petcd_server.endpoint).err
     size = len(dumped.out)
     assert f" / {size} B [" in run(program, "load", "-", stdin=dumped.out.encode(), env=env).err
+
+
+def test_snapshot_save_counts_bytes_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(snapshot, "terminal_columns", lambda fd: 80)
+    half = bytes(1024)
+    responses = [
+        SnapshotResponse(blob=half, remaining_bytes=len(half)).encode(),
+        SnapshotResponse(blob=half).encode(),
+        SnapshotResponse(blob=hashlib.sha256(half + half).digest()).encode(),
+        None,
+    ]
+    stream: Any = SimpleNamespace(receive=iter(responses).__next__)
+    out = io.BytesIO()
+    snapshot.fetch(stream, io.BytesIO(), None, Console(io.BytesIO(), out, io.BytesIO()))
+    assert b" 1.0 kB / 2.0 kB [" in out.getvalue()
