@@ -81,7 +81,7 @@ def test_an_argument_that_looks_like_a_command_of_the_other_set_is_none(etcdctl)
 @pytest.mark.parametrize("api", ["2", "3"])
 def test_the_help_tells_of_both_sets(etcdctl, api: str) -> None:
     shown = etcdctl("--help", API=api).out
-    assert "ETCDCTL_API=2" in shown and "API 3" in shown and "API 2" in shown
+    assert "ETCDCTL_API=2" in shown and "v3 API" in shown and "v2 API" in shown
 
 
 # -- flags ----------------------------------------------------------------------------------------
@@ -364,7 +364,7 @@ def test_import_writes_every_key_that_is_not_hidden(
     [
         ((), 1, "no snapshot file provided (use --snap)"),
         (("--snap", "/none"), 1, "cannot read snapshot file /none: No such file or directory"),
-        (("--snap", "{bad}"), 1, "{bad} is not a snapshot of etcd 0.4"),
+        (("--snap", "{bad}"), 1, "{bad} is not an etcd 0.4 snapshot"),
         (("--snap", "{good}", "--hidden", "/x"), 4, "Error:  100: Key not found (/x) [0]"),
     ],
 )

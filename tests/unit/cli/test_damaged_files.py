@@ -46,4 +46,4 @@ def test_a_damaged_row_of_a_member_is_reported(tmp_path: Path, bucket, key, valu
     backend.put(bucket, key, value)
     backend.commit()
     backend.close()
-    assert f"Error: damaged data in {directory}: " in complaint("verify", "--data-dir", directory)
+    assert f"Error: corrupt data in {directory}: " in complaint("verify", "--data-dir", directory)

@@ -38,14 +38,14 @@ def test_the_others_must_be_a_majority(
     monkeypatch.setattr(member_replace, "probe_all", probe_all)
     others = OTHERS[: len(errors)]
     if is_refused:
-        with pytest.raises(CommandError, match="the cluster would lose its majority"):
+        with pytest.raises(CommandError, match="the cluster would lose quorum"):
             member_replace._check_others(cast(Any, None), others, OLD)
     else:
         member_replace._check_others(cast(Any, None), others, OLD)
 
 
 def test_data_of_a_running_member_is_not_moved(tmp_path: Path) -> None:
-    with pytest.raises(CommandError, match="is not the data directory of a member"):
+    with pytest.raises(CommandError, match="is not a member's data directory"):
         member_replace._moves(str(tmp_path), "", 1)
     running = DataDir(path=str(tmp_path))
     with pytest.raises(CommandError, match=r"is in use by process \d+, .*; is the member stopped"):
@@ -59,10 +59,10 @@ def test_data_of_a_running_member_is_not_moved(tmp_path: Path) -> None:
 def test_a_log_that_is_not_there_or_another_members_changes_nothing(tmp_path: Path) -> None:
     data_dir, wal_dir = str(tmp_path / "data"), str(tmp_path / "wal")
     DataDir(path=data_dir, wal_dir=wal_dir).close()
-    with pytest.raises(CommandError, match="there is no log in "):
+    with pytest.raises(CommandError, match="there is no WAL in "):
         member_replace._moves(data_dir, wal_dir, 1)
     Wal.create(wal_dir, Metadata(NodeID=1, ClusterID=9).encode(), background=False).close()
-    with pytest.raises(CommandError, match="the data is that of member 1, not of 2"):
+    with pytest.raises(CommandError, match="the data belongs to member 1, not 2"):
         member_replace._moves(data_dir, wal_dir, 2)
     assert [source for source, _ in member_replace._moves(data_dir, wal_dir, 1)][1] == wal_dir
 
@@ -76,7 +76,7 @@ def test_a_log_in_a_folder_that_may_not_be_written_to_changes_nothing(
     (tmp_path / "disk").mkdir()
     Wal.create(wal_dir, Metadata(NodeID=1, ClusterID=9).encode(), background=False).close()
     monkeypatch.setattr("os.access", lambda path, mode: path != str(tmp_path / "disk"))
-    with pytest.raises(CommandError, match=r"wal/? cannot be moved aside: .*/disk may not be w"):
+    with pytest.raises(CommandError, match=r"wal/? cannot be moved aside: .*/disk is not writ"):
         member_replace._moves(data_dir, wal_dir + "/", 1)
 
 
@@ -85,5 +85,5 @@ def test_a_file_system_cannot_be_moved_aside(
 ) -> None:
     (tmp_path / "member").mkdir()
     monkeypatch.setattr("os.path.ismount", lambda path: path == str(tmp_path / "member"))
-    with pytest.raises(CommandError, match="it is a file system of its own"):
+    with pytest.raises(CommandError, match="it is a mount point"):
         member_replace._moves(str(tmp_path), "", 1)

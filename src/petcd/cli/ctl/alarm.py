@@ -41,15 +41,17 @@ LIST = Command(
     "list",
     run_list,
     """
-NOSPACE: a member's store has reached its quota, writes are refused.
-CORRUPT: a member's data differs from the others'.""",
-    (("% alarm list", "nothing is printed when all is well"),),
+Lists the active alarms, each with the ID of the member that raised it.
+
+NOSPACE: the member's database has reached its quota, so the cluster rejects writes.
+CORRUPT: the member's data differs from the data of the other members.""",
+    (("% alarm list", "list the alarms; no output means that none is active"),),
 )
 DISARM = Command(
     "disarm",
     run_disarm,
     """
-Clears every alarm and prints what was cleared.  After NOSPACE first make room:
-compaction, then defrag.""",
-    (("% alarm disarm", "writes are accepted again"),),
+Clears all alarms and prints them. Before clearing a NOSPACE alarm, free space with `compaction`
+and then `defrag`.""",
+    (("% alarm disarm", "clear the alarms, so that the cluster accepts writes again"),),
 )

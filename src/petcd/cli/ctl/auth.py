@@ -71,26 +71,28 @@ ENABLE = Command(
     "enable",
     run_enable,
     """
-From now on every call needs a user, and the user's roles say which keys it may read and write.
-The user root must be there; it gets the role root if it does not have it.""",
+After this command, requests must be authenticated, and a user's roles determine which keys the
+user can read and write. The user root must already exist. It is granted the root role if
+necessary.""",
     (
-        ("% user add root", "first the user that may do everything"),
-        ("% auth enable", "then turn authentication on"),
-        ("% --user root user list", "and log in from then on"),
+        ("% user add root", "create the root user"),
+        ("% auth enable", "enable authentication"),
+        ("% --user root user list", "pass --user with every later command"),
     ),
 )
 DISABLE = Command(
     "disable",
     run_disable,
     """
-Everybody may read and write everything again.  Users and roles stay for the next time.""",
-    (("% --user root auth disable", "only a user with the role root may do it"),),
+After this command, any client can read and write all keys. Users and roles are retained, and
+apply again when authentication is re-enabled.""",
+    (("% --user root auth disable", "disable authentication, which requires the root role"),),
 )
 STATUS = Command(
     "status",
     run_status,
     """
-Shows whether authentication is on, and the revision of users and roles, which every change of them
-raises.""",
-    (("% auth status", "on or off"),),
+Prints whether authentication is enabled, and the auth revision, which increases with every
+change to users or roles.""",
+    (("% auth status", "check whether authentication is enabled"),),
 )

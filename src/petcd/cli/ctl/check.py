@@ -61,10 +61,10 @@ RANDOM_BYTES = 8
 
 def _flags(prefix: str) -> tuple[Flag, ...]:
     return (
-        Flag("load", STRING, "s", "s (small), m (medium), l (large) or xl (xLarge)"),
-        Flag("prefix", STRING, prefix, "where the keys are written; must be empty"),
-        Flag("auto-compact", BOOL, False, "compact afterwards"),
-        Flag("auto-defrag", BOOL, False, "defragment afterwards"),
+        Flag("load", STRING, "s", "workload size: s (small), m (medium), l (large) or xl (xLarge)"),
+        Flag("prefix", STRING, prefix, "prefix for the test keys; must have no keys yet"),
+        Flag("auto-compact", BOOL, False, "compact the key history after the test"),
+        Flag("auto-defrag", BOOL, False, "defragment each endpoint after the test"),
     )
 
 
@@ -278,19 +278,23 @@ PERF = Command(
     "perf [options]",
     run_perf,
     f"""
-Writes for {PERF_S} seconds at the rate of the model, then deletes what it wrote.
+Writes keys for {PERF_S} seconds at the rate that --load selects, then deletes them.
 
-model   writes a second   clients
-s                   150        50
-m                 1,000       200
-l                 8,000       500
-xl               15,000     1,000
+load   writes per second   clients
+s                    150        50
+m                  1,000       200
+l                  8,000       500
+xl                15,000     1,000
 
-Passes above 90 % of the rate, when no write took more than 0.5 s and the deviation is below 0.1 s.
-Exit code 1 when it fails.""",
+The check passes if throughput exceeds 90% of the target rate, no write fails or takes longer
+than 0.5 s, and the standard deviation of the latency is at most 0.1 s. Otherwise the exit code
+is 1.""",
     (
-        ("% check perf", "a small cluster"),
-        ("% check perf --load l --auto-compact --auto-defrag", "a large one, and tidy up"),
+        ("% check perf", "run the small workload"),
+        (
+            "% check perf --load l --auto-compact --auto-defrag",
+            "run the large workload, then reclaim the space",
+        ),
     ),
     _flags("/etcdctl-check-perf/"),
 )
@@ -298,14 +302,14 @@ DATASCALE = Command(
     "datascale [options]",
     run_datascale,
     """
-Writes the pairs of the model as fast as it goes, compares the first endpoint's memory before and
-after (from its /metrics), then deletes what it wrote.
+Writes the number of keys that --load selects as fast as possible, then deletes them. Reports
+how much the resident memory of the first endpoint grew, according to its /metrics.
 
-model       pairs   clients
-s          10,000        50
-m         100,000       200
-l       1,000,000       500
-xl      3,000,000     1,000""",
-    (("% check datascale --load m", "a hundred thousand pairs of 1 KiB"),),
+load        keys   clients
+s         10,000        50
+m        100,000       200
+l      1,000,000       500
+xl     3,000,000     1,000""",
+    (("% check datascale --load m", "write 100,000 key-value pairs of 1 KiB each"),),
     _flags("/etcdctl-check-datascale/"),
 )

@@ -10,7 +10,9 @@ from petcd.client import methods
 from petcd.go_text.numbers import NumberFault, parse_int
 from petcd.wire.kv import CompactionRequest, CompactionResponse
 
-FLAGS = (Flag("physical", BOOL, False, "wait until the old revisions are gone from disk"),)
+FLAGS = (
+    Flag("physical", BOOL, False, "wait until the old revisions are removed from the database"),
+)
 
 
 def run(session: Session) -> None:
@@ -29,11 +31,11 @@ COMPACTION = Command(
     "compaction [options] <revision>",
     run,
     """
-What keys held before <revision> can no longer be read, nor watched from there.
-The newest value of every key stays.""",
+Discards the history before <revision>. Earlier revisions can no longer be read or watched. The
+current value of every key is retained. Run `defrag` afterwards to shrink the database file.""",
     (
-        ("% compaction 1234", "forget what was before revision 1234"),
-        ("% compaction --physical 1234", "and wait until it is gone"),
+        ("% compaction 1234", "discard the history before revision 1234"),
+        ("% compaction --physical 1234", "compact, and wait until the old revisions are removed"),
     ),
     FLAGS,
 )

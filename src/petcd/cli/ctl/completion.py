@@ -13,7 +13,9 @@ def show(session: Session, root: Group) -> None:
 
     if len(session.args) != 1 or session.args[0] not in SHELLS:
         names = ", ".join(SHELLS)
-        raise CommandError(BAD_ARGUMENTS, f"completion takes the name of a shell: {names}")
+        raise CommandError(
+            BAD_ARGUMENTS, f"completion requires one argument, the name of a shell: {names}"
+        )
     session.console.line(SHELLS[session.args[0]](root.name, root))
 
 
@@ -24,11 +26,17 @@ def run(session: Session) -> None:
 
 
 DESCRIPTION = """
-Prints a script for bash, zsh, fish or powershell; its first line says where it belongs."""
+Prints a completion script for bash, zsh, fish or powershell. The first line of the script says
+where to install it."""
 
 COMPLETION = Command(
     "completion <bash|zsh|fish|powershell>",
     run,
     DESCRIPTION,
-    (("% completion bash > /etc/bash_completion.d/etcdctl", "for everybody who uses bash"),),
+    (
+        (
+            "% completion bash > /etc/bash_completion.d/etcdctl",
+            "install bash completion for all users",
+        ),
+    ),
 )

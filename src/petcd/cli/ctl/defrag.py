@@ -12,8 +12,13 @@ from petcd.client.errors import ClientError
 from petcd.wire.maintenance import DefragmentRequest, DefragmentResponse
 
 FLAGS = (
-    Flag("cluster", BOOL, False, "use the endpoints of all members of the cluster"),
-    Flag("data-dir", STRING, "", "this directory, that no member uses, and no endpoint"),
+    Flag("cluster", BOOL, False, "defragment all members of the cluster"),
+    Flag(
+        "data-dir",
+        STRING,
+        "",
+        "defragment the data directory of a stopped member, without connecting",
+    ),
 )
 
 
@@ -45,10 +50,14 @@ DEFRAG = Command(
     "defrag",
     run,
     """
-Space that compaction freed goes back to the file system.  One member after the other.""",
+Rewrites each member's database to return the space freed by compaction to the file system.
+Members are defragmented one at a time.""",
     (
-        ("% defrag", "the member at --endpoints"),
-        ("% defrag --cluster --command-timeout 1m", "every member; large stores take long"),
+        ("% defrag", "defragment the members given by --endpoints"),
+        (
+            "% defrag --cluster --command-timeout 1m",
+            "defragment all members, with a longer timeout for large databases",
+        ),
     ),
     FLAGS,
 )

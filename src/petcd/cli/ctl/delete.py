@@ -11,10 +11,10 @@ from petcd.client import methods
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
 
 FLAGS = (
-    Flag("prefix", BOOL, False, "all keys that begin with <key>"),
-    Flag("prev-kv", BOOL, False, "also print what was deleted"),
-    Flag("from-key", BOOL, False, "all keys from <key> on"),
-    Flag("range", BOOL, False, "confirm that [range_end] is meant"),
+    Flag("prefix", BOOL, False, "delete all keys that start with <key>"),
+    Flag("prev-kv", BOOL, False, "also print the deleted keys and values"),
+    Flag("from-key", BOOL, False, "delete all keys greater than or equal to <key>"),
+    Flag("range", BOOL, False, "accepted for compatibility; [range_end] works without this flag"),
 )
 
 
@@ -40,14 +40,13 @@ DELETE = Command(
     "del [options] <key> [range_end]",
     run,
     """
-Prints how many keys were deleted.
-
-With [range_end] the keys from <key> up to, but not including, [range_end].""",
+Deletes <key> and prints the number of deleted keys. With [range_end], deletes the keys from
+<key> up to, but not including, [range_end].""",
     (
-        ("% del foo", "one key"),
-        ("% del --prefix /jobs/", "everything below /jobs/"),
-        ("% del foo foz --range", "the keys from foo up to foz"),
-        ("% del foo --prev-kv", "see what was deleted"),
+        ("% del foo", "delete one key"),
+        ("% del --prefix /jobs/", "delete all keys with the prefix /jobs/"),
+        ("% del foo foz --range", "delete the keys from foo up to, but not including, foz"),
+        ("% del foo --prev-kv", "delete a key and print its last value"),
     ),
     FLAGS,
 )

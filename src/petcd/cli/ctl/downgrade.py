@@ -43,24 +43,29 @@ VALIDATE = Command(
     "validate <TARGET_VERSION>",
     run_validate,
     """
-Whether the cluster could go down to this version, one minor version below its own.""",
-    (("% downgrade validate 3.5", "of a cluster of etcd 3.6"),),
+Checks whether the cluster can be downgraded to <TARGET_VERSION>, which must be one minor
+version below the cluster version. Changes nothing.""",
+    (("% downgrade validate 3.5", "check whether an etcd 3.6 cluster can be downgraded to 3.5"),),
 )
 ENABLE = Command(
     "enable <TARGET_VERSION>",
     run_enable,
     """
-Makes the cluster ready for members of this version, one minor version below its own.  Then they
-can be exchanged one after another.  petcd itself is at 3.5, and goes no further down.""",
+Prepares the cluster to run members of <TARGET_VERSION>, which must be one minor version below
+the cluster version. You can then restart the members on the older version, one at a time. A
+petcd cluster has version 3.5 and cannot be downgraded.""",
     (
-        ("% downgrade enable 3.5", "first, on a cluster of etcd 3.6"),
-        ("% endpoint status --cluster -w json", "until all have the storageVersion 3.5.0"),
+        ("% downgrade enable 3.5", "start downgrading an etcd 3.6 cluster"),
+        (
+            "% endpoint status --cluster -w json",
+            "repeat until every member reports storageVersion 3.5.0",
+        ),
     ),
 )
 CANCEL = Command(
     "cancel",
     run_cancel,
     """
-Ends what `downgrade enable` began.""",
-    (("% downgrade cancel", "the members keep their version"),),
+Cancels a downgrade that was started with `downgrade enable`.""",
+    (("% downgrade cancel", "cancel the downgrade and keep the current version"),),
 )

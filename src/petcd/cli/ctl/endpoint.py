@@ -149,32 +149,33 @@ HEALTH = Command(
     "health",
     run_health,
     """
-Each endpoint must answer a read that the cluster agrees on, and no alarm may be active.
-Exit code 1 when one is unhealthy.""",
+An endpoint is healthy if it serves a linearizable read, which requires a quorum, and no alarm
+is active. The exit code is 1 if any endpoint is unhealthy.""",
     (
-        ("% endpoint health", "the member at --endpoints"),
-        ("% endpoint health --cluster", "every member"),
+        ("% endpoint health", "check the members given by --endpoints"),
+        ("% endpoint health --cluster", "check all members"),
     ),
 )
 STATUS = Command(
     "status",
     run_status,
     """
-Columns of the simple format: endpoint, id, version, size of the database, whether it leads,
-whether it is a learner, Raft's term, index and applied index, errors.""",
+The simple format prints these columns: endpoint, member ID, version, database size, is leader,
+is learner, Raft term, Raft index, Raft applied index, errors.""",
     (
-        ("% endpoint status --cluster -w table", "every member, with a heading"),
-        ("% endpoint status -w json", "also the bytes in use, for programs"),
+        ("% endpoint status --cluster -w table", "show all members as a table"),
+        ("% endpoint status -w json", "print JSON, which includes the database size in use"),
     ),
 )
 HASHKV = Command(
     "hashkv",
     run_hashkv,
     """
-Members that agree have equal hashes at the same revision.""",
+Prints a hash of each member's keys and their history. Members with consistent data have equal
+hashes at the same revision.""",
     (
         ("% endpoint hashkv --cluster", "compare all members"),
-        ("% endpoint hashkv --rev 1000", "history up to revision 1000"),
+        ("% endpoint hashkv --rev 1000", "hash the history up to revision 1000"),
     ),
-    (Flag("rev", INT, 0, "hash up to this revision; 0: all"),),
+    (Flag("rev", INT, 0, "last revision to include in the hash; 0 means the current revision"),),
 )

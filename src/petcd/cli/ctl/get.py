@@ -24,21 +24,31 @@ from petcd.wire.kv import (
 )
 
 FLAGS = (
-    Flag("consistency", STRING, "l", "l: agreed with the cluster; s: what the member knows"),
-    Flag("order", STRING, "", "ASCEND or DESCEND"),
-    Flag("sort-by", STRING, "", "CREATE, KEY, MODIFY, VALUE or VERSION"),
-    Flag("limit", INT, 0, "at most so many keys"),
-    Flag("prefix", BOOL, False, "all keys that begin with <key>"),
-    Flag("from-key", BOOL, False, "all keys from <key> on"),
-    Flag("rev", INT, 0, "as it was at this revision"),
-    Flag("keys-only", BOOL, False, "leave the values out"),
-    Flag("count-only", BOOL, False, "only count (with -w fields)"),
-    Flag("print-value-only", BOOL, False, "leave the keys out (with -w simple)"),
-    Flag("min-create-rev", INT, 0, "only keys created at this revision or later"),
-    Flag("max-create-rev", INT, 0, "only keys created at this revision or before"),
-    Flag("min-mod-rev", INT, 0, "only keys changed at this revision or later"),
-    Flag("max-mod-rev", INT, 0, "only keys changed at this revision or before"),
-    Flag("stream", BOOL, False, "in pieces, for long answers; etcd has it from 3.7 on"),
+    Flag(
+        "consistency",
+        STRING,
+        "l",
+        "l for a linearizable read, s for a serializable (possibly stale) read",
+    ),
+    Flag("order", STRING, "", "sort order: ASCEND or DESCEND"),
+    Flag("sort-by", STRING, "", "field to sort by: CREATE, KEY, MODIFY, VALUE or VERSION"),
+    Flag("limit", INT, 0, "maximum number of keys to return; 0 means no limit"),
+    Flag("prefix", BOOL, False, "read all keys that start with <key>"),
+    Flag("from-key", BOOL, False, "read all keys greater than or equal to <key>"),
+    Flag("rev", INT, 0, "revision to read at; 0 means the current revision"),
+    Flag("keys-only", BOOL, False, "return keys without their values"),
+    Flag("count-only", BOOL, False, "return only the number of keys (requires -w fields)"),
+    Flag("print-value-only", BOOL, False, "print values without their keys (requires -w simple)"),
+    Flag("min-create-rev", INT, 0, "return only keys created at or after this revision"),
+    Flag("max-create-rev", INT, 0, "return only keys created at or before this revision"),
+    Flag("min-mod-rev", INT, 0, "return only keys last modified at or after this revision"),
+    Flag("max-mod-rev", INT, 0, "return only keys last modified at or before this revision"),
+    Flag(
+        "stream",
+        BOOL,
+        False,
+        "receive a large result in chunks (requires petcd, or etcd 3.7 or later)",
+    ),
 )
 _ORDERS = {"": SortOrder.NONE, "ASCEND": SortOrder.ASCEND, "DESCEND": SortOrder.DESCEND}
 _TARGETS = {
@@ -85,7 +95,9 @@ def revision_bounds(flags: FlagSet, what: str) -> tuple[int, int]:
     """Return the values of `--min-<what>-rev` and `--max-<what>-rev`. Raises CommandError."""
     low, high = (max(flags.integer(f"{end}-{what}-rev"), 0) for end in ("min", "max"))
     if low > high > 0:
-        raise CommandError(BAD_FEATURE, f"--min-{what}-rev {low} is above --max-{what}-rev {high}")
+        raise CommandError(
+            BAD_FEATURE, f"--min-{what}-rev {low} is greater than --max-{what}-rev {high}"
+        )
     return low, high
 
 
@@ -178,18 +190,20 @@ GET = Command(
     "get [options] <key> [range_end]",
     run,
     """
-Prints each key and its value on a line of its own; nothing when there is none.
-
-With [range_end] the keys from <key> up to, but not including, [range_end].""",
+Prints each matching key and its value on separate lines, or nothing if no key matches. With
+[range_end], reads the keys from <key> up to, but not including, [range_end].""",
     (
-        ("% get foo", "one key"),
-        ("% get foo foz", "the keys from foo up to foz"),
-        ("% get --prefix /jobs/ --limit 10", "ten keys below /jobs/"),
-        ('% get --prefix "" --keys-only', "the names of all keys"),
-        ("% get foo --rev 42", "as it was at revision 42"),
-        ("% get foo --print-value-only", "the bare value, for scripts"),
-        ('% get --prefix "" --stream', "everything, however much it is"),
-        ('% get --prefix "" --count-only -w fields', "how many keys there are"),
+        ("% get foo", "read one key"),
+        ("% get foo foz", "read the keys from foo up to, but not including, foz"),
+        ("% get --prefix /jobs/ --limit 10", "read the first ten keys with the prefix /jobs/"),
+        ('% get --prefix "" --keys-only', "list all keys"),
+        ("% get foo --rev 42", "read a key as of revision 42"),
+        ("% get foo --print-value-only", "print only the value"),
+        (
+            '% get --prefix "" --stream',
+            "read all keys in chunks, with no limit on the response size",
+        ),
+        ('% get --prefix "" --count-only -w fields', "count all keys"),
     ),
     FLAGS,
 )

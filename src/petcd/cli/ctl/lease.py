@@ -118,38 +118,44 @@ GRANT = Command(
     "grant <ttl>",
     run_grant,
     """
-A lease ends <ttl> seconds after it was made or last renewed, and takes its keys with it.
-Prints the lease's id in hexadecimal, which the other commands want.""",
+Creates a lease that expires <ttl> seconds after it was granted or last renewed. When a lease
+expires, its keys are deleted. Prints the hexadecimal lease ID, which other commands take.""",
     (
-        ("% lease grant 60", "for a minute"),
-        ("% put node1 up --lease 694d81417a8e3f0b", "a key that goes with it"),
+        ("% lease grant 60", "create a lease with a TTL of 60 seconds"),
+        ("% put node1 up --lease 694d81417a8e3f0b", "attach a key to the lease"),
     ),
 )
 REVOKE = Command(
     "revoke <leaseID>",
     run_revoke,
     "",
-    (("% lease revoke 694d81417a8e3f0b", "its keys are deleted"),),
+    (("% lease revoke 694d81417a8e3f0b", "revoke a lease and delete its keys"),),
 )
 TIME_TO_LIVE = Command(
     "timetolive <leaseID> [options]",
     run_time_to_live,
     "",
     (
-        ("% lease timetolive 694d81417a8e3f0b", "seconds left"),
-        ("% lease timetolive 694d81417a8e3f0b --keys", "and the keys attached to it"),
+        ("% lease timetolive 694d81417a8e3f0b", "show the remaining TTL in seconds"),
+        ("% lease timetolive 694d81417a8e3f0b --keys", "also list the keys attached to the lease"),
     ),
-    (Flag("keys", BOOL, False, "also show the keys attached to it"),),
+    (Flag("keys", BOOL, False, "also list the keys attached to the lease"),),
 )
-LIST = Command("list", run_list, "", (("% lease list", "ids in hexadecimal"),))
+LIST = Command(
+    "list", run_list, "", (("% lease list", "list the IDs of all leases, in hexadecimal"),)
+)
 KEEP_ALIVE = Command(
     "keep-alive [options] <leaseID>",
     run_keep_alive,
     """
-Renews whenever a third of the lease's time has passed, until it is gone or Ctrl-C.""",
+Renews the lease each time a third of its TTL has passed. Runs until the lease expires or is
+revoked, or until Ctrl-C.""",
     (
-        ("% lease keep-alive 694d81417a8e3f0b", "until stopped"),
-        ("% lease keep-alive --once 694d81417a8e3f0b", "once; exit code 2 when it is gone"),
+        ("% lease keep-alive 694d81417a8e3f0b", "renew a lease until Ctrl-C"),
+        (
+            "% lease keep-alive --once 694d81417a8e3f0b",
+            "renew once; the exit code is 2 if the lease no longer exists",
+        ),
     ),
-    (Flag("once", BOOL, False, "renew once and end"),),
+    (Flag("once", BOOL, False, "renew the lease once and exit"),),
 )

@@ -60,8 +60,7 @@ class Load:
 
 
 class Outcome:
-    """The result of a run: latencies of successful requests in seconds, and error counts by text.
-    """
+    """The latencies of successful requests in seconds, and the error counts by message."""
 
     def __init__(self) -> None:
         self.latencies: list[float] = []
@@ -169,7 +168,7 @@ class LoadDriver:
                 self._advance(key.data)
         self.outcome.total_s = self.clock() - started
         if self.busy:
-            self._note_error("no answer in time", self.busy)
+            self._note_error("timed out waiting for a response", self.busy)
         return self.outcome
 
     def close(self) -> None:
@@ -261,7 +260,7 @@ class LoadDriver:
         if call is not None and call.status is not None:
             self._ended(client, call, now)
         if client.engine.closed or client.engine.goaway is not None:
-            self._drop(client, "the server is going away")
+            self._drop(client, "the server is closing the connection")
         elif client.engine.out:
             self._send(client)
 

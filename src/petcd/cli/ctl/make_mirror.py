@@ -204,27 +204,37 @@ MAKE_MIRROR = Command(
     "make-mirror [options] <destination>",
     run,
     """
-Copies the keys of the cluster that --endpoints names to the one at <destination>, and then every
-change, until Ctrl-C.  Every 30 seconds it prints how many puts and deletions that were.
+Copies the keys of the cluster at --endpoints to the cluster at <destination>, then replicates
+every change until Ctrl-C. Prints the total number of puts and deletes every 30 seconds.
 
-Leases are not copied: a key that goes with its lease is deleted at the destination as well.  Keys
-that only the destination has are left alone.""",
+Leases are not copied, but when a lease expires at the source, its keys are also deleted at the
+destination. Keys that exist only at the destination are not changed.""",
     (
-        ("% make-mirror 10.0.0.9:2379", "everything"),
-        ("% make-mirror --prefix /app/ --dest-prefix /copy/ 10.0.0.9:2379", "under another name"),
-        ("% make-mirror --rev 4711 10.0.0.9:2379", "go on where another mirror has ended"),
+        ("% make-mirror 10.0.0.9:2379", "mirror all keys"),
+        (
+            "% make-mirror --prefix /app/ --dest-prefix /copy/ 10.0.0.9:2379",
+            "mirror the keys under /app/ to /copy/",
+        ),
+        ("% make-mirror --rev 4711 10.0.0.9:2379", "resume mirroring at revision 4711"),
     ),
     (
-        Flag("prefix", STRING, "", "mirror only keys that begin so"),
-        Flag("rev", INT, 0, "copy nothing, only what changes from this revision on"),
-        Flag("max-txn-ops", UINT, 128, "most changes in one transaction"),
-        Flag("dest-prefix", STRING, "", "begin keys so at the destination instead"),
-        Flag("no-dest-prefix", BOOL, False, "leave --prefix out at the destination"),
-        Flag("dest-cert", STRING, "", "TLS certificate file for the destination"),
-        Flag("dest-key", STRING, "", "TLS key file for the destination"),
-        Flag("dest-cacert", STRING, "", "TLS authorities that the destination is checked against"),
-        Flag("dest-insecure-transport", BOOL, True, "do not use TLS to the destination"),
-        Flag("dest-user", STRING, "", "name[:password] at the destination; asks for the password"),
-        Flag("dest-password", STRING, "", "password at the destination"),
+        Flag("prefix", STRING, "", "mirror only keys that start with this prefix"),
+        Flag("rev", INT, 0, "skip the initial copy and mirror changes from this revision on"),
+        Flag("max-txn-ops", UINT, 128, "maximum number of operations in one transaction"),
+        Flag("dest-prefix", STRING, "", "prefix that replaces --prefix in the destination keys"),
+        Flag("no-dest-prefix", BOOL, False, "remove --prefix from the destination keys"),
+        Flag("dest-cert", STRING, "", "TLS client certificate file for the destination"),
+        Flag("dest-key", STRING, "", "private key file for --dest-cert"),
+        Flag("dest-cacert", STRING, "", "CA certificate file for verifying the destination"),
+        Flag(
+            "dest-insecure-transport",
+            BOOL,
+            True,
+            "use plaintext to the destination unless TLS is configured",
+        ),
+        Flag(
+            "dest-user", STRING, "", "destination user as name[:password]; prompts if no password"
+        ),
+        Flag("dest-password", STRING, "", "password for --dest-user"),
     ),
 )

@@ -27,7 +27,7 @@ from petcd.wire.cluster import (
     MemberUpdateResponse,
 )
 
-PEER_URLS = Flag("peer-urls", STRING, "", "peer URLs of the member, separated by commas")
+PEER_URLS = Flag("peer-urls", STRING, "", "comma-separated peer URLs of the member")
 
 
 def member_list(session: Session, channel: Channel | None = None) -> MemberListResponse:
@@ -51,7 +51,7 @@ def run_add(session: Session) -> None:
     request = MemberAddRequest(peerURLs=urls, isLearner=session.flags.boolean("learner"))
     answer = session.call(methods.MEMBER_ADD, request, MemberAddResponse)
     if answer.member is None:
-        raise CommandError(ERROR, "malformed response from the server: no member in it")
+        raise CommandError(ERROR, "malformed response from the server: the new member is missing")
     session.printer.member_changed("added to", answer.member.ID, answer)
     if session.printer.name == "simple":
         tell_environment(
@@ -133,48 +133,72 @@ LIST = Command(
     "list",
     run_list,
     """
-Columns of the simple format: ID, status, name, peer URLs, client URLs, whether it is a learner.""",
+The simple format prints these columns: ID, status, name, peer URLs, client URLs, is learner.""",
     (
-        ("% member list", "for people"),
-        ("% member list -w table", "with a heading"),
-        ("% member list -w json --hex", "for programs, with the ids that other commands want"),
+        ("% member list", "list the members"),
+        ("% member list -w table", "list the members as a table"),
+        (
+            "% member list -w json --hex",
+            "print JSON with hexadecimal IDs, as other commands expect them",
+        ),
     ),
 )
 ADD = Command(
     "add <name>",
     run_add,
     """
-Announces a member, which is then to be started with the variables that are printed.  A learner
-gets all data and has no vote until it is promoted; a voter that never starts counts as one that
-is lost.""",
+Adds a member to the cluster, and prints the environment variables to start it with.
+
+A learner receives all data but does not vote until it is promoted. A voter counts toward the
+quorum size immediately, so until it starts, it has the same effect as a failed member.""",
     (
-        ("% member add m4 --peer-urls=http://10.0.0.4:2380 --learner", "at first without a vote"),
-        ("% member add m4 --peer-urls=http://10.0.0.4:2380", "at once as a voter"),
+        (
+            "% member add m4 --peer-urls=http://10.0.0.4:2380 --learner",
+            "add a learner, to be promoted later",
+        ),
+        ("% member add m4 --peer-urls=http://10.0.0.4:2380", "add a voting member"),
     ),
     (
         PEER_URLS,
-        Flag("learner", BOOL, False, "without a vote, until it is promoted"),
+        Flag("learner", BOOL, False, "add the member as a non-voting learner"),
     ),
 )
 REMOVE = Command(
     "remove <ID>",
     run_remove,
     """
-For good: the member stops, and its data directory is of no use to the cluster any more.""",
-    (("% member remove 8211f1d0f64f3269", "the ID is in the first column of member list"),),
+Removes the member permanently. The member exits, and it cannot rejoin the cluster with its
+existing data directory.""",
+    (
+        (
+            "% member remove 8211f1d0f64f3269",
+            "remove a member; `member list` prints the ID in its first column",
+        ),
+    ),
 )
 UPDATE = Command(
     "update <ID>",
     run_update,
     """
-The member is reached at other peer URLs from now on.""",
-    (("% member update 8211f1d0f64f3269 --peer-urls=http://10.0.0.5:2380", "it has moved"),),
+Changes the peer URLs at which the other members connect to this member.""",
+    (
+        (
+            "% member update 8211f1d0f64f3269 --peer-urls=http://10.0.0.5:2380",
+            "update a member that has moved to a new address",
+        ),
+    ),
     (PEER_URLS,),
 )
 PROMOTE = Command(
     "promote <ID>",
     run_promote,
     """
-A learner becomes a voter; it must have nearly all of the leader's log by then.""",
-    (("% member promote 9bf1b35fc7761a23", "refused while it lags: try again"),),
+Makes a learner a voting member. The learner must have nearly caught up with the leader's Raft
+log.""",
+    (
+        (
+            "% member promote 9bf1b35fc7761a23",
+            "promote a learner; retry if it has not caught up yet",
+        ),
+    ),
 )

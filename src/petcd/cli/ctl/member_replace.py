@@ -55,7 +55,10 @@ def run_replace(session: Session) -> None:
     member_id = id_argument(session)
     data_dir = session.flags.string("data-dir")
     if not data_dir:
-        raise CommandError(BAD_ARGUMENTS, "--data-dir of the member is not provided")
+        raise CommandError(
+            BAD_ARGUMENTS,
+            "--data-dir is required: pass the data directory of the member to replace",
+        )
     members = member_list(session).members
     old = next((member for member in members if member_id == member.ID), None)
     if old is None:
@@ -65,7 +68,7 @@ def run_replace(session: Session) -> None:
     _check_stopped(session, old)
     say = session.console.line
     if session.flags.boolean("dry-run"):
-        say(f"would remove member {member_id:x} and add {old.name} {','.join(old.peerURLs)} anew")
+        say(f"would remove member {member_id:x} and re-add {old.name} {','.join(old.peerURLs)}")
         for source, target in moves:
             say(f"would move {source} to {target}")
         return
@@ -79,10 +82,13 @@ def run_replace(session: Session) -> None:
         answer = _change(session, methods.MEMBER_ADD, request, MemberAddResponse)
     except (ClientError, OSError) as error:
         rest = f"etcdctl member add {old.name} --peer-urls={','.join(old.peerURLs)}"
-        text = f"{error}\nThe member is removed. Move its data away if it is there, then: {rest}"
+        text = (
+            f"{error}\nThe member was removed but not re-added. If its old data is still in the "
+            f"data directory, move the data away. Then run: {rest}"
+        )
         raise CommandError(ERROR, text) from None
     assert answer.member is not None
-    say(f"Member {answer.member.ID:x} added; start it with its flags and")
+    say(f"Member {answer.member.ID:x} added; start it with its usual flags and these variables:")
     tell_environment(session, old.name, answer.member.ID, answer.members, ",".join(old.peerURLs))
 
 
@@ -96,8 +102,8 @@ def _check_others(session: Session, others: list[Member], old: Member) -> None:
     if len(healthy) < needed:
         raise CommandError(
             ERROR,
-            f"{len(healthy)} of the other members are healthy, and {needed} are needed: the "
-            "cluster would lose its majority. Start the others first",
+            f"{len(healthy)} of the other members are healthy, but {needed} are required: "
+            "the cluster would lose quorum. Start the other members first",
         )
 
 
@@ -115,7 +121,7 @@ def _check_stopped(session: Session, old: Member) -> None:
         except ClientError:
             continue
         if answer.header is not None and answer.header.member_id == old.ID:
-            raise CommandError(ERROR, f"member {old.ID:x} runs and answers at {url}: stop it first")
+            raise CommandError(ERROR, f"member {old.ID:x} is running at {url}: stop it first")
 
 
 def _answers(error: str) -> bool:
@@ -134,18 +140,18 @@ def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]
     moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     member = os.path.join(data_dir, "member")
     if not os.path.isdir(member):
-        raise CommandError(ERROR, f"{data_dir} is not the data directory of a member")
+        raise CommandError(ERROR, f"{data_dir} is not a member's data directory")
     if wal_dir and not Wal.exists(wal_dir):
-        raise CommandError(ERROR, f"there is no log in {wal_dir}")
+        raise CommandError(ERROR, f"there is no WAL in {wal_dir}")
     for moved in filter(None, (member, wal_dir)):
         if os.path.ismount(moved):
-            text = f"{moved} cannot be moved aside: it is a file system of its own"
-            way_out = "Use member remove and member add, and empty it in between"
+            text = f"{moved} cannot be moved aside: it is a mount point"
+            way_out = "Run `member remove`, empty the directory, then run `member add`"
             raise CommandError(ERROR, f"{text}. {way_out}")
         parent = os.path.dirname(os.path.abspath(moved))
         if not os.access(parent, os.W_OK | os.X_OK):
-            text = f"{moved} cannot be moved aside: {parent} may not be written to"
-            raise CommandError(ERROR, f"{text}. Run this as a user that may")
+            text = f"{moved} cannot be moved aside: {parent} is not writable"
+            raise CommandError(ERROR, f"{text}. Run this command as a user with write access")
     try:
         DataDir(path=data_dir, wal_dir=wal_dir).close()
     except DataDirError as error:
@@ -167,7 +173,7 @@ def _check_owner(wal_path: str, member_id: int) -> None:
     except (WalNotFound, OSError, DecodeError):
         return
     if owner != member_id:
-        raise CommandError(ERROR, f"the data is that of member {owner:x}, not of {member_id:x}")
+        raise CommandError(ERROR, f"the data belongs to member {owner:x}, not {member_id:x}")
 
 
 def _change(session: Session, path: bytes, request: Message, answer: type[_Answer]) -> _Answer:
@@ -186,19 +192,23 @@ REPLACE = Command(
     "replace <ID>",
     run_replace,
     """
-For a member that lost data, above all a part of its log: it must not come back as who it was. To be
-run where its data directory is, while it is stopped, with the endpoints of other members. The old
-data is moved aside, and the cluster needs a majority without the member.""",
+Replaces a member that lost data, especially WAL entries. Such a member must not rejoin with its
+old member ID. This command removes the member, moves its data aside and adds it with a new ID.
+
+Stop the member first. Run this command on the host that has the member's data directory, with
+--endpoints set to other members. The other members must form a quorum on their own.""",
     (
         (
             "% member replace 8211f1d0f64f3269 --data-dir=/var/lib/petcd --dry-run "
             "--endpoints=10.0.0.1:2379",
-            "what would be done",
+            "run the checks and print the steps, without changing anything",
         ),
     ),
     (
-        Flag("data-dir", STRING, "", "data directory of the member"),
-        Flag("wal-dir", STRING, "", "directory of its log, if that is elsewhere"),
-        Flag("dry-run", BOOL, False, "only check, and show what would be done"),
+        Flag("data-dir", STRING, "", "data directory of the member to replace (required)"),
+        Flag("wal-dir", STRING, "", "WAL directory of the member, if outside the data directory"),
+        Flag(
+            "dry-run", BOOL, False, "run the checks and print the steps, without changing anything"
+        ),
     ),
 )

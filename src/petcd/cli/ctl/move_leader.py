@@ -54,12 +54,13 @@ MOVE_LEADER = Command(
     "move-leader <ID>",
     run,
     """
-The leader must be among the --endpoints; it hands over to the voter with this ID.""",
+Transfers leadership to the voting member with this ID. --endpoints must include the current
+leader.""",
     (
-        ("% member list", "whose ID?"),
+        ("% member list", "look up the member IDs"),
         (
             "% move-leader 8211f1d0f64f3269 --endpoints 10.0.0.1:2379,10.0.0.2:2379",
-            "before the leader's machine goes down",
+            "transfer leadership, for example before shutting down the leader's host",
         ),
     ),
 )

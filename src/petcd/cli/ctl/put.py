@@ -14,10 +14,10 @@ from petcd.go_text.numbers import NumberFault, parse_int
 from petcd.wire.kv import PutRequest, PutResponse
 
 FLAGS = (
-    Flag("lease", STRING, "0", "attach the key to this lease (hexadecimal)"),
-    Flag("prev-kv", BOOL, False, "also print what the key held before"),
-    Flag("ignore-value", BOOL, False, "keep the value that the key has"),
-    Flag("ignore-lease", BOOL, False, "keep the lease that the key has"),
+    Flag("lease", STRING, "0", "hexadecimal ID of the lease to attach the key to; 0 means none"),
+    Flag("prev-kv", BOOL, False, "also print the previous key and value"),
+    Flag("ignore-value", BOOL, False, "keep the key's current value"),
+    Flag("ignore-lease", BOOL, False, "keep the key's current lease"),
 )
 _NEEDS = "put command needs 1 argument and input from stdin or 2 arguments"
 
@@ -66,15 +66,17 @@ PUT = Command(
     "put [options] <key> [value]",
     run,
     """
-Without [value] the value is what stdin holds, to its end.
-
-A key or value that begins with a dash goes behind `--`.""",
+Sets <key> to [value]. If [value] is omitted, all of stdin is used as the value. Put `--` before
+a key or value that starts with a dash.""",
     (
-        ("% put foo bar", "write"),
-        ("% put config < settings.json", "write what a file holds"),
-        ("% put foo -- -5", "a value with a dash"),
-        ("% put node1 up --lease 694d81417a8e3f0b", "goes when the lease ends"),
-        ("% put foo bar --prev-kv", "see what was there before"),
+        ("% put foo bar", "write a key"),
+        ("% put config < settings.json", "use the contents of a file as the value"),
+        ("% put foo -- -5", "write a value that starts with a dash"),
+        (
+            "% put node1 up --lease 694d81417a8e3f0b",
+            "write a key that is deleted when the lease expires",
+        ),
+        ("% put foo bar --prev-kv", "write a key and print its previous value"),
     ),
     FLAGS,
 )

@@ -34,8 +34,8 @@ from petcd.wire.auth import (
 FIRST_KEY = b"\0"
 """Replaces an empty key, because a permission's range cannot start with the empty key."""
 RANGE_FLAGS = (
-    Flag("prefix", BOOL, False, "all keys that begin with <key>"),
-    Flag("from-key", BOOL, False, "all keys from <key> on"),
+    Flag("prefix", BOOL, False, "select all keys that start with <key>"),
+    Flag("from-key", BOOL, False, "select all keys greater than or equal to <key>"),
 )
 _TYPES = {
     "READ": PermissionType.READ,
@@ -159,28 +159,36 @@ ADD = Command(
     "add <role name>",
     run_add,
     """
-A new role allows nothing until it gets permissions.""",
-    (("% role add reader", "then: role grant-permission"),),
+A new role has no permissions. Add them with `role grant-permission`.""",
+    (("% role add reader", "create the role reader"),),
 )
 DELETE = Command(
     "delete <role name>",
     run_delete,
     """
-Users that had the role lose it.""",
-    (("% role delete reader", "at once"),),
+Deletes the role and revokes it from all users, with immediate effect.""",
+    (("% role delete reader", "delete the role reader"),),
 )
-GET = Command("get <role name>", run_get, "", (("% role get reader", "what it allows"),))
-LIST = Command("list", run_list, "", (("% role list", "a name a line"),))
+GET = Command(
+    "get <role name>",
+    run_get,
+    "",
+    (("% role get reader", "show the permissions of the role reader"),),
+)
+LIST = Command("list", run_list, "", (("% role list", "list the role names, one per line"),))
 GRANT_PERMISSION = Command(
     "grant-permission [options] <role name> <permission type> <key> [endkey]",
     run_grant_permission,
     """
-The type is read, write or readwrite.  With [endkey] it is about the keys from <key> up to, but not
-including, [endkey].""",
+The permission type is read, write or readwrite. With [endkey], the permission covers the keys
+from <key> up to, but not including, [endkey].""",
     (
-        ("% role grant-permission reader read foo", "one key"),
-        ("% role grant-permission reader read --prefix /jobs/", "all keys below /jobs/"),
-        ('% role grant-permission all readwrite --prefix ""', "every key"),
+        ("% role grant-permission reader read foo", "allow reading one key"),
+        (
+            "% role grant-permission reader read --prefix /jobs/",
+            "allow reading all keys with the prefix /jobs/",
+        ),
+        ('% role grant-permission all readwrite --prefix ""', "allow reading and writing all keys"),
     ),
     RANGE_FLAGS,
 )
@@ -188,10 +196,13 @@ REVOKE_PERMISSION = Command(
     "revoke-permission [options] <role name> <key> [endkey]",
     run_revoke_permission,
     """
-Key and end must be those of a permission that was granted; a part of it cannot be revoked.""",
+The key range must exactly match a granted permission. Part of a range cannot be revoked.""",
     (
-        ("% role revoke-permission reader foo", "one key"),
-        ("% role revoke-permission reader --prefix /jobs/", "as it was granted"),
+        ("% role revoke-permission reader foo", "revoke the permission on one key"),
+        (
+            "% role revoke-permission reader --prefix /jobs/",
+            "revoke a permission that was granted with --prefix",
+        ),
     ),
     RANGE_FLAGS,
 )

@@ -205,7 +205,7 @@ def run_restore(session: Session) -> None:
     path, flags, log = session.args[0], session.flags, session.log()
     bump = flags.integer("bump-revision")
     if (bump > 0) != flags.boolean("mark-compacted"):
-        text = "--mark-compacted required if --bump-revision > 0, and of no use without it"
+        text = "--mark-compacted required if --bump-revision > 0, and not allowed otherwise"
         raise CommandError(BAD_ARGUMENTS, text)
     name = flags.string("name")
     data_dir = flags.string("data-dir") or f"{name}.etcd"
@@ -253,10 +253,14 @@ SAVE = Command(
     "save <filename>",
     run_save,
     """
-One member's whole database, as of now, in a file with its SHA-256 at the end.""",
+Saves a point-in-time copy of one member's database, followed by a SHA-256 checksum. --endpoints
+must name exactly one member. There is no timeout unless --command-timeout is given.""",
     (
-        ("% snapshot save backup.db", "from the member at --endpoints"),
-        ("% snapshot save backup.db --command-timeout 10m", "without the flag there is no limit"),
+        ("% snapshot save backup.db", "save a snapshot of the member given by --endpoints"),
+        (
+            "% snapshot save backup.db --command-timeout 10m",
+            "fail if saving takes longer than ten minutes",
+        ),
     ),
 )
 STATUS = Command(
@@ -265,45 +269,57 @@ STATUS = Command(
     """
 Verifies the file's structure and its SHA-256 checksum. The simple format prints the hash, the
 revision, the number of keys in all buckets, and the size.""",
-    (("% snapshot status backup.db -w table", "with a heading"),),
+    (
+        (
+            "% snapshot status backup.db -w table",
+            "verify a snapshot and print its summary as a table",
+        ),
+    ),
 )
 RESTORE_FLAGS = (
-    Flag("data-dir", STRING, "", "directory to make; or <name>.etcd"),
-    Flag("wal-dir", STRING, "", "directory of the log; or in the data directory"),
-    Flag("name", STRING, DEFAULT_NAME, "name of this member"),
+    Flag("data-dir", STRING, "", "data directory to create; default <name>.etcd"),
+    Flag("wal-dir", STRING, "", "WAL directory, if outside the data directory"),
+    Flag("name", STRING, DEFAULT_NAME, "name of the restored member"),
     Flag(
         "initial-cluster",
         STRING,
         f"{DEFAULT_NAME}={DEFAULT_URL}",
-        "the new cluster's members: name=URL,name=URL",
+        "members of the new cluster: name=URL,name=URL",
     ),
-    Flag("initial-cluster-token", STRING, "etcd-cluster", "tells clusters of equal URLs apart"),
-    Flag("initial-advertise-peer-urls", STRING, DEFAULT_URL, "this member's peer URLs"),
+    Flag(
+        "initial-cluster-token",
+        STRING,
+        "etcd-cluster",
+        "token that makes the new cluster's IDs unique",
+    ),
+    Flag("initial-advertise-peer-urls", STRING, DEFAULT_URL, "peer URLs of the restored member"),
     Flag(
         "skip-hash-check",
         BOOL,
         False,
         "skip the SHA-256 check (needed for a db copy)",
     ),
-    Flag("bump-revision", UINT, 0, "go on so many revisions later than the snapshot"),
-    Flag("mark-compacted", BOOL, False, "end watches from before; with --bump-revision"),
-    Flag("initial-memory-map-size", UINT, 0, "without effect"),
+    Flag("bump-revision", UINT, 0, "amount to add to the snapshot's revision"),
+    Flag("mark-compacted", BOOL, False, "mark the revisions before the bump as compacted"),
+    Flag("initial-memory-map-size", UINT, 0, "no effect; accepted for compatibility"),
 )
 RESTORE = Command(
     "restore <filename>",
     run_restore,
     """
-Makes a data directory for one member of a new cluster.  Run it for each member, with its name and
-its peer URLs and otherwise the same flags; then start them.
+Creates the data directory for one member of a new cluster. Run this command once per member,
+with that member's --name and --initial-advertise-peer-urls, and with the same --initial-cluster
+and --initial-cluster-token. Then start the members.
 
-Clients that keep what they read, such as Kubernetes, need
---bump-revision 1000000000 --mark-compacted: otherwise revisions that they know come again with
-other data.""",
+If clients cache data by revision, as Kubernetes does, add these two flags, which must be used
+together: --bump-revision 1000000000 --mark-compacted. They cancel watches on older revisions.
+Without them, revisions that clients have seen are reused for different data, so caches go
+stale.""",
     (
-        ("% snapshot restore backup.db --data-dir new.etcd", "a cluster of one member"),
+        ("% snapshot restore backup.db --data-dir new.etcd", "restore a single-member cluster"),
         (
             "% snapshot restore backup.db --initial-cluster-token second",
-            "with ids that the old cluster never had",
+            "restore with cluster and member IDs that differ from the old cluster's",
         ),
     ),
     RESTORE_FLAGS,

@@ -12,8 +12,13 @@ from petcd.go_text.units import SECOND
 _HERE = "petcd.cli.ctl."
 
 GLOBAL_FLAGS = (
-    Flag("endpoints", STRINGS, ["127.0.0.1:2379"], "where members listen, separated by commas"),
-    Flag("debug", BOOL, False, "show the settings in use on stderr"),
+    Flag(
+        "endpoints",
+        STRINGS,
+        ["127.0.0.1:2379"],
+        "comma-separated client URLs or host:port addresses of members",
+    ),
+    Flag("debug", BOOL, False, "print the global settings in effect to stderr"),
     Flag(
         "write-out",
         STRING,
@@ -21,93 +26,121 @@ GLOBAL_FLAGS = (
         "output format: simple, fields, json, protobuf, table",
         "w",
     ),
-    Flag("hex", BOOL, False, "show keys and values as \\xNN"),
-    Flag("dial-timeout", DURATION, 2 * SECOND, "how long logging in may take"),
-    Flag("command-timeout", DURATION, 5 * SECOND, "how long a short command may take"),
-    Flag("keepalive-time", DURATION, 2 * SECOND, "ping a silent connection after this"),
-    Flag("keepalive-timeout", DURATION, 6 * SECOND, "give it up when nothing came for this"),
-    Flag("insecure-transport", BOOL, True, "do not use TLS"),
-    Flag("insecure-discovery", BOOL, True, "accept insecure SRV records of endpoints"),
+    Flag("hex", BOOL, False, "print keys and values as \\xNN escapes"),
+    Flag("dial-timeout", DURATION, 2 * SECOND, "timeout for connecting and authenticating"),
     Flag(
-        "insecure-skip-tls-verify", BOOL, False, "do not check the server's certificate (for tests)"
+        "command-timeout",
+        DURATION,
+        5 * SECOND,
+        "timeout for each request of a short-running command",
     ),
-    Flag("cert", STRING, "", "TLS certificate file of this client"),
-    Flag("key", STRING, "", "TLS key file of this client"),
-    Flag("cacert", STRING, "", "TLS authorities that servers are checked against"),
-    Flag("user", STRING, "", "name[:password]; asks for the password when it is missing"),
-    Flag("password", STRING, "", "password; --user is the plain name then"),
-    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records name the endpoints", "d"),
-    Flag("discovery-srv-name", STRING, "", "service name of those SRV records"),
+    Flag(
+        "keepalive-time",
+        DURATION,
+        2 * SECOND,
+        "send a keepalive ping after a connection is idle this long",
+    ),
+    Flag(
+        "keepalive-timeout",
+        DURATION,
+        6 * SECOND,
+        "close the connection if a keepalive ping takes longer than this",
+    ),
+    Flag(
+        "insecure-transport", BOOL, True, "use plaintext unless a TLS flag or an https URL is given"
+    ),
+    Flag("insecure-discovery", BOOL, True, "accept endpoints without TLS from SRV discovery"),
+    Flag(
+        "insecure-skip-tls-verify",
+        BOOL,
+        False,
+        "skip verification of the server certificate (for testing only)",
+    ),
+    Flag("cert", STRING, "", "TLS client certificate file"),
+    Flag("key", STRING, "", "private key file for --cert"),
+    Flag("cacert", STRING, "", "CA certificate file for verifying servers"),
+    Flag("user", STRING, "", "user as name[:password]; prompts if no password is given"),
+    Flag("password", STRING, "", "password for --user, which is then read as a name only"),
+    Flag("discovery-srv", STRING, "", "DNS domain whose SRV records list the endpoints", "d"),
+    Flag("discovery-srv-name", STRING, "", "service name suffix of the --discovery-srv records"),
 )
 
-_CLUSTER = Flag("cluster", BOOL, False, "use the endpoints of all members of the cluster")
+_CLUSTER = Flag("cluster", BOOL, False, "use the endpoints of all cluster members")
 
 BOTH_SETS = """
-These are the commands of API 3.  Those of API 2, for directories and files, are in this program
-too: ETCDCTL_API=2 picks them where both have a name (get, watch, member, user, role, auth), and
-names that only they have work without it: backup, cluster-health, exec-watch, import, ls, mk,
-mkdir, rm, rmdir, set, setdir, update, updatedir.  ETCDCTL_API=2 etcdctl --help shows them."""
+These commands use the v3 API. etcdctl also has the commands of the v2 API, which stores keys in
+directories. To list them, run `ETCDCTL_API=2 etcdctl --help`.
+
+For the names that exist in both APIs (get, watch, member, user, role, auth), set ETCDCTL_API=2
+to select v2. The v2-only commands work without that variable: backup, cluster-health,
+exec-watch, import, ls, mk, mkdir, rm, rmdir, set, setdir, update, updatedir."""
 
 ROOT = Group(
     "etcdctl",
-    "Read, write and look after an etcd cluster.",
+    "Read and write keys, and administer an etcd cluster.",
     (
         Entry("get", "Read a key or a range of keys", _HERE + "get:GET"),
         Entry("put", "Write a key", _HERE + "put:PUT"),
         Entry("del", "Delete a key or a range of keys", _HERE + "delete:DELETE"),
-        Entry("txn", "Compare and change several keys in one step", _HERE + "txn:TXN"),
+        Entry("txn", "Run an atomic transaction with conditions", _HERE + "txn:TXN"),
         Entry(
-            "compaction", "Forget the history before a revision", _HERE + "compaction:COMPACTION"
+            "compaction",
+            "Discard the key history before a revision",
+            _HERE + "compaction:COMPACTION",
         ),
         Group(
             "alarm",
-            "What members raised alarm about.",
+            "List and clear NOSPACE and CORRUPT alarms.",
             (
                 Entry("disarm", "Clear all alarms", _HERE + "alarm:DISARM"),
-                Entry("list", "Show all alarms", _HERE + "alarm:LIST"),
+                Entry("list", "List the active alarms", _HERE + "alarm:LIST"),
             ),
         ),
-        Entry("defrag", "Give unused space back to the file system", _HERE + "defrag:DEFRAG"),
+        Entry("defrag", "Defragment databases to free disk space", _HERE + "defrag:DEFRAG"),
         Group(
             "endpoint",
-            "How the members behind the endpoints are.",
+            "Check the health and status of members.",
             (
-                Entry("health", "Check that each endpoint can commit", _HERE + "endpoint:HEALTH"),
+                Entry("health", "Check the health of each endpoint", _HERE + "endpoint:HEALTH"),
                 Entry(
-                    "status", "Show versions, sizes and Raft's positions", _HERE + "endpoint:STATUS"
+                    "status",
+                    "Show each endpoint's version, database size and Raft state",
+                    _HERE + "endpoint:STATUS",
                 ),
                 Entry(
                     "hashkv",
-                    "Show the hash of the keys and their history",
+                    "Show a hash of each endpoint's key history",
                     _HERE + "endpoint:HASHKV",
                 ),
             ),
             (_CLUSTER,),
         ),
-        Entry("watch", "Follow the changes of keys", _HERE + "watch:WATCH"),
+        Entry("watch", "Watch keys for changes", _HERE + "watch:WATCH"),
         Entry("version", "Show the version", _HERE + "version:VERSION"),
         Group(
             "lease",
-            "Leases: keys attached to one go when it ends.",
+            "Manage leases, which delete their keys when they expire.",
             (
-                Entry("grant", "Make a lease", _HERE + "lease:GRANT"),
-                Entry("revoke", "End a lease and delete its keys", _HERE + "lease:REVOKE"),
-                Entry("timetolive", "Show how long a lease has left", _HERE + "lease:TIME_TO_LIVE"),
-                Entry("list", "Show all leases", _HERE + "lease:LIST"),
-                Entry("keep-alive", "Renew a lease again and again", _HERE + "lease:KEEP_ALIVE"),
+                Entry("grant", "Create a lease", _HERE + "lease:GRANT"),
+                Entry("revoke", "Revoke a lease and delete its keys", _HERE + "lease:REVOKE"),
+                Entry(
+                    "timetolive", "Show the remaining TTL of a lease", _HERE + "lease:TIME_TO_LIVE"
+                ),
+                Entry("list", "List all leases", _HERE + "lease:LIST"),
+                Entry("keep-alive", "Renew a lease continuously", _HERE + "lease:KEEP_ALIVE"),
             ),
         ),
         Group(
             "member",
-            "The members of the cluster.",
+            "Manage cluster membership.",
             (
                 Entry("add", "Add a member", _HERE + "member:ADD"),
-                Entry("list", "Show all members", _HERE + "member:LIST"),
-                Entry("promote", "Make a voter of a learner", _HERE + "member:PROMOTE"),
+                Entry("list", "List all members", _HERE + "member:LIST"),
+                Entry("promote", "Promote a learner to a voting member", _HERE + "member:PROMOTE"),
                 Entry("remove", "Remove a member", _HERE + "member:REMOVE"),
                 Entry(
                     "replace",
-                    "Bring a member that lost data back under a new ID",
+                    "Re-add a member that lost data, with a new ID",
                     _HERE + "member_replace:REPLACE",
                 ),
                 Entry("update", "Change a member's peer URLs", _HERE + "member:UPDATE"),
@@ -115,83 +148,107 @@ ROOT = Group(
         ),
         Group(
             "downgrade",
-            "The way of a cluster of etcd 3.6 or later to the version below.",
+            "Downgrade a cluster of etcd 3.6 or later by one minor version.",
             (
-                Entry("validate", "Check whether it could go down", _HERE + "downgrade:VALIDATE"),
-                Entry("enable", "Let it go down", _HERE + "downgrade:ENABLE"),
-                Entry("cancel", "Let it stay", _HERE + "downgrade:CANCEL"),
+                Entry(
+                    "validate",
+                    "Check whether the cluster version can be downgraded",
+                    _HERE + "downgrade:VALIDATE",
+                ),
+                Entry("enable", "Start a cluster version downgrade", _HERE + "downgrade:ENABLE"),
+                Entry("cancel", "Cancel a cluster version downgrade", _HERE + "downgrade:CANCEL"),
             ),
         ),
-        Entry("move-leader", "Let another member lead", _HERE + "move_leader:MOVE_LEADER"),
+        Entry(
+            "move-leader",
+            "Transfer leadership to another member",
+            _HERE + "move_leader:MOVE_LEADER",
+        ),
         Group(
             "snapshot",
-            "The whole database in a file, and a new cluster out of one.",
+            "Back up a cluster and restore it from a snapshot file.",
             (
-                Entry("save", "Save one member's database", _HERE + "snapshot:SAVE"),
-                Entry("status", "Check a file and show what it is", _HERE + "snapshot:STATUS"),
+                Entry(
+                    "save", "Save a member's database to a snapshot file", _HERE + "snapshot:SAVE"
+                ),
+                Entry(
+                    "status",
+                    "Verify a snapshot file and show its summary",
+                    _HERE + "snapshot:STATUS",
+                ),
                 Entry(
                     "restore",
-                    "Make a data directory for a member of a new cluster",
+                    "Create a member's data directory from a snapshot file",
                     _HERE + "snapshot:RESTORE",
                 ),
             ),
         ),
         Entry(
             "make-mirror",
-            "Keep a copy of the keys in another cluster",
+            "Replicate keys to another cluster continuously",
             _HERE + "make_mirror:MAKE_MIRROR",
         ),
-        Entry("lock", "Hold a lock, also while a command runs", _HERE + "lock:LOCK"),
-        Entry("elect", "Lead an election, or see who does", _HERE + "elect:ELECT"),
+        Entry(
+            "lock", "Acquire a distributed lock, and optionally run a command", _HERE + "lock:LOCK"
+        ),
+        Entry("elect", "Campaign in a leader election, or observe it", _HERE + "elect:ELECT"),
         Group(
             "check",
-            "Measure what a cluster can do.",
+            "Run load tests against a cluster.",
             (
-                Entry("datascale", "Measure the memory that keys take", _HERE + "check:DATASCALE"),
-                Entry("perf", "Measure writes a second under load", _HERE + "check:PERF"),
+                Entry(
+                    "datascale",
+                    "Measure memory use for a given number of keys",
+                    _HERE + "check:DATASCALE",
+                ),
+                Entry("perf", "Measure write throughput and latency", _HERE + "check:PERF"),
             ),
         ),
         Group(
             "auth",
-            "Whether calls need a user.",
+            "Enable, disable or check authentication.",
             (
-                Entry("enable", "Turn authentication on", _HERE + "auth:ENABLE"),
-                Entry("disable", "Turn authentication off", _HERE + "auth:DISABLE"),
-                Entry("status", "Show whether authentication is on", _HERE + "auth:STATUS"),
+                Entry("enable", "Enable authentication", _HERE + "auth:ENABLE"),
+                Entry("disable", "Disable authentication", _HERE + "auth:DISABLE"),
+                Entry("status", "Show whether authentication is enabled", _HERE + "auth:STATUS"),
             ),
         ),
         Group(
             "user",
-            "Users, their passwords and roles.",
+            "Manage users, their passwords and their roles.",
             (
                 Entry("add", "Add a user", _HERE + "user:ADD"),
                 Entry("delete", "Delete a user", _HERE + "user:DELETE"),
                 Entry("get", "Show the roles of a user", _HERE + "user:GET"),
-                Entry("list", "Show all users", _HERE + "user:LIST"),
+                Entry("list", "List all users", _HERE + "user:LIST"),
                 Entry("passwd", "Change the password of a user", _HERE + "user:PASSWD"),
-                Entry("grant-role", "Give a user a role", _HERE + "user:GRANT_ROLE"),
-                Entry("revoke-role", "Take a role from a user", _HERE + "user:REVOKE_ROLE"),
+                Entry("grant-role", "Grant a role to a user", _HERE + "user:GRANT_ROLE"),
+                Entry("revoke-role", "Revoke a role from a user", _HERE + "user:REVOKE_ROLE"),
             ),
         ),
         Group(
             "role",
-            "Roles: which keys their users may read and write.",
+            "Manage roles, which grant permissions on keys (RBAC).",
             (
                 Entry("add", "Add a role", _HERE + "role:ADD"),
                 Entry("delete", "Delete a role", _HERE + "role:DELETE"),
-                Entry("get", "Show what a role allows", _HERE + "role:GET"),
-                Entry("list", "Show all roles", _HERE + "role:LIST"),
-                Entry("grant-permission", "Allow a role keys", _HERE + "role:GRANT_PERMISSION"),
+                Entry("get", "Show the permissions of a role", _HERE + "role:GET"),
+                Entry("list", "List all roles", _HERE + "role:LIST"),
+                Entry(
+                    "grant-permission",
+                    "Grant a role permission on a key or range",
+                    _HERE + "role:GRANT_PERMISSION",
+                ),
                 Entry(
                     "revoke-permission",
-                    "Take a permission from a role",
+                    "Revoke a permission from a role",
                     _HERE + "role:REVOKE_PERMISSION",
                 ),
             ),
         ),
         Entry(
             "completion",
-            "Complete command lines in a shell",
+            "Print a shell completion script",
             _HERE + "completion:COMPLETION",
         ),
         Entry("help", "Show the help of a command", _HERE + "version:HELP"),

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     _Item = TypeVar("_Item")
 
-FLAGS = (Flag("interactive", BOOL, False, "say what is to be typed", "i"),)
+FLAGS = (Flag("interactive", BOOL, False, "print a prompt before each block of input", "i"),)
 
 
 def read_block(
@@ -69,19 +69,20 @@ TXN = Command(
     "txn [options]",
     run,
     """
-Reads three blocks from stdin, each ended by an empty line (the last also by the end of input):
-comparisons, the requests to carry out if all of them hold, and the requests to carry out otherwise.
+Reads three blocks from stdin: the comparisons, the requests to run if all comparisons are true,
+and the requests to run otherwise. An empty line ends each block. The end of input also ends the
+last block.
 
 comparison   target("key") op "value"
-    target   val (value), ver (version), c (create), m (mod) for revisions, lease (hexadecimal)
+    target   val (value), ver (version), c (create revision), m (mod revision), lease (hex ID)
     op       =  !=  <  >
 request      get, put or del with their arguments and flags
-words        as they are, 'in single quotes', or "in double quotes" with \\n, \\", \\x00 ...""",
+quoting      plain, 'in single quotes', or "in double quotes" with escapes: \\n, \\", \\x00""",
     (
-        ("% txn -i", "type it in"),
+        ("% txn -i", "enter a transaction interactively"),
         (
             """printf 'ver("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | % txn""",
-            "take a lock that nobody holds, or see who does",
+            "create the key lock if it does not exist; otherwise read it",
         ),
     ),
     FLAGS,

@@ -31,7 +31,7 @@ from petcd.wire.auth import (
 )
 
 INTERACTIVE = Flag(
-    "interactive", BOOL, True, "ask for the password twice; false: the first word of stdin is it"
+    "interactive", BOOL, True, "prompt for the password; if false, use the first word of stdin"
 )
 
 
@@ -161,37 +161,53 @@ ADD = Command(
     "add <user name or user:password> [options]",
     run_add,
     """
-Asks for the password unless one is given.  A new user may do nothing until it gets a role.""",
+Prompts for the password unless one is given. A new user has no permissions until it is granted
+a role with `user grant-role`.""",
     (
-        ("% user add alice", "asks for the password twice"),
-        ("% user add alice --interactive=false < password.txt", "for scripts"),
-        ("% user add alice --no-password", "logs in with a certificate of that common name only"),
+        ("% user add alice", "create a user, prompting twice for the password"),
+        ("% user add alice --interactive=false < password.txt", "read the password from a file"),
+        (
+            "% user add alice --no-password",
+            "create a user who authenticates only with a client certificate (CN=alice)",
+        ),
     ),
     (
         INTERACTIVE,
-        Flag("new-user-password", STRING, "", "the password; the argument is the plain name then"),
-        Flag("no-password", BOOL, False, "a user that logs in with a client certificate only"),
+        Flag(
+            "new-user-password",
+            STRING,
+            "",
+            "password of the new user; the argument is then a name only",
+        ),
+        Flag(
+            "no-password",
+            BOOL,
+            False,
+            "create a user who authenticates only with a client certificate",
+        ),
     ),
 )
-DELETE = Command("delete <user name>", run_delete, "", (("% user delete alice", "at once"),))
+DELETE = Command(
+    "delete <user name>", run_delete, "", (("% user delete alice", "delete the user alice"),)
+)
 GET = Command(
     "get <user name> [options]",
     run_get,
     "",
     (
-        ("% user get alice", "names of its roles"),
-        ("% user get alice --detail", "and what they allow"),
+        ("% user get alice", "list the user's roles"),
+        ("% user get alice --detail", "also show the permissions of each role"),
     ),
-    (Flag("detail", BOOL, False, "also show what its roles allow"),),
+    (Flag("detail", BOOL, False, "also show the permissions of each role"),),
 )
-LIST = Command("list", run_list, "", (("% user list", "a name a line"),))
+LIST = Command("list", run_list, "", (("% user list", "list the user names, one per line"),))
 PASSWD = Command(
     "passwd <user name> [options]",
     run_passwd,
     "",
     (
-        ("% user passwd alice", "asks for the new password twice"),
-        ("% user passwd alice --interactive=false < password.txt", "for scripts"),
+        ("% user passwd alice", "change a password, prompting twice for the new one"),
+        ("% user passwd alice --interactive=false < password.txt", "read the password from a file"),
     ),
     (INTERACTIVE,),
 )
@@ -199,11 +215,16 @@ GRANT_ROLE = Command(
     "grant-role <user name> <role name>",
     run_grant_role,
     "",
-    (("% user grant-role alice reader", "alice may do what the role allows, too"),),
+    (("% user grant-role alice reader", "give alice the permissions of the role reader"),),
 )
 REVOKE_ROLE = Command(
     "revoke-role <user name> <role name>",
     run_revoke_role,
     "",
-    (("% user revoke-role alice reader", "what other roles allow stays"),),
+    (
+        (
+            "% user revoke-role alice reader",
+            "revoke one role; alice keeps the permissions of other roles",
+        ),
+    ),
 )

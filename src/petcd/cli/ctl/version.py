@@ -28,5 +28,5 @@ HELP = Command(
     "help [command]",
     _never,
     "",
-    (("% help lease grant", "equivalent to etcdctl lease grant --help"),),
+    (("% help snapshot restore", "show the help of a command, as its --help flag does"),),
 )

@@ -168,18 +168,19 @@ WATCH = Command(
     "watch [options] [key] [range_end] [-- command [args]]",
     run,
     f"""
-Prints PUT or DELETE, the key and the value for each change, until Ctrl-C.
+Prints the event type (PUT or DELETE), the key and the value of each change, until Ctrl-C.
 
-With a command behind `--` it is run for each event and waited for; it finds ETCD_WATCH_REVISION,
-ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE in its environment (the last three
-quoted).  The keys may come from {KEY_VARIABLE} and {END_VARIABLE}.
+If a command follows `--`, runs the command for each event and waits for it to exit. The
+command's environment contains ETCD_WATCH_REVISION and, as quoted strings,
+ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE.
 
-With -i every line of stdin is `watch [options] key [range_end] [-- command]` or `progress`.""",
+The variables {KEY_VARIABLE} and {END_VARIABLE} can replace [key] and [range_end]. With -i, each
+line of stdin is `watch [options] key [range_end] [-- command]` or `progress`.""",
     (
-        ("% watch foo", "one key, from now on"),
-        ("% watch --prefix /jobs/", "everything below /jobs/"),
-        ("% watch foo --rev 1", "its whole history first"),
-        ("% watch foo -- make deploy", "do something for each change"),
+        ("% watch foo", "watch one key for future changes"),
+        ("% watch --prefix /jobs/", "watch all keys with the prefix /jobs/"),
+        ("% watch foo --rev 1", "replay the key's history from revision 1, then keep watching"),
+        ("% watch foo -- make deploy", "run a command for each change"),
     ),
     FLAGS,
 )

@@ -19,11 +19,16 @@ KEY_VARIABLE = "ETCDCTL_WATCH_KEY"
 END_VARIABLE = "ETCDCTL_WATCH_RANGE_END"
 
 FLAGS = (
-    Flag("interactive", BOOL, False, "read watches from stdin, a line each", "i"),
-    Flag("prefix", BOOL, False, "all keys that begin with <key>"),
-    Flag("rev", INT, 0, "from this revision on; 0: from now"),
-    Flag("prev-kv", BOOL, False, "also print what the key held before"),
-    Flag("progress-notify", BOOL, False, "let the server tell how far it is when nothing happens"),
+    Flag("interactive", BOOL, False, "read watch requests from stdin, one per line", "i"),
+    Flag("prefix", BOOL, False, "watch all keys that start with [key]"),
+    Flag("rev", INT, 0, "revision to start at; 0 watches only future changes"),
+    Flag("prev-kv", BOOL, False, "also print the previous key and value"),
+    Flag(
+        "progress-notify",
+        BOOL,
+        False,
+        "print the revision periodically while there are no events",
+    ),
 )
 BAD_NUMBER = "bad number of arguments"
 

@@ -62,14 +62,15 @@ def _new_id() -> int:
 
 
 DESCRIPTION = """
-The member may run meanwhile.  All keys, of v2 and of v3, are in the backup; its ids are new."""
+Copies a data directory for use as a new cluster. The member can keep running during the backup.
+The backup contains all v2 and v3 keys, and has new cluster and member IDs."""
 PLACES = (
-    Flag("data-dir", STRING, "", "the directory to copy"),
-    Flag("wal-dir", STRING, "", "its log, when that is elsewhere"),
-    Flag("backup-dir", STRING, "", "the directory to make"),
-    Flag("backup-wal-dir", STRING, "", "its log, when that shall be elsewhere"),
+    Flag("data-dir", STRING, "", "data directory to back up"),
+    Flag("wal-dir", STRING, "", "WAL directory to back up, if outside --data-dir"),
+    Flag("backup-dir", STRING, "", "data directory to create for the backup"),
+    Flag("backup-wal-dir", STRING, "", "WAL directory to create, if outside --backup-dir"),
 )
-WITH_V3 = "changes nothing: keys of v3 are always there"
+WITH_V3 = "no effect; the backup always includes v3 keys"
 
 BACKUP = Command(
     "--data-dir=... --backup-dir=...",

@@ -79,12 +79,13 @@ EXEC_WATCH = Command(
     "<key> -- <command> [args...]",
     run,
     """
-The command finds the change in ETCD_WATCH_ACTION, ETCD_WATCH_MODIFIED_INDEX, ETCD_WATCH_KEY and
+Runs the command for each change, without waiting for earlier runs to finish. The command's
+environment contains ETCD_WATCH_ACTION, ETCD_WATCH_MODIFIED_INDEX, ETCD_WATCH_KEY and
 ETCD_WATCH_VALUE.
 
 $ etcdctl exec-watch --recursive / -- sh -c 'echo $ETCD_WATCH_KEY'""",
     flags=(
         AFTER_INDEX,
-        Flag("recursive", BOOL, False, "also what is below the key", "r"),
+        Flag("recursive", BOOL, False, "also watch all keys under <key>", "r"),
     ),
 )

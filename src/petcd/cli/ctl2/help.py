@@ -11,9 +11,10 @@ from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 INDENT = "   "
 BOTH_SETS = """\
-This is the command set of API 2.  ETCDCTL_API=2 picks it, ETCDCTL_API=3 or no such
-variable picks that of API 3.  Commands that only one set has need no variable:
-etcdctl set /key value"""
+These commands use the v2 API. Set ETCDCTL_API=2 to select them. If the variable is unset or 3,
+etcdctl uses the v3 API. Commands that exist in only one API work without the variable:
+
+$ etcdctl set /key value"""
 
 
 def of_program(root: Group) -> str:

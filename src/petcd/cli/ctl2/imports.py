@@ -44,7 +44,7 @@ class Node:
 
     def __init__(self, fields: object) -> None:
         if not isinstance(fields, dict):
-            raise ValueError("a node that is not an object")
+            raise ValueError("a node is not a JSON object")
         self.path = str(fields.get("Path", ""))
         self.value = str(fields.get("Value", ""))
         self.expires = str(fields.get("ExpireTime", ""))
@@ -96,7 +96,7 @@ def run(session: Session) -> None:
     except UnreadableText as error:
         raise Complaint(f"{path}: {error}", ERROR) from None
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise Complaint(f"{path} is not a snapshot of etcd 0.4", ERROR) from None
+        raise Complaint(f"{path} is not an etcd 0.4 snapshot", ERROR) from None
     session.console.line(f"starting to import snapshot {path} with {clients} clients")
     files = list(_chosen(root, session.flags.strings("hidden")))
     _write(session, files, clients)
@@ -148,15 +148,27 @@ IMPORT = Command(
     " ",
     run,
     """
-Times to live below five minutes become five minutes.
+With --snap, imports the keys of an etcd 0.4 snapshot. TTLs shorter than five minutes are raised
+to five minutes.
 
-With --data-dir all v2 keys of etcd 2.3 to 3.5 are written, hidden ones too, and with the time that
-they have left.  What the cluster has already stays, and is listed when its value differs.""",
+With --data-dir, imports all v2 keys of a stopped etcd 2.3 to 3.5 member, including hidden keys,
+with their remaining TTLs. Keys that already exist in the cluster are not overwritten, and are
+listed if their values differ.""",
     flags=(
-        Flag("snap", STRING, "", "the file of an etcd 0.4 snapshot"),
-        Flag("data-dir", STRING, "", "or the directory of a stopped etcd, taken over or not"),
-        Flag("wal-dir", STRING, "", "its log, when that is elsewhere"),
-        Flag("hidden", STRINGS, [], "a hidden key or directory to write too; may be repeated"),
-        Flag("c", INT, 10, "how many clients write at the same time"),
+        Flag("snap", STRING, "", "etcd 0.4 snapshot file to import"),
+        Flag(
+            "data-dir",
+            STRING,
+            "",
+            "data directory of a stopped etcd member, before or after take-over",
+        ),
+        Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
+        Flag(
+            "hidden",
+            STRINGS,
+            [],
+            "hidden key or directory of the snapshot to import; can be repeated",
+        ),
+        Flag("c", INT, 10, "number of concurrent clients"),
     ),
 )

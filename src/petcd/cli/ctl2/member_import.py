@@ -23,8 +23,8 @@ from petcd.storage.errors import StorageError
 
 _NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS = 102, 104, 105
 _UNPROTECTED = (
-    "access control was on there: its users and roles are not imported, so who may read these keys "
-    "is for this cluster to say (`etcdctl role`, `user` and `auth`)"
+    "v2 authentication was enabled in the source, but its users and roles are not "
+    "imported. Restrict access to these keys with `etcdctl role`, `user` and `auth`"
 )
 _IN_THE_WAY = (_NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS)
 
@@ -89,12 +89,12 @@ def import_member(session: Session, data_dir: str, clients: int) -> None:
     if not directories.failures:
         files.run(connected)
     for path in sorted((*directories.differing, *files.differing)):
-        console.line(f"both have {path}: the cluster keeps its own")
+        console.line(f"{path} already exists with different content and was not overwritten")
     for failure in (*directories.failures, *files.failures):
         raise Complaint(f"failed to copy key: {failure}", ERROR)
     console.line(
-        f"finished importing {files.written} keys; {files.alike} were there already, "
-        f"{len(files.differing)} with another value"
+        f"finished importing {files.written} keys; {files.alike} already existed with "
+        f"the same value, {len(files.differing)} with a different value"
     )
 
 

@@ -8,8 +8,10 @@ from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import BOOL, Flag
 
-SORT = Flag("sort", BOOL, False, "in the order of the names")
-QUORUM = Flag("quorum", BOOL, False, "what the majority agrees on, not what one member knows", "q")
+SORT = Flag("sort", BOOL, False, "sort the results by key")
+QUORUM = Flag(
+    "quorum", BOOL, False, "read through the quorum, so that the result is never stale", "q"
+)
 
 
 def run_get(session: Session) -> None:
@@ -54,8 +56,8 @@ LS = Command(
     run_ls,
     flags=(
         SORT,
-        Flag("recursive", BOOL, False, "also what is in directories below", "r"),
-        Flag("p", BOOL, False, "append a slash to directories"),
+        Flag("recursive", BOOL, False, "also list the contents of subdirectories", "r"),
+        Flag("p", BOOL, False, "append a slash to directory names"),
         QUORUM,
     ),
 )

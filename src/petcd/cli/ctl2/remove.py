@@ -35,10 +35,10 @@ RM = Command(
     "<key>",
     run_rm,
     flags=(
-        Flag("dir", BOOL, False, "also if it is an empty directory"),
-        Flag("recursive", BOOL, False, "a directory with all that is in it", "r"),
-        Flag("with-value", STRING, "", "only if this is the value now"),
-        Flag("with-index", INT, 0, "only if it was last modified at this index"),
+        Flag("dir", BOOL, False, "allow removing an empty directory"),
+        Flag("recursive", BOOL, False, "remove a directory and all its contents", "r"),
+        Flag("with-value", STRING, "", "remove the key only if it has this value"),
+        Flag("with-index", INT, 0, "remove the key only if its modified index equals this value"),
     ),
 )
 RMDIR = Command("<key>", run_rmdir)

@@ -12,10 +12,10 @@ from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.url import clean_path
 
 ACCESS = (
-    Flag("path", STRING, "", "the path; with * at its end all that begin so"),
-    Flag("read", BOOL, False, "reading"),
-    Flag("write", BOOL, False, "writing"),
-    Flag("readwrite", BOOL, False, "both", "rw"),
+    Flag("path", STRING, "", "key path; a trailing * matches all keys with that prefix"),
+    Flag("read", BOOL, False, "select read permission"),
+    Flag("write", BOOL, False, "select write permission"),
+    Flag("readwrite", BOOL, False, "select read and write permission", "rw"),
 )
 
 

@@ -7,7 +7,7 @@ from petcd.cli.ctl2.exits import Complaint
 from petcd.cli.ctl2.session import Session, told_plainly
 from petcd.cli.flags import STRINGS, Flag
 
-ROLES = Flag("roles", STRINGS, [], "a role; may be given several times")
+ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated")
 
 
 def run_add(session: Session) -> None:

@@ -13,7 +13,7 @@ from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import BOOL, INT, Flag
 from petcd.client.v2.keys import Event, Keys
 
-AFTER_INDEX = Flag("after-index", INT, 0, "begin behind this index; 0: with what changes from now")
+AFTER_INDEX = Flag("after-index", INT, 0, "start after this index; 0 watches only future changes")
 
 
 def run(session: Session) -> None:
@@ -51,8 +51,14 @@ WATCH = Command(
     "<key>",
     run,
     flags=(
-        Flag("forever", BOOL, False, "every change until Ctrl-C, not only one", "f"),
+        Flag(
+            "forever",
+            BOOL,
+            False,
+            "keep watching until Ctrl-C instead of exiting after one change",
+            "f",
+        ),
         AFTER_INDEX,
-        Flag("recursive", BOOL, False, "also what is below the key", "r"),
+        Flag("recursive", BOOL, False, "also watch all keys under <key>", "r"),
     ),
 )

@@ -7,13 +7,12 @@ from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import BOOL, INT, STRING, Flag
 
-TTL = Flag("ttl", INT, 0, "seconds until it goes away; 0: never")
+TTL = Flag("ttl", INT, 0, "time to live in seconds; 0 means no expiry")
 DASHES = """
-A value that begins with a dash would be taken for a flag; write
+If <value> is omitted, all of stdin is used as the value. If the value starts with a dash, put
+`--` before the key so that the value is not parsed as a flag:
 
-$ etcdctl {name} -- <key> <value>
-
-Without a value, stdin is read to its end."""
+$ etcdctl {name} -- <key> <value>"""
 
 
 def run_set(session: Session) -> None:
@@ -71,8 +70,10 @@ SET = Command(
     DASHES.format(name="set"),
     flags=(
         TTL,
-        Flag("swap-with-value", STRING, "", "only if this is the value now"),
-        Flag("swap-with-index", INT, 0, "only if it was last modified at this index"),
+        Flag(
+            "swap-with-value", STRING, "", "write only if the key has this value (compare-and-swap)"
+        ),
+        Flag("swap-with-index", INT, 0, "write only if the key's modified index equals this value"),
     ),
 )
 MK = Command(
@@ -80,7 +81,9 @@ MK = Command(
     run_mk,
     DASHES.format(name="mk"),
     flags=(
-        Flag("in-order", BOOL, False, "make a key in directory <key>, named in order of making"),
+        Flag(
+            "in-order", BOOL, False, "create a key with an increasing name in the directory <key>"
+        ),
         TTL,
     ),
 )

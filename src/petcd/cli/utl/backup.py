@@ -19,6 +19,11 @@ BACKUP = Command(
     "backup --data-dir <directory> --backup-dir <directory>",
     run,
     DESCRIPTION,
-    (("% backup --data-dir default.etcd --backup-dir backup.etcd", "for a new cluster"),),
+    (
+        (
+            "% backup --data-dir default.etcd --backup-dir backup.etcd",
+            "create a backup to start with `etcd --force-new-cluster`",
+        ),
+    ),
     (*PLACES, Flag("with-v3", BOOL, True, WITH_V3)),
 )

@@ -17,5 +17,10 @@ COMPLETION = Command(
     "completion <bash|zsh|fish|powershell>",
     run,
     DESCRIPTION,
-    (("% completion bash > /etc/bash_completion.d/etcdutl", "for everybody who uses bash"),),
+    (
+        (
+            "% completion bash > /etc/bash_completion.d/etcdutl",
+            "install bash completion for all users",
+        ),
+    ),
 )

@@ -17,7 +17,7 @@ from petcd.storage.errors import StorageError
 from petcd.storage.lmdb_backend import LmdbBackend
 
 CALLER = "utl/defrag.py"
-FLAGS = (Flag("data-dir", STRING, "", "a data directory that no member uses"),)
+FLAGS = (Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),)
 
 
 def run(session: Session) -> None:
@@ -25,7 +25,7 @@ def run(session: Session) -> None:
     try:
         check_format(data_dir)
         if not os.path.isdir(os.path.join(data_dir, "member", "snap")):
-            raise CommandError(ERROR, f"no data of a member in {data_dir}")
+            raise CommandError(ERROR, f"no member data found in {data_dir}")
         directory = DataDir(path=data_dir)
         try:
             _tell_defragment(session, directory.db_path)
@@ -67,7 +67,8 @@ DEFRAG = Command(
     "defrag --data-dir <directory>",
     run,
     """
-Copies the database of a stopped member to a smaller file.""",
-    (("% defrag --data-dir default.etcd", "when nothing else has it open"),),
+Rewrites the database of a stopped member to return unused space to the file system. For a
+running member, use `etcdctl defrag`.""",
+    (("% defrag --data-dir default.etcd", "defragment a data directory that no process is using"),),
     FLAGS,
 )

@@ -37,8 +37,9 @@ HASHKV = Command(
     "hashkv <filename>",
     run,
     """
-The hash of the keys and their history in a saved snapshot, the revision it was made at and the
-compacted one: what `etcdctl endpoint hashkv` shows for a member with the same history.""",
-    (("% hashkv backup.db", "up to its last revision"),),
-    (Flag("rev", INT, 0, "up to this revision"),),
+Prints a hash of the keys and their history in a snapshot file, the revision that was hashed,
+and the compaction revision. `etcdctl endpoint hashkv` prints the same hash for a member with
+the same history.""",
+    (("% hashkv backup.db", "hash a snapshot up to its latest revision"),),
+    (Flag("rev", INT, 0, "last revision to include in the hash; 0 means the latest revision"),),
 )

@@ -29,18 +29,19 @@ def run(session: Session) -> None:
         raise CommandError(BAD_ARGUMENTS, text)
     member = os.path.join(data_dir, "member")
     if not os.path.isdir(member):
-        raise CommandError(ERROR, f"no member's data in {data_dir}")
+        raise CommandError(ERROR, f"no member data found in {data_dir}")
     if is_etcds(member):
         raise CommandError(
             ERROR,
-            f"{data_dir} is of an etcd server: its own etcdutl migrates it, and "
-            "`etcdutl take-over` makes it one of petcd",
+            f"{data_dir} is an etcd data directory. Migrate it with etcd's own etcdutl, or "
+            "convert it for petcd with `etcdutl take-over`",
         )
     if target != FORMAT:
         raise CommandError(
             ERROR,
-            f"petcd's data has the format of etcd {FORMAT} only; for etcd {target}: "
-            f"`etcdutl snapshot save FILE --data-dir {data_dir}`, and restore it there",
+            f"petcd supports only storage version {FORMAT}. To move to etcd {target}, run "
+            f"`etcdutl snapshot save FILE --data-dir {data_dir}`, then restore FILE with "
+            "that etcd version",
         )
     session.log()("info", CALLER, "storage version up-to-date", {"storage-version": FORMAT})
 
@@ -49,11 +50,17 @@ MIGRATE = Command(
     "migrate --data-dir <directory> --target-version <X.Y>",
     run,
     """
-petcd's directories always have the format of etcd 3.5; for others this says what leads there.""",
-    (("% migrate --data-dir default.etcd --target-version 3.5", "nothing is to be done"),),
+A petcd data directory always has storage version 3.5, so this command changes nothing. For any
+later target version, it fails and explains how to move the data with a snapshot.""",
     (
-        Flag("data-dir", STRING, "", "the directory of a stopped member"),
-        Flag("target-version", STRING, "", "the etcd that shall use it, such as 3.5"),
-        Flag("force", BOOL, False, "changes nothing: there is nothing to force"),
+        (
+            "% migrate --data-dir default.etcd --target-version 3.5",
+            "confirm that no migration is needed",
+        ),
+    ),
+    (
+        Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
+        Flag("target-version", STRING, "", "etcd version to migrate to, such as 3.5 (required)"),
+        Flag("force", BOOL, False, "no effect; accepted for compatibility"),
     ),
 )

@@ -29,8 +29,8 @@ def run_save(session: Session) -> None:
     data_dir = session.flags.string("data-dir")
     if not data_dir:
         text = (
-            "In order to download snapshot use: `etcdctl snapshot save ...`; "
-            "--data-dir saves one from a stopped member"
+            "In order to download snapshot use: `etcdctl snapshot save ...`; to save a "
+            "snapshot of a stopped member, pass --data-dir"
         )
         raise CommandError(BAD_ARGUMENTS, text)
     if len(session.args) != 1:
@@ -54,18 +54,23 @@ RESTORE = Command(
     "restore <filename> --data-dir <directory>",
     run_restore,
     snapshot.RESTORE.description,
-    (("% snapshot restore backup.db --data-dir new.etcd", "a cluster of one member"),),
+    (("% snapshot restore backup.db --data-dir new.etcd", "restore a single-member cluster"),),
     snapshot.RESTORE_FLAGS,
 )
 SAVE = Command(
     "save <filename> --data-dir <directory>",
     run_save,
     """
-The database of a stopped member in a file, which petcd's and etcd's own tools restore.  A member
-that runs is asked with `etcdctl snapshot save`.""",
-    (("% snapshot save backup.db --data-dir default.etcd", "the way back to etcd"),),
+Saves the database of a stopped member to a snapshot file that both petcd and etcd can restore.
+For a running member, use `etcdctl snapshot save`.""",
     (
-        Flag("data-dir", STRING, "", "the directory of a stopped member"),
-        Flag("wal-dir", STRING, "", "its log, when that is elsewhere"),
+        (
+            "% snapshot save backup.db --data-dir default.etcd",
+            "save a snapshot, for example to roll back to etcd",
+        ),
+    ),
+    (
+        Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
+        Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
     ),
 )

@@ -9,43 +9,57 @@ _HERE = "petcd.cli.utl."
 
 ROOT = Group(
     "etcdutl",
-    "Look after etcd's files while no member uses them.",
+    "Work offline on data directories and snapshot files.",
     (
         Entry("backup", "Copy a data directory for a new cluster", _HERE + "backup:BACKUP"),
         Group(
             "check",
-            "Questions about the files of a member.",
-            (Entry("v2store", "Look for keys of API 2 that etcd left", _HERE + "verify:V2STORE"),),
+            "Inspect the files of a stopped member.",
+            (
+                Entry(
+                    "v2store", "Check an etcd data directory for v2 keys", _HERE + "verify:V2STORE"
+                ),
+            ),
         ),
-        Entry("completion", "Complete command lines in a shell", _HERE + "completion:COMPLETION"),
-        Entry("defrag", "Give unused space back to the file system", _HERE + "defrag:DEFRAG"),
-        Entry("hashkv", "Show the hash of a saved snapshot", _HERE + "hashkv:HASHKV"),
-        Entry("migrate", "Change the format for another version", _HERE + "migrate:MIGRATE"),
+        Entry("completion", "Print a shell completion script", _HERE + "completion:COMPLETION"),
+        Entry("defrag", "Defragment a stopped member's database", _HERE + "defrag:DEFRAG"),
+        Entry("hashkv", "Show a hash of a snapshot file's key history", _HERE + "hashkv:HASHKV"),
+        Entry(
+            "migrate",
+            "Check the storage version for a target etcd version",
+            _HERE + "migrate:MIGRATE",
+        ),
         Group(
             "snapshot",
-            "Files with a whole database.",
+            "Save, verify and restore snapshot files.",
             (
                 Entry(
                     "restore",
-                    "Make a data directory for a member of a new cluster",
+                    "Create a member's data directory from a snapshot file",
                     _HERE + "snapshot:RESTORE",
                 ),
                 Entry(
                     "save",
-                    "Make a file of a stopped member's data",
+                    "Save a stopped member's database to a snapshot file",
                     _HERE + "snapshot:SAVE",
                 ),
                 Entry(
-                    "status", "Check a file and show what it is", "petcd.cli.ctl.snapshot:STATUS"
+                    "status",
+                    "Verify a snapshot file and show its summary",
+                    "petcd.cli.ctl.snapshot:STATUS",
                 ),
             ),
         ),
         Entry(
             "take-over",
-            "Let petcd go on with the data of a stopped member of etcd",
+            "Convert a stopped etcd member's data directory for petcd",
             _HERE + "take_over:TAKE_OVER",
         ),
-        Entry("verify", "Read all files of a stopped member", _HERE + "verify:VERIFY"),
+        Entry(
+            "verify",
+            "Check a stopped member's database and WAL for corruption",
+            _HERE + "verify:VERIFY",
+        ),
         Entry("version", "Show the version", _HERE + "version:VERSION"),
         Entry("help", "Show the help of a command", "petcd.cli.ctl.version:HELP"),
     ),

@@ -24,8 +24,8 @@ T = TypeVar("T")
 UNREADABLE = (DecodeError, IndexError, LeaseRecordDamaged, struct.error)
 """The exceptions raised by corrupt records in structurally valid database pages."""
 PLACES = (
-    Flag("data-dir", STRING, "", "the directory of a stopped member"),
-    Flag("wal-dir", STRING, "", "its log, when that is elsewhere"),
+    Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
+    Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
 )
 
 
@@ -44,7 +44,7 @@ def reported(path: str) -> Iterator[None]:
     except (DataUnusable, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
     except UNREADABLE as error:
-        raise CommandError(ERROR, f"damaged data in {path}: {error}") from None
+        raise CommandError(ERROR, f"corrupt data in {path}: {error}") from None
     except OSError as error:
         text = f"{error.filename}: {error.strerror}" if error.filename else str(error)
         raise CommandError(ERROR, text) from None
@@ -57,7 +57,7 @@ def run_verify(session: Session) -> None:
         ("member", found.member_id),
         ("database", f"{found.keys:,} keys at revision {found.hash.revision}"),
         ("hashkv", f"{found.hash.hash}, compacted at {found.hash.compact_revision}"),
-        ("log", f"whole up to entry {found.last_index}, {behind} of them not yet in the database"),
+        ("log", f"intact up to entry {found.last_index}; {behind} entries not yet applied"),
     ):
         session.console.line(f"{name:<10}{text}")
 
@@ -68,7 +68,7 @@ def run_v2store(session: Session) -> None:
     if is_etcds(os.path.join(data_dir, "member")):
         in_store, in_log = _done(find_v2_content, session)
     elif not os.path.isdir(os.path.join(data_dir, "member")):
-        raise CommandError(ERROR, f"no member's data in {data_dir}")
+        raise CommandError(ERROR, f"no member data found in {data_dir}")
     if in_store and in_log:
         raise CommandError(ERROR, "detected custom v2 content in both v2store and WAL records")
     if in_store:
@@ -82,17 +82,27 @@ VERIFY = Command(
     "verify --data-dir <directory>",
     run_verify,
     """
-Reads the whole database and the whole log of a stopped member, and says what is damaged.  Nothing
-is changed.""",
-    (("% verify --data-dir default.etcd", "exit code 1 when something is wrong"),),
+Reads the entire database and WAL of a stopped member and reports any corruption. Changes
+nothing.""",
+    (
+        (
+            "% verify --data-dir default.etcd",
+            "verify a data directory; the exit code is 1 if it is corrupt",
+        ),
+    ),
     PLACES,
 )
 V2STORE = Command(
     "v2store --data-dir <directory>",
     run_v2store,
     """
-Whether a stopped member of etcd has keys of API 2, which etcd 3.6 refuses to start with.  petcd has
-them in the same store as those of API 3, so its own directories have none that would be lost.""",
-    (("% check v2store --data-dir default.etcd", "exit code 1 when there are some"),),
+Checks whether a stopped etcd member has v2 keys, which prevent etcd 3.6 from starting. A petcd
+data directory always passes, because petcd keeps v2 and v3 keys in one store.""",
+    (
+        (
+            "% check v2store --data-dir default.etcd",
+            "check for v2 keys; the exit code is 1 if there are any",
+        ),
+    ),
     PLACES,
 )

@@ -151,11 +151,11 @@ def test_v2_keys_come_in_through_the_log(
     host, port = member.address
     words = ("--no-sync", "--endpoints", f"http://{host}:{port}", "import", "--data-dir", directory)
     assert member.http("PUT /v2/keys/late?value=ours HTTP/1.1\r\nHost: a")[0] == 201
-    for told in ("3 keys; 0 were there already, 1", "0 keys; 3 were there already, 1"):
+    for told in ("3 keys; 0", "0 keys; 3"):
         code, out, errors = run(petcd.cli.etcdctl, *words, env=API_2)
         assert code == 0, errors
-        assert "both have /late: the cluster keeps its own\n" in out
-        assert f"finished importing {told} with another value" in out
+        assert "/late already exists with different content and was not overwritten\n" in out
+        assert f"importing {told} already existed with the same value, 1 with a different" in out
     found = {key.path: key.value for key in read_v2_keys(str(directory), "").keys}
     (queued,) = (path for path in found if path.startswith("/queue/"))
     wanted = {
@@ -187,7 +187,7 @@ def test_v2_keys_of_older_versions_are_imported_and_found_again(
     for counts in ((files, 0), (0, files)):
         code, out, errors = run(petcd.cli.etcdctl, *words, tmp_path / "old", env=API_2)
         assert code == 0, errors
-        assert "finished importing {} keys; {} were there already, 0".format(*counts) in out
+        assert "importing {} keys; {} already existed with the same value, 0".format(*counts) in out
     found = dict(nodes_of(v2_keys(member)))
     assert found == {path: kept[0] for path, kept in told.items() if "/_" not in path}
     member.stop()
