@@ -1,8 +1,11 @@
-"""What a member keeps on disk: the write-ahead log, the backend, the data directory.
+"""A member's persistent state: the write-ahead log (WAL), the backend and the data directory.
 
-``wal`` is the log of Raft, in etcd's file format; ``backend`` declares the store of buckets, with
-LMDB (``lmdb_backend``) and memory (``memory``) behind it; ``datadir`` is the directory with its
-lock; ``snapshot_file`` is a whole backend as a file of etcd's (``bbolt_writer``, ``bbolt_reader``),
-``snapshot_store`` its way to other members and into the place of their backends.  Called only to
-carry out effects: nothing here decides anything about Raft or revisions.
+* ``wal`` stores the Raft log in etcd's file format.
+* ``backend`` defines the bucket store, implemented by ``lmdb_backend`` and ``memory``.
+* ``datadir`` creates and locks the data directory.
+* ``snapshot_file`` converts a backend to and from etcd's snapshot format (``bbolt_writer``,
+  ``bbolt_reader``).
+* ``snapshot_store`` creates snapshots for other members and installs received snapshots.
+
+This package only performs I/O for its callers. It makes no decisions about Raft or revisions.
 """

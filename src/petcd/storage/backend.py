@@ -1,21 +1,21 @@
-"""The backend: buckets of sorted keys, one durable transaction at a time.
+"""The backend interface: buckets of sorted keys, with one durable transaction at a time.
 
-What the state machines write is buffered and visible to reads at once; a commit takes the buffer
-as one batch, writes it in one transaction, synced, and only then forgets it::
+Writes from the state machines are buffered and are immediately visible to reads. A commit takes the
+buffer as one batch, writes it in one synced transaction, and only then drops it from memory::
 
     put/delete --> overlay --begin_commit--> batch --write_commit--> disk
                       |                        |                       |
                       +---------------- get, scan ----------------------+     newest first
 
-``begin_commit`` and ``end_commit`` belong to the thread that owns the backend, ``write_commit`` may
-run in another one meanwhile.  All or nothing of a batch survives a crash, and batches survive in
-order: so data and applied index that are written together stay together.
+``begin_commit`` and ``end_commit`` run on the thread that owns the backend. ``write_commit`` may
+run on another thread in between. Batches are atomic and become durable in order, so data and the
+applied index that are written together stay consistent after a crash.
 
-Buckets are etcd's and one of our own.  Keys of ``b"key"`` are revisions and only grow, which makes
-them cheap to append; every bucket takes any key, though.
+The buckets are etcd's, plus one that is specific to petcd. The keys of ``b"key"`` are increasing
+revisions, which makes them cheap to append, but every bucket accepts keys in any order.
 
-It does not do: transactions with reads and conflicts (there is one writer), knowledge of what the
-buckets hold.
+There is a single writer, so there are no read-write transactions or conflicts. The backend does not
+interpret the contents of the buckets.
 """
 
 from __future__ import annotations
@@ -37,17 +37,17 @@ BUCKETS: Final = (
     b"auth",
     b"authUsers",
     b"authRoles",
-    b"v2",  # ours: what the v2 API needs to know of a revision
+    b"v2",  # Specific to petcd: per-revision metadata for the v2 API.
 )
 
-# Longest key, and none is empty: LMDB's limits.
+# LMDB's maximum key length. LMDB also rejects empty keys.
 KEY_BYTES_MAX: Final = 511
-# Names, which people choose: in these buckets keys may be longer, see `long_keys`.
+# Buckets keyed by user or role name. Their keys may exceed KEY_BYTES_MAX (`long_keys`).
 NAMED: Final = frozenset((b"authUsers", b"authRoles"))
 
 
 class Batch:
-    """The writes of one commit, by bucket; made by ``begin_commit`` and opaque to others."""
+    """The writes of one commit, by bucket. Created by ``begin_commit`` and opaque to callers."""
 
     __slots__ = ("operations", "overlays", "written")
 
@@ -58,64 +58,69 @@ class Batch:
 
 
 class View(Rows, Protocol):
-    """A frozen picture of the last commit, for a worker thread."""
+    """An immutable view of the last commit, for use in a worker thread."""
 
     def close(self) -> None:
-        """Let go of the picture; any thread, and a second call does nothing.
+        """Release the view. Idempotent and callable from any thread.
 
-        It may take long: with the last view of a file that was replaced its space is free.
+        This can be slow: closing the last view of a replaced file frees that file's disk space.
         """
 
 
 class Backend(Buckets, Protocol):
-    """See the module's text.  All calls but ``write_commit`` belong to one thread.
+    """A bucket store with buffered writes and atomic, durable commits.
 
-    A key that is put has up to KEY_BYTES_MAX bytes, but for the buckets NAMED.
+    Call methods on the owning thread, unless their docstring allows any thread. Keys can have up to
+    KEY_BYTES_MAX bytes, except in the NAMED buckets.
     """
 
     @property
     def pending(self) -> int:
-        """Operations since the last ``begin_commit``."""
+        """The number of operations since the last ``begin_commit``."""
 
     def pending_bytes(self) -> int:
-        """Estimate of what the pending writes, those under way included, take in the file."""
+        """Estimate the file space needed by pending writes, including a commit in progress."""
         ...
 
     def begin_commit(self) -> Batch | None:
-        """Take the pending writes; None when there are none, or when it may not be done now."""
+        """Take the pending writes as a batch. Return None if there are none or commits must wait.
+        """
 
     def write_commit(self, batch: Batch) -> None:
-        """Write the batch in one transaction and sync it; any thread.  Raises StorageFailed."""
+        """Write and sync the batch in one transaction, on any thread. Raises StorageFailed."""
 
     def end_commit(self, batch: Batch) -> None:
-        """From now on the batch is read from the disk."""
+        """Release the written batch. Later reads get its rows from disk."""
 
     def commit(self) -> None:
-        """All three in a row.  Raises StorageFailed."""
+        """Begin, write and end a commit synchronously. Raises StorageFailed."""
 
     def size(self) -> int:
-        """Bytes of the file as of the last commit."""
+        """Return the file size in bytes as of the last commit."""
 
     def snapshot_view(self) -> View:
-        """A view of the last commit, independent of everything that follows."""
+        """Return a view of the last commit that later writes do not affect."""
 
     def begin_defragment(self) -> None:
-        """Get ready to copy what is in use to a new file; commits are held back until the end.
+        """Prepare to copy the live data to a new file, and suspend commits until that is done.
 
-        Raises BackendBusy while a commit or a defragmentation is under way.
+        Raises BackendBusy if a commit or a defragmentation is in progress.
         """
 
     def write_defragment(self) -> None:
-        """Make the copy, synced; any thread.  Raises CopyFailed; then call `cancel_defragment`."""
+        """Write and sync the compacted copy, on any thread.
+
+        Raises CopyFailed, after which the caller must call `cancel_defragment`.
+        """
 
     def end_defragment(self) -> None:
-        """Put the copy in the file's place and go on with it; views go on showing the old one.
+        """Replace the file with the copy and resume commits. Open views still show the old file.
 
         Raises StorageFailed.
         """
 
     def cancel_defragment(self) -> None:
-        """Give up a defragmentation that was begun; commits go on."""
+        """Abort the defragmentation and resume commits."""
 
     def close(self) -> None:
-        """Close; what is pending is lost.  A second call does nothing."""
+        """Close the backend and discard pending writes. Idempotent."""

@@ -1,20 +1,20 @@
-"""The pages of a bbolt file, as bytes: what the writer and the reader agree on.
+"""The bbolt page layout, shared by the reader and the writer.
 
 ::
 
-    page 0, 1   meta, twice; the valid one with the higher transaction id counts
+    page 0, 1   two meta pages; the valid one with the higher transaction ID is current
     page 2 ..   freelist, branch and leaf pages in any order
 
     page:     id 8 | flags 2 | count 2 | overflow 4 | elements | keys and values
-    branch:   offset 4, key bytes 4, child page 8                      a row an element
-    leaf:     flags 4, offset 4, key bytes 4, value bytes 4            a row an element
-    bucket:   root page 8, sequence 8          the value of a leaf row that is a bucket; a root of
-                                               0 means that a small page follows right here
+    branch:   offset 4, key bytes 4, child page 8                      one element per row
+    leaf:     flags 4, offset 4, key bytes 4, value bytes 4            one element per row
+    bucket:   root page 8, sequence 8          the value of a leaf row that is a bucket; root 0
+                                               means that an inline page follows
     meta:     magic 4, version 4, page bytes 4, flags 4, root page 8, sequence 8, freelist page 8,
-              pages in all 8, transaction id 8, checksum 8 (FNV-1a of what stands before it)
+              page count 8, transaction ID 8, checksum 8 (FNV-1a of the preceding fields)
 
-All numbers are little endian.  An offset counts from the start of its element.  A page that does
-not hold its rows goes on over `overflow` further pages.
+Sizes are in bytes and all numbers are little endian. An offset is relative to the start of its
+element. If the rows do not fit, the page continues over `overflow` more pages.
 
 Source: bbolt's file format, version 2.
 """
@@ -26,29 +26,29 @@ from typing import Final, NamedTuple
 
 from petcd.storage.errors import StorageError
 
-PAGE_BYTES: Final = 4096  # what we write; others may have others
+PAGE_BYTES: Final = 4096  # The page size that petcd writes. Other writers may differ.
 PAGE: Final = Struct("<QHHI")
 META: Final = Struct("<IIIIQQQQQ")
 CHECKSUM: Final = Struct("<Q")
 BUCKET: Final = Struct("<QQ")
-ELEMENT_BYTES: Final = 16  # of a branch and of a leaf alike
+ELEMENT_BYTES: Final = 16  # Same for branch and leaf elements.
 
 BRANCH: Final = 0x01
 LEAF: Final = 0x02
 META_PAGE: Final = 0x04
 FREELIST: Final = 0x10
-IS_BUCKET: Final = 0x01  # flag of a leaf element
+IS_BUCKET: Final = 0x01  # A flag of leaf elements.
 
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
-LMDB_MAGIC: Final = 0xBEEFC0DE  # of petcd's own database, at the same place
-NO_FREELIST: Final = (1 << 64) - 1  # the writer left it out; free is what nothing points to
+LMDB_MAGIC: Final = 0xBEEFC0DE  # Magic number of petcd's database, at the same offset.
+NO_FREELIST: Final = (1 << 64) - 1  # No stored freelist: unreachable pages are free.
 
 Row = tuple[bytes, bytes]
 
 
 class BoltDamaged(StorageError):
-    """A file is no bbolt database, or a damaged one: `path`, and why, with the page's number."""
+    """The file at `path` is not a valid bbolt database. `why` names the page, if known."""
 
     def __init__(self, path: str, why: str) -> None:
         super().__init__(f"{path}: {why}")
@@ -66,14 +66,14 @@ class Meta(NamedTuple):
     transaction: int
 
     def encode(self) -> bytes:
-        """The page's content behind its head."""
+        """Return the page contents that follow the page header."""
         fields = (self.page_bytes, 0, self.root, 0, self.freelist, self.pages, self.transaction)
         data = META.pack(MAGIC, VERSION, *fields)
         return data + CHECKSUM.pack(fnv64a(data))
 
     @classmethod
     def decode(cls, data: bytes) -> Meta:
-        """Inverse of `encode`; raises ValueError."""
+        """Decode the page contents that follow the page header. Raises ValueError."""
         if len(data) < META.size + CHECKSUM.size:
             raise ValueError("file too short")
         magic, version, page_bytes, _, root, _, freelist, pages, transaction = META.unpack_from(
@@ -92,7 +92,7 @@ class Meta(NamedTuple):
 
 
 def fnv64a(data: bytes) -> int:
-    """The 64-bit FNV-1a hash."""
+    """Return the 64-bit FNV-1a hash of `data`."""
     value = 0xCBF29CE484222325
     for byte in data:
         value = (value ^ byte) * 0x100000001B3 & 0xFFFFFFFFFFFFFFFF

@@ -1,13 +1,14 @@
-"""Reads a bbolt database, written by whoever: nothing in the file is believed.
+"""Reads a bbolt database, treating the file as untrusted input.
 
-Every number is checked before it is used, every page may be met once in a walk, rows may not share
-bytes, and keys must rise: so any file is either read or refused with BoltDamaged, in time and
-memory that its size bounds.  What bbolt does not read itself is not complained about.
+Every number is validated before use, a walk may visit each page only once, rows must not overlap,
+and keys must ascend. Any file is therefore either read or rejected with BoltDamaged, in time and
+memory bounded by its size. Bytes that bbolt itself ignores are not validated.
 
-Pages are read, not mapped: a file that shrinks meanwhile is an error, not the end of the process.
+Pages are read rather than memory-mapped, so a file that shrinks concurrently causes an error
+instead of crashing the process.
 
-It does not do: writing, repair, buckets within buckets (etcd has none), waiting for a process that
-has the file open.
+The reader does not write or repair files, does not support nested buckets (etcd has none), and does
+not wait for another process that has the file open.
 """
 
 from __future__ import annotations
@@ -34,16 +35,16 @@ from petcd.storage.bbolt_page import (
     Row,
 )
 
-# bbolt takes the system's page size; these are all there are.
+# bbolt uses the system's page size. These are all the sizes in use.
 _PAGE_SIZES: Final = tuple(1 << shift for shift in range(10, 17))
-# A freelist of this many pages or more keeps their number in its first place.
+# A freelist with at least this many pages stores the real count in its first slot.
 _COUNT_BEYOND: Final = 0xFFFF
 _ROWS_BETWEEN_RESTS: Final = 1000
 _META_BYTES: Final = META.size + CHECKSUM.size
 
 
 class _Walk:
-    """What one walk has met: pages, so that none is met twice, and the last key."""
+    """The state of one walk: the visited pages, to detect duplicates, and the last key."""
 
     __slots__ = ("last", "met")
 
@@ -53,7 +54,7 @@ class _Walk:
 
 
 class BoltFile:
-    """An open database.  `path` as given, `size` in bytes of its pages.
+    """An open bbolt database. `size` is the total size of its pages in bytes.
 
     Raises BoltDamaged, OSError.
     """
@@ -87,20 +88,20 @@ class BoltFile:
 
     @property
     def names(self) -> list[bytes]:
-        """The buckets' names, in order."""
+        """The bucket names, sorted."""
         return list(self._roots)
 
     def scan_chunks(self, bucket: bytes) -> Iterator[list[Row]]:
-        """The rows of a bucket in order, a leaf at a time; none when there is no such bucket.
+        """Yield a bucket's rows in key order, one leaf at a time. A missing bucket has no rows.
 
-        Raises BoltDamaged, also after rows were given.
+        Raises BoltDamaged, possibly after yielding some rows.
         """
         value = self._roots.get(bucket)
         if value is not None:
             yield from self._bucket_rows(value, _Walk(self._meta.pages))
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """One value of a small bucket, by walking through it.  Raises BoltDamaged."""
+        """Look up a key with a linear scan, for small buckets only. Raises BoltDamaged."""
         for rows in self.scan_chunks(bucket):
             for found, value in rows:
                 if found == key:
@@ -108,9 +109,9 @@ class BoltFile:
         return None
 
     def check(self, rest: Callable[[], None] = lambda: None) -> None:
-        """Look at every page: each belongs to one bucket or is free.  Raises BoltDamaged.
+        """Verify that every page is free or belongs to exactly one bucket. Raises BoltDamaged.
 
-        Calls `rest` after every few rows, so that a worker lets others run.
+        Calls `rest` periodically so that a worker thread can yield to the event loop.
         """
         walk = _Walk(self._meta.pages)
         walk.met[:2] = b"\1\1"
@@ -136,15 +137,15 @@ class BoltFile:
             raise self._damaged(lost, "unreachable unfreed")
 
     def close(self) -> None:
-        """Give the file back; a second call does nothing."""
+        """Close the file. Idempotent."""
         if self._fd >= 0:
             fd, self._fd = self._fd, -1
             os.close(fd)
 
-    # -- metas ------------------------------------------------------------------------------------
+    # -- meta pages --------------------------------------------------------------------------------
 
     def _read_meta(self) -> Meta:
-        """The newest valid one; the second stands behind a first page of unknown size."""
+        """Return the newest valid meta page. The second one is searched at every page size."""
         found: list[Meta] = []
         why = ""
         for offset in (0, *_PAGE_SIZES):
@@ -163,7 +164,10 @@ class BoltFile:
         return max(found, key=lambda meta: meta.transaction)
 
     def _free_pages(self, walk: _Walk) -> list[int] | None:
-        """The freelist, its own pages noted in `walk`; None when the file has none."""
+        """Return the free page numbers, or None if the file has no freelist.
+
+        Marks the freelist's own pages as visited in `walk`.
+        """
         number = self._meta.freelist
         if number == NO_FREELIST:
             return None
@@ -205,7 +209,7 @@ class BoltFile:
         yield self._plain_rows(0, inline, self._elements(0, inline, count), walk)
 
     def _leaves(self, root: int, walk: _Walk) -> Iterator[tuple[int, bytes, tuple[int, ...]]]:
-        """(number, bytes, elements) of each leaf below a page, in order."""
+        """Yield (page number, bytes, elements) for each leaf under `root`, in key order."""
         ahead = [root]
         while ahead:
             number = ahead.pop()
@@ -220,7 +224,7 @@ class BoltFile:
                 raise self._damaged(number, f"flags {flags:#x}, {count} rows")
 
     def _page(self, number: int, walk: _Walk) -> tuple[int, int, bytes]:
-        """(flags, count, bytes) of a page with its overflow; notes them in `walk`."""
+        """Return (flags, count, bytes) of a page with its overflow, and mark them as visited."""
         pages, page_bytes = self._meta.pages, self._meta.page_bytes
         if not 2 <= number < pages:
             raise self._damaged(number, f"out of bounds: {pages}")
@@ -258,7 +262,7 @@ class BoltFile:
     def _leaf_rows(
         self, number: int, page: bytes, elements: tuple[int, ...], walk: _Walk
     ) -> Iterator[tuple[int, bytes, bytes]]:
-        """(flags, key, value) of each row."""
+        """Yield (flags, key, value) for each row of a leaf."""
         at, end, length, last = PAGE.size, PAGE.size, len(page), walk.last
         columns = (elements[0::4], elements[1::4], elements[2::4], elements[3::4])
         for flags, offset, key_bytes, value_bytes in zip(*columns, strict=True):

@@ -1,16 +1,16 @@
-"""Writes a bbolt database from sorted rows, front to back, in bounded memory.
+"""Writes a bbolt database sequentially from sorted rows, in bounded memory.
 
-A tree grows from its leaves: rows fill a leaf until the next one does not fit, the page goes out,
-and its first key and number go to the branch above, which fills and goes out in the same way.  So
-at any time there is one open page a level, whatever the number of rows::
+Each tree is built bottom-up. Rows fill a leaf until the next row does not fit. The leaf is then
+written, and its first key and page number are added to the parent branch, which is filled and
+written in the same way. Only one page per level is open at a time, regardless of the row count::
 
     meta  meta  freelist  leaf leaf ... leaf branch  leaf leaf ...  branch  root leaf
       ^ written last, when the root and the number of pages are known
 
-Every page is in use and the freelist is empty, as after a defragmentation.  A branch has two
-children at least.  The same rows make the same bytes.
+Every page is in use and the freelist is empty, as after a defragmentation. Every branch has at
+least two children. The output is deterministic.
 
-It does not do: sorting (rows out of order are an error), changing a file, syncing.
+The writer does not sort rows (unsorted rows are an error), modify existing files, or sync.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from petcd.storage.bbolt_page import (
     Row,
 )
 
-# A piece has so many pages, and at most so many rows more.
+# An output chunk has this many pages, plus the pages of at most PIECE_ROWS further rows.
 _PIECE_PAGES: Final = 64
 PIECE_ROWS: Final = 16
 _FRONT_PAGES: Final = 2
@@ -43,17 +43,17 @@ Contents = Iterable[tuple[bytes, Iterable[Sequence[Row]]]]
 
 
 class _Pages:
-    """Gives pages their numbers and gathers them in that order."""
+    """Assigns page numbers and buffers the pages in that order."""
 
     __slots__ = ("_parts", "_taken", "count")
 
     def __init__(self, count: int) -> None:
-        """`count` pages come before."""
+        """`count` is the number of pages that precede the first one added here."""
         self._parts: list[bytes] = []
         self._taken = self.count = count
 
     def put(self, flags: int, elements: int, content: bytes) -> int:
-        """Append a page; returns its number."""
+        """Append a page and return its number."""
         number = self.count
         extent = -(-(PAGE.size + len(content)) // PAGE_BYTES)
         padding = bytes(extent * PAGE_BYTES - PAGE.size - len(content))
@@ -63,11 +63,11 @@ class _Pages:
 
     @property
     def are_many(self) -> bool:
-        """Whether enough for a piece is gathered."""
+        """Whether enough pages are buffered for an output chunk."""
         return self.count - self._taken >= _PIECE_PAGES
 
     def take(self) -> bytes:
-        """What was gathered."""
+        """Return and clear the buffered pages."""
         piece = b"".join(self._parts)
         self._parts.clear()
         self._taken = self.count
@@ -85,7 +85,7 @@ class _Branch:
 
 
 class _Tree:
-    """One bucket in the making."""
+    """Builds the B+ tree of one bucket."""
 
     __slots__ = ("_branches", "_flags", "_last", "_pages", "_rows", "_size")
 
@@ -98,7 +98,7 @@ class _Tree:
         self._branches: list[_Branch] = []
 
     def add(self, rows: Iterable[Row]) -> None:
-        """Append rows, whose keys lie above all before."""
+        """Append rows. Their keys must be greater than all previous keys."""
         pending, size, last = self._rows, self._size, self._last
         for row in rows:
             key = row[0]
@@ -114,7 +114,7 @@ class _Tree:
         self._size, self._last = size, last
 
     def finish(self) -> int:
-        """Put what is open; returns the number of the root page."""
+        """Flush the open pages and return the number of the root page."""
         if self._rows or not self._branches:
             self._put_leaf()
         level = 0
@@ -145,7 +145,7 @@ class _Tree:
         branch = self._branches[level]
         need = ELEMENT_BYTES + len(key)
         if branch.size + need > PAGE_BYTES and len(branch.children) > 2:
-            # The last child waits for the new one: no branch is left with one alone.
+            # Move the last child to the next branch, so that no branch has a single child.
             children, branch.children = branch.children[:-1], branch.children[-1:]
             branch.size = PAGE.size + ELEMENT_BYTES + len(branch.children[0][0])
             self._put_branch(level, children)
@@ -164,10 +164,10 @@ class _Tree:
 
 
 class BoltPieces:
-    """A database in pieces, in order, all but its front: the two meta pages, which are known last.
+    """A bbolt database as a sequence of chunks, without the two leading meta pages.
 
-    `buckets` are names in order, each with its rows in chunks, sorted by key.  To be gone through
-    once; `front` and the whole's `size_bytes` are there when the last piece is out.
+    `buckets` yields (name, chunks of rows), sorted by name and by key. Iterate only once. After the
+    last chunk, `front` holds the meta pages and `size_bytes` the total size.
     """
 
     __slots__ = ("_buckets", "front", "size_bytes")
@@ -178,7 +178,7 @@ class BoltPieces:
         self.size_bytes = 0
 
     def __iter__(self) -> Iterator[bytes]:
-        """Raises ValueError when something is out of order, and what `buckets` raises."""
+        """Yield the chunks. Raises ValueError for unsorted input, and any error of `buckets`."""
         pages = _Pages(_FRONT_PAGES)
         freelist = pages.put(FREELIST, 0, b"")
         root = _Tree(pages, IS_BUCKET)
@@ -197,7 +197,7 @@ class BoltPieces:
 
 
 def _front(root_page: int, freelist: int, pages: int) -> bytes:
-    """The two meta pages."""
+    """Encode the two meta pages."""
     front = b""
     for number in range(_FRONT_PAGES):
         meta = Meta(PAGE_BYTES, root_page, freelist, pages, number).encode()
@@ -210,10 +210,11 @@ def write_bolt(
     buckets: Contents,
     expect: Callable[[int], None] = lambda piece_bytes: None,
 ) -> int:
-    """Write a database into `file`, which is empty and open for writing; see `BoltPieces`.
+    """Write a bbolt database to the empty `file` and return its size in bytes.
 
-    `expect` is told the size of each piece before it is written, and may raise.  Returns the size
-    in bytes.  Raises ValueError when something is out of order, and what `file` raises.
+    `buckets` yields (name, chunks of rows), sorted by name and by key. `expect` is called with the
+    size of each chunk before it is written, and may raise to abort. Raises ValueError for unsorted
+    input, and any error from writing to `file`.
     """
     pieces = BoltPieces(buckets)
     file.seek(_FRONT_PAGES * PAGE_BYTES)

@@ -1,17 +1,18 @@
-"""The number of a data directory's format, and the refusal of formats that came later.
+"""The format number of a data directory, and the check that rejects newer formats.
 
 ::
 
-    <data dir>/member/format       "1 0.1.0": the format's number, and the first petcd that reads it
-    <data dir>/member              a file with the same first line, from format 2 on
+    <data dir>/member/format       "1 0.1.0": the format number and the first petcd that reads it
+    <data dir>/member              in format 2 and later, a file with the same first line
 
-A directory without the file has format 1: the number came after the format.  The number goes up
-when an older program would misread the data, not when something is added that it can leave alone.
+A directory without the file has format 1, which predates the format number. The number increases
+when an older version would misread the data, not for additions that it can safely ignore.
 
-Programs that read no number, and the real etcd, look for the directory ``member``.  So a format
-behind the first one keeps its data under another name (``member-2``), and puts a file in the place
-of ``member``, in which a sentence for people follows the line: all of them stop there and change
-nothing.  `docs/reference/data-directory.md` tells what else a new format needs.
+etcd, and petcd versions that do not check the number, look for the ``member`` directory. Formats
+after the first therefore store their data under another name (``member-2``) and replace ``member``
+with a file that holds the format line and a human-readable explanation. Older programs then fail
+without modifying anything. `docs/reference/data-directory.md` lists the other requirements for a
+new format.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ _LINE_BYTES_MAX: Final = 100
 
 
 def check_format(path: str) -> None:
-    """Return when this version reads what is in the data directory `path`, or nothing is there.
+    """Check that the data directory `path` is unused or has a format that this version reads.
 
     Raises DataDirNewer, DataDirUnusable.
     """
@@ -50,7 +51,7 @@ def check_format(path: str) -> None:
 
 
 def write_format(member: str) -> None:
-    """Put the number into the directory `member`, which is being made.  Raises OSError."""
+    """Write the format file into the new directory `member`. Raises OSError."""
     path = os.path.join(member, _NAME)
     with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE), "wb") as file:
         file.write(f"{FORMAT} {_FIRST_VERSION}\n".encode())

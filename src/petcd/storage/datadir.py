@@ -1,21 +1,23 @@
-"""The data directory: its layout, its lock, and the refusal of everything that is not ours.
+"""The data directory: its layout, its lock, and the checks that reject foreign data.
 
 ::
 
     default.etcd/                       0700
-      member/                           made first; its presence says that the directory is in use
-        lock                            flock-ed while a process uses the directory; holds its pid
-        format                          the number of the format; see ``data_format``
+      member/                           created first; its presence marks the directory as used
+        lock                            flock-ed by the process using the directory; holds its PID
+        format                          the format number (``data_format``)
         snap/db                         the backend (LMDB)
-        wal/                            the write-ahead log, unless it was moved elsewhere
+        wal/                            the WAL, unless --wal-dir is set
 
-The lock is the kernel's (flock), so it ends with the process however that ends; the file stays. A
-WAL that lies elsewhere is locked by itself: members could be given the same one.
-A directory without ``member`` is taken over only when it is empty, apart from what file systems
-and operators put there: names with a leading dot, ``lost+found``, etcd's ``fixtures`` and
-``proxy``.  A directory of etcd itself is told by its database's format and refused.
+The lock is a kernel lock (flock), so it is released however the process exits. The lock file
+remains. The WAL directory has its own lock, because two members could be given the same --wal-dir.
 
-It does not do: opening the log or the backend, migrating.
+A directory without ``member`` is accepted only if it has no subdirectories other than those that
+file systems and operators commonly create: names with a leading dot, ``lost+found``, and etcd's
+``fixtures`` and ``proxy``. An etcd data directory is recognized by its database format and
+rejected.
+
+This module does not open the WAL or the backend, and does not migrate data.
 
 Source: etcd's layout.
 """
@@ -40,7 +42,7 @@ from petcd.storage.errors import (
 from petcd.storage.files import DIRECTORY_MODE, FILE_MODE, sync_directory
 
 UNFINISHED: Final = ".member.part"
-"""What `member` is called until a restore, backup or take-over has made all of it."""
+"""The temporary name of `member` until a restore, backup or take-over has completed."""
 _HARMLESS: Final = frozenset(("lost+found", "fixtures", "proxy"))
 # The four bytes at offset 16 of a bbolt file's first page.
 _BOLT_MAGIC: Final = 0xED0CDAED.to_bytes(4, "little")
@@ -48,10 +50,12 @@ _BOLT_MAGIC_AT: Final = 16
 
 
 class DataDir:
-    """An open, locked data directory.  `wal_dir` "" keeps the log inside it.  `strays` are files
-    that lay there before its first use, and stay.
+    """An open, locked data directory.
 
-    Raises DataDirLocked, LogLocked, DataDirForeign, DataDirNewer, Unfinished, DataDirUnusable.
+    If `wal_dir` is "", the WAL is inside the data directory. `strays` lists unrelated files that
+    were there before the first use. They are left in place.
+
+    Raises DataDirLocked, WalLocked, DataDirForeign, DataDirNewer, Unfinished, DataDirUnusable.
     """
 
     __slots__ = ("_lock_fd", "_wal_fd", "path", "strays", "wal_path")
@@ -86,24 +90,25 @@ class DataDir:
 
     @property
     def db_path(self) -> str:
-        """The backend's file."""
+        """The path of the database file."""
         return os.path.join(self.path, "member", "snap", "db")
 
     @property
     def snap_path(self) -> str:
-        """The directory of snapshots and of the backend's file."""
+        """The directory that contains the database and snapshot files."""
         return os.path.join(self.path, "member", "snap")
 
     def close(self) -> None:
-        """Let the locks go; a second call does nothing."""
+        """Release the locks. Idempotent."""
         for fd in (self._wal_fd, self._lock_fd):
             if fd >= 0:
                 os.close(fd)
         self._wal_fd = self._lock_fd = -1
 
     def lock_wal(self) -> None:
-        """Keep others off the WAL's directory; to be repeated when the WAL was made only now, which
-        may have replaced an empty one.  Raises LogLocked.
+        """Lock the WAL directory. Raises WalLocked.
+
+        Call this again after creating the WAL, which may have replaced an empty directory.
         """
         before = self._wal_fd
         self._wal_fd = os.open(self.wal_path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -113,14 +118,14 @@ class DataDir:
             fcntl.flock(self._wal_fd, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise WalLocked(self.wal_path) from None
-        except OSError:  # no directory can be locked on some network file systems
+        except OSError:  # Some network file systems cannot lock directories.
             return
 
     def _sync_names(self) -> None:
-        """Sync the names once more: a process killed while it made them may not have."""
+        """Sync the directories, in case the process that created them was killed before it did."""
         for directory in (self.path, os.path.join(self.path, "member"), self.snap_path):
             sync_directory(directory)
-        with suppress(PermissionError):  # it need not be ours
+        with suppress(PermissionError):  # The parent may belong to another user.
             sync_directory(os.path.dirname(self.path.rstrip("/")))
 
     def _lock(self) -> None:
@@ -141,7 +146,7 @@ class DataDir:
 
 
 def make_directory(path: str) -> None:
-    """Make a directory, 0700, and those above it, and sync their names."""
+    """Create a directory and its parents with mode 0700, and sync the new directory entries."""
     if os.path.isdir(path):
         return
     if os.path.exists(path):
@@ -157,8 +162,11 @@ def make_directory(path: str) -> None:
 
 
 def _check_unused(path: str) -> list[str]:
-    """The files in a directory that no member has used.  Other directories may be data of somebody
-    else: raises DataDirForeign, Unfinished."""
+    """Return the stray files in a directory that no member has used yet.
+
+    Raises DataDirForeign for a subdirectory, which may be another application's data, and
+    Unfinished for the leftovers of an interrupted command.
+    """
     strays = []
     for name in sorted(os.listdir(path)):
         if name == UNFINISHED:
@@ -174,8 +182,11 @@ def _check_unused(path: str) -> list[str]:
 
 
 def check_data(path: str) -> None:
-    """Raise DataDirNewer for the data directory of a later petcd, DataDirForeign for that of an
-    etcd server; also DataDirUnusable, OSError.  Nothing is changed."""
+    """Check, without modifying anything, that this version can use the data directory.
+
+    Raises DataDirNewer for a newer petcd's data and DataDirForeign for etcd's data. Also raises
+    DataDirUnusable, OSError.
+    """
     check_format(path)
     if is_etcds(os.path.join(path, "member")):
         raise DataDirForeign(
@@ -187,7 +198,7 @@ def check_data(path: str) -> None:
 
 
 def is_etcds(member: str) -> bool:
-    """Whether the directory `member` has the database of an etcd server.  Raises OSError."""
+    """Return whether the directory `member` contains an etcd database. Raises OSError."""
     try:
         with open(os.path.join(member, "snap", "db"), "rb") as file:
             head = file.read(_BOLT_MAGIC_AT + len(_BOLT_MAGIC))

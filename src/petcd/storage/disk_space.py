@@ -1,12 +1,14 @@
-"""How much of a disk snapshots may take: the log and the database need what is left.
+"""Limits the disk space used by snapshots, to leave enough for the WAL and the database.
 
-A member ends when one of these two cannot grow.  So snapshots go before them, by the free space::
+A member exits if the WAL or the database cannot grow, so snapshots back off first::
 
-    more than a copy and the reserve    a copy is made
-    less                                none is made: see `snapshot_stream`
-    less than half of the reserve       what is on its way is given up
+    free space                           behavior
+    at least the copy plus the reserve   a snapshot file is written
+    less than that                       the snapshot is streamed instead (`snapshot_stream`)
+    less than half of the reserve        transfers in progress are aborted
 
-It does not do: reserving anything (others write to the same disk), giving up.
+No space is actually reserved, since other processes write to the same disk. Callers are responsible
+for aborting their transfers.
 """
 
 from __future__ import annotations
@@ -16,13 +18,13 @@ import os
 import shutil
 from typing import Final
 
-# Four segments of the log, or on a small disk a tenth of it.
+# The reserve is four WAL segments, or a tenth of the disk if that is smaller.
 RESERVE_BYTES_MAX: Final = 256 << 20
 RESERVE_PART: Final = 10
 
 
 class DiskSpace:
-    """The room on the disk of `directory`, for something that begins now.  Raises OSError."""
+    """Free-space checks on the disk of `directory`, for a transfer starting now. Raises OSError."""
 
     __slots__ = ("_directory", "_least_bytes", "_reserve_bytes")
 
@@ -30,21 +32,21 @@ class DiskSpace:
         disk = shutil.disk_usage(directory)
         self._directory = directory
         self._reserve_bytes = min(RESERVE_BYTES_MAX, disk.total // RESERVE_PART)
-        # On a disk that is nearly full already, half of the little that there is.
+        # If the disk is already nearly full, the threshold is half of the current free space.
         self._least_bytes = min(self._reserve_bytes, disk.free) // 2
 
     def expect(self, size_bytes: int) -> None:
-        """Raises OSError (ENOSPC) when so much more would not leave the reserve."""
+        """Raise OSError (ENOSPC) if writing `size_bytes` more would use up part of the reserve."""
         if self._free_bytes() < size_bytes + self._reserve_bytes:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self._directory)
 
     @property
     def is_short(self) -> bool:
-        """Whether so little is left that what began then has to end."""
+        """Whether free space is so low that the transfer must be aborted."""
         return self._free_bytes() < self._least_bytes
 
     def demand(self, size_bytes: int) -> None:
-        """Raises OSError (ENOSPC) when what began then has to end before it has so much more."""
+        """Raise OSError (ENOSPC) if writing `size_bytes` more would force the transfer to abort."""
         free_bytes = self._free_bytes()
         if free_bytes < size_bytes + self._least_bytes:
             what = os.strerror(errno.ENOSPC)

@@ -1,8 +1,8 @@
-"""Errors of the storage room.  Each carries data; the text is one clear line for a user.
+"""Storage errors. Each carries its data as attributes and has a one-line message for users.
 
-Two families: ``StorageFailed`` means that the disk refused a write or a sync, and the process must
-end (what the page cache holds after a failed sync is unknown, so nobody retries).  ``StorageError``
-are the others: something on the disk is damaged, missing, or not ours.
+``StorageFailed`` means that a write or sync failed and the process must exit. It is never retried,
+because the contents of the page cache are unknown after a failed sync. The other subclasses of
+``StorageError`` mostly mean that data on disk is corrupt, missing, in use, or not petcd's.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from petcd.version import PETCD_VERSION
 
 
 class StorageError(Exception):
-    """Base of every error that this room raises on purpose."""
+    """Base class of the errors that this package raises."""
 
 
 class StorageFailed(StorageError):
-    """A write or sync failed: `path` and the system's text.  Whoever sees it ends the process."""
+    """A write or sync of `path` failed with the OS error `why`. The process must exit."""
 
     def __init__(self, path: str, why: str) -> None:
         super().__init__(f"storage failed: {path}: {why}; check the disk and its free space")
@@ -24,11 +24,11 @@ class StorageFailed(StorageError):
 
 
 class WalError(StorageError):
-    """Base of what can be wrong with a log that is opened."""
+    """Base class of the errors from creating or reading a WAL."""
 
 
 class WalDamaged(WalError):
-    """Bytes that were once written well no longer are: `file`, `offset` in bytes, `why`."""
+    """Previously synced WAL data is corrupt in `file` at byte `offset`."""
 
     def __init__(self, file: str, offset: int, why: str) -> None:
         super().__init__(f"WAL is corrupt: {file} at offset {offset}: {why}")
@@ -38,7 +38,7 @@ class WalDamaged(WalError):
 
 
 class WalNotFound(WalError):
-    """No segment that holds the wished position: none at all, or one is missing in the row."""
+    """No WAL segment contains the requested index, or a segment is missing from the sequence."""
 
     def __init__(self, directory: str, why: str) -> None:
         super().__init__(f"WAL is missing or incomplete: {directory}: {why}")
@@ -47,7 +47,7 @@ class WalNotFound(WalError):
 
 
 class WalSnapshotNotFound(WalError):
-    """The log has no snapshot record of `index` and `term` to start from."""
+    """The WAL has no snapshot record with the `index` and `term` to start from."""
 
     def __init__(self, directory: str, index: int, term: int) -> None:
         super().__init__(
@@ -61,7 +61,7 @@ class WalSnapshotNotFound(WalError):
 
 
 class WalExists(WalError):
-    """A log, or something else, is already where a new one was to be made: the name `found`."""
+    """The directory for a new WAL is not empty. `found` is the name of an entry in it."""
 
     def __init__(self, directory: str, found: str) -> None:
         super().__init__(
@@ -73,7 +73,7 @@ class WalExists(WalError):
 
 
 class BackendDamaged(StorageError):
-    """The database file cannot be opened: `path` and why."""
+    """The database file at `path` is corrupt or unreadable."""
 
     def __init__(self, path: str, why: str) -> None:
         super().__init__(f"cannot read the database: {path}: {why}")
@@ -82,7 +82,7 @@ class BackendDamaged(StorageError):
 
 
 class CopyFailed(StorageError):
-    """A copy of the database could not be written: `path` and why.  The database is as it was."""
+    """A copy of the database could not be written to `path`. The database is unchanged."""
 
     def __init__(self, path: str, why: str) -> None:
         super().__init__(f"cannot copy the database: {path}: {why}; the original is unchanged")
@@ -91,11 +91,11 @@ class CopyFailed(StorageError):
 
 
 class BackendBusy(StorageError):
-    """The operation needs the database for itself, and something else still uses it."""
+    """The operation needs exclusive access to the database, which is still in use."""
 
 
 class DataDirError(StorageError):
-    """Base of what can be wrong with a data directory.  Carries its `path`."""
+    """Base class of the errors about the data directory at `path`."""
 
     def __init__(self, path: str, text: str) -> None:
         super().__init__(text)
@@ -103,7 +103,7 @@ class DataDirError(StorageError):
 
 
 class DataDirLocked(DataDirError):
-    """Another process uses the directory: `pid`, 0 when unknown."""
+    """Another process is using the data directory. `pid` is 0 if unknown."""
 
     def __init__(self, path: str, pid: int) -> None:
         who = f"process {pid}" if pid else "another process"
@@ -114,7 +114,7 @@ class DataDirLocked(DataDirError):
 
 
 class DataDirForeign(DataDirError):
-    """The directory holds something else: `found` is the name that gave it away."""
+    """The directory contains data that is not petcd's. `found` is the entry that shows this."""
 
     def __init__(self, path: str, found: str, why: str) -> None:
         super().__init__(path, f"{path} is not a petcd data directory: found {found}: {why}")
@@ -123,8 +123,10 @@ class DataDirForeign(DataDirError):
 
 
 class DataDirNewer(DataDirError):
-    """The directory has a later format than this version reads: `number`; `version`, if known, is
-    the first petcd that reads it."""
+    """The directory has format `number`, which is too new for this version of petcd.
+
+    `version` is the first petcd version that reads the format, if known.
+    """
 
     def __init__(self, path: str, number: int, version: str) -> None:
         super().__init__(
@@ -137,7 +139,7 @@ class DataDirNewer(DataDirError):
 
 
 class DataDirUnusable(DataDirError):
-    """The directory cannot be made, read or written: `why` is the system's text."""
+    """The directory cannot be created, read or written. `why` is usually the OS error."""
 
     def __init__(self, path: str, why: str) -> None:
         super().__init__(path, f"data directory {path} cannot be used: {why}")
@@ -145,7 +147,7 @@ class DataDirUnusable(DataDirError):
 
 
 class WalLocked(DataDirError):
-    """Another process has the log directory of a member."""
+    """Another process has locked the WAL directory."""
 
     def __init__(self, path: str) -> None:
         super().__init__(
@@ -156,7 +158,7 @@ class WalLocked(DataDirError):
 
 
 class Unfinished(DataDirError):
-    """A restore or backup into the directory, or a take-over, was interrupted."""
+    """A restore, backup or take-over into the directory was interrupted."""
 
     def __init__(self, path: str) -> None:
         super().__init__(
@@ -167,9 +169,9 @@ class Unfinished(DataDirError):
 
 
 class ProcessNumberTaken(StorageError):
-    """A process with our number reads the database already: a member in another container.
+    """A process with the same PID is reading the database: a member in another container.
 
-    LMDB tells readers apart by that number alone. Another process can do what this one cannot.
+    LMDB identifies readers only by PID, so a process with a different PID would succeed.
     """
 
     def __init__(self, path: str, number: int) -> None:

@@ -1,14 +1,15 @@
-"""The seam between the log and the disk: a small Protocol, and the real disk behind it.
+"""The file system interface of the WAL, and its implementation on the real disk.
 
-Tests put a disk behind the same Protocol that forgets what was not synced.  Errors are plain
-``OSError``; the callers know what they mean.
+Tests implement the same protocols with a simulated disk that loses unsynced data. Errors are plain
+``OSError``, which the callers interpret.
 
-What each call promises, for those who implement it:
-* ``File.write`` has put all bytes into the system's cache, not onto the disk; ``File.sync`` has put
-  everything written to this file before the call, and the file's length, onto the disk.
-* A name (create, rename, remove) is on the disk after ``sync_dir`` of its directory.
+Implementations must provide these guarantees:
 
-It does not do: locking (see ``datadir``), reading in pieces (segments are read whole).
+* After ``File.write``, all bytes are in the page cache but not necessarily on disk. After
+  ``File.sync``, all earlier writes to the file and the file's length are durable.
+* A create, rename or remove is durable after ``sync_dir`` of its directory.
+
+There is no locking (``datadir`` does that) and no streaming read, since segments are read whole.
 """
 
 from __future__ import annotations
@@ -23,65 +24,65 @@ from typing import Final, Protocol
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
-PAGE_BYTES: Final = 1 << 16  # at least the system's
+PAGE_BYTES: Final = 1 << 16  # At least the system's page size.
 
 
 class File(Protocol):
-    """An open file of the log.  Offsets and sizes in bytes."""
+    """An open WAL file. Offsets and sizes are in bytes."""
 
     def write(self, offset: int, data: bytes) -> None:
-        """Put all of `data` at `offset`, beyond the end too."""
+        """Write all of `data` at `offset`, extending the file if necessary."""
 
     def sync(self) -> None:
-        """Return when all that was written is on the disk."""
+        """Block until all earlier writes are durable."""
 
     def truncate(self, size: int) -> None:
-        """Cut the file to `size` (not synced)."""
+        """Truncate the file to `size` bytes, without syncing."""
 
     def reread(self, start: int, end: int) -> bytes:
-        """What the disk, not the system's cache, holds from `start` to `end`; for after ``sync``.
+        """Read the bytes from `start` to `end`, bypassing the page cache. Call after ``sync``.
 
-        What an earlier sync failed to write may still be in the cache, where it looks as good as
-        the rest.  Systems that cannot tell give what they have.
+        Data that an earlier sync failed to write can remain in the cache, where it looks valid.
+        Systems that cannot bypass the cache return the cached data.
         """
 
     def close(self) -> None:
-        """Give the file back; a second call does nothing."""
+        """Close the file. Idempotent."""
 
 
 class Files(Protocol):
-    """The calls on names."""
+    """File system operations on paths."""
 
     def create(self, path: str) -> File:
-        """A new empty file open for writing; one of that name is replaced."""
+        """Create an empty file, replacing any existing one, and open it for writing."""
 
     def open(self, path: str) -> File:
-        """An existing file open for writing."""
+        """Open an existing file for writing."""
 
     def read(self, path: str) -> bytes:
-        """All bytes of a file."""
+        """Return the contents of a file."""
 
     def names(self, directory: str) -> list[str]:
-        """The names in a directory, sorted; empty when there is no such directory."""
+        """Return the sorted names in a directory, or an empty list if it does not exist."""
 
     def make_directory(self, path: str) -> None:
-        """Make a directory (0700); one that exists is left as it is."""
+        """Create a directory with mode 0700, unless it exists."""
 
     def free_bytes(self, directory: str) -> int:
-        """Space that is left on the disk of a directory."""
+        """Return the free space on the directory's disk."""
 
     def rename(self, old: str, new: str) -> None:
-        """Give a file or directory a new name; a file of that name is replaced in one step."""
+        """Rename a file or directory, atomically replacing any file named `new`."""
 
     def remove(self, path: str) -> None:
-        """Remove a file, or a directory with all that is in it; nothing there is no error."""
+        """Remove a file, or a directory recursively. A missing path is not an error."""
 
     def sync_dir(self, path: str) -> None:
-        """Return when the names in the directory are on the disk."""
+        """Block until the directory's entries are durable."""
 
 
 class OsFile:
-    """A file of the real disk."""
+    """A `File` on the real disk."""
 
     __slots__ = ("_fd", "path")
 
@@ -90,62 +91,63 @@ class OsFile:
         self._fd = fd
 
     def write(self, offset: int, data: bytes) -> None:
-        """Write all; a short write (a full disk, a signal) is continued until it fails or ends."""
+        """Write all of `data`, continuing after short writes (caused by a full disk or a signal).
+        """
         written = os.pwrite(self._fd, data, offset)
         while written < len(data):
             rest = memoryview(data)[written:]
             written += os.pwrite(self._fd, rest, offset + written)
 
     def sync(self) -> None:
-        """fdatasync: the data and the length, not the times."""
+        """Sync the data and the file length, but not the timestamps (fdatasync)."""
         _datasync(self._fd)
 
     def truncate(self, size: int) -> None:
-        """Cut to `size` bytes."""
+        """Truncate the file to `size` bytes."""
         os.ftruncate(self._fd, size)
 
     def reread(self, start: int, end: int) -> bytes:
-        """Drop the cached pages first (only whole ones are dropped), on Linux."""
+        """Read a range. On Linux, first evict the whole pages that cover it from the cache."""
         if sys.platform == "linux":
             first = start - start % PAGE_BYTES
             os.posix_fadvise(self._fd, first, end + PAGE_BYTES - first, os.POSIX_FADV_DONTNEED)
         return os.pread(self._fd, end - start, start)
 
     def close(self) -> None:
-        """Close once."""
+        """Close the file. Idempotent."""
         if self._fd >= 0:
             fd, self._fd = self._fd, -1
             os.close(fd)
 
 
 class OsFiles:
-    """The real disk."""
+    """`Files` on the real disk."""
 
     __slots__ = ()
 
     def create(self, path: str) -> OsFile:
-        """Create or empty a file, mode 0600."""
+        """Create or truncate a file, with mode 0600."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
         return OsFile(path, os.open(path, flags, FILE_MODE))
 
     def open(self, path: str) -> OsFile:
-        """Open for reading and writing."""
+        """Open an existing file for reading and writing."""
         return OsFile(path, os.open(path, os.O_RDWR | os.O_CLOEXEC))
 
     def read(self, path: str) -> bytes:
-        """The whole file."""
+        """Return the contents of a file."""
         with open(path, "rb") as file:
             return file.read()
 
     def names(self, directory: str) -> list[str]:
-        """Sorted names; none when the directory is missing."""
+        """Return the sorted names in a directory, or an empty list if it does not exist."""
         try:
             return sorted(os.listdir(directory))
         except FileNotFoundError:
             return []
 
     def make_directory(self, path: str) -> None:
-        """One level, 0700."""
+        """Create a directory with mode 0700, unless it exists. The parent must exist."""
         try:
             os.mkdir(path, DIRECTORY_MODE)
         except FileExistsError:
@@ -153,16 +155,16 @@ class OsFiles:
                 raise
 
     def free_bytes(self, directory: str) -> int:
-        """See Files."""
+        """Return the disk space available to unprivileged users."""
         disk = os.statvfs(directory)
         return disk.f_bavail * disk.f_frsize
 
     def rename(self, old: str, new: str) -> None:
-        """rename(2)."""
+        """Rename a file or directory with rename(2)."""
         os.rename(old, new)
 
     def remove(self, path: str) -> None:
-        """A file or a whole directory."""
+        """Remove a file, or a directory recursively."""
         if os.path.isdir(path) and not os.path.islink(path):
             shutil.rmtree(path)
             return
@@ -172,42 +174,42 @@ class OsFiles:
             pass
 
     def sync_dir(self, path: str) -> None:
-        """fsync of the directory."""
+        """Sync the directory's entries with fsync."""
         sync_directory(path)
 
 
 class UnsyncedFile(OsFile):
-    """A file whose sync does nothing: for tests of others, where a power cut does not matter."""
+    """A file that is never synced, for test environments where a power loss does not matter."""
 
     __slots__ = ()
 
     def sync(self) -> None:
-        """Leave it to the system."""
+        """Do nothing. The OS writes the data back eventually."""
 
 
 class UnsyncedFiles(OsFiles):
-    """The real disk for `--unsafe-no-fsync`: a killed process loses nothing, a power cut may."""
+    """`Files` for `--unsafe-no-fsync`: data survives a killed process, but not a power loss."""
 
     __slots__ = ()
 
     def create(self, path: str) -> OsFile:
-        """See OsFiles."""
+        """Create or truncate a file that is never synced."""
         flags = os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC
         return UnsyncedFile(path, os.open(path, flags, FILE_MODE))
 
     def open(self, path: str) -> OsFile:
-        """See OsFiles."""
+        """Open an existing file that is never synced."""
         return UnsyncedFile(path, os.open(path, os.O_RDWR | os.O_CLOEXEC))
 
     def sync_dir(self, path: str) -> None:
-        """Leave it to the system."""
+        """Do nothing. The OS writes the directory back eventually."""
 
 
 def replace_file(path: str, data: bytes) -> None:
-    """Write a file (0600) as a whole: whenever the process ends, there is the old one or the new.
+    """Write a file atomically and durably. Raises OSError.
 
-    One that is replaced keeps its owner and mode: others may read it, or a service of another user.
-    Raises OSError.
+    A new file gets mode 0600. A replaced file keeps its owner and mode, because other users or
+    their services may need to read it.
     """
     part = f"{path}.part"
     file = OsFiles().create(part)
@@ -228,7 +230,7 @@ def replace_file(path: str, data: bytes) -> None:
 
 
 def sync_directory(path: str) -> None:
-    """fsync a directory, so that the names in it are on the disk; raises OSError."""
+    """Make a directory's entries durable with fsync. Raises OSError."""
     fd = os.open(path or ".", os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.fsync(fd)
@@ -237,7 +239,7 @@ def sync_directory(path: str) -> None:
 
 
 def _full_sync(fd: int) -> None:
-    """macOS: fsync there leaves the data in the drive's cache, only this call does not."""
+    """Sync with F_FULLFSYNC. On macOS, plain fsync leaves the data in the drive's cache."""
     fcntl.fcntl(fd, fcntl.F_FULLFSYNC)  # type: ignore[attr-defined,unused-ignore]
 
 

@@ -1,28 +1,31 @@
-"""The backend on LMDB: a copy-on-write B+ tree in one file, mapped into memory for reading.
+"""The LMDB backend: a copy-on-write B+ tree in one file, memory-mapped for reading.
 
-How it is used, and why
-* One environment, one file ``db``, one named database a bucket.  Commits are synced (``sync`` and
-  ``metasync`` on): LMDB then survives power cuts, since pages in use are never overwritten and the
-  new root goes in last.  No ``writemap``: a stray write could damage the file, and the file would
-  have to be as large as the map.
-* The map is address space, not file or memory: 1 TiB of it costs nothing on a 64-bit system, and
-  the file grows only as pages are used.  Where address space is limited, a smaller map is tried.
-* Readers are registered in LMDB's lock file (``lock`` on), because views live over many commits
-  and their pages must not be reused.  Who may open the file at all is decided by the lock of the
-  data directory; so a lock file that is there when we open is a leftover, and is removed.
-* All reads go through one read transaction, renewed after each commit.
-* Commits and long reads run in a worker thread.  py-lmdb lets the interpreter lock go for every
-  single row and takes it back at once, faster than a waiting loop wakes up: that gets it after the
-  switch interval (5 ms).  So a worker works in slices with a short sleep between, in which the loop
-  runs.  10,000 rows a tenth of a second cost a busy loop 3-7 % of its turns.
-* Readahead stays on: with cold caches a walk through a million rows takes 1.4 s with it and 5-8 s
-  without.  (With warm caches it takes 0.4 s.)
+Design decisions:
 
-A new file is made under another name, synced, and renamed; so a file that is there is whole.
-Defragmentation copies the same way.  It does not do: checksums (LMDB has none; hashes of the store
-are compared between members).
+* There is one environment in one file, ``db``, with one named database per bucket. Commits are
+  synced (``sync`` and ``metasync``). LMDB then survives a power loss, because it never overwrites
+  pages in use and writes the new root last. ``writemap`` is off: a stray write could corrupt the
+  file, and the file would have to be as large as the map.
+* The map only takes address space, not disk or memory. A 1 TiB map costs nothing on a 64-bit
+  system, and the file grows only as pages are used. If address space is limited, smaller maps are
+  tried.
+* Readers are registered in LMDB's lock file (``lock``), because views outlive many commits and
+  their pages must not be reused. The data directory lock decides which process may open the
+  database, so a lock file that exists at startup is stale and is removed.
+* All reads use one read transaction, which is renewed after each commit.
+* Commits and long reads run in a worker thread. py-lmdb releases the GIL for each row and
+  reacquires it before the waiting event loop can wake up, so the loop would only get the GIL after
+  the switch interval (5 ms). Workers therefore process rows in slices and sleep briefly between
+  them to let the loop run. Writing 10,000 rows every 100 ms costs a busy loop 3-7% of its
+  iterations.
+* Readahead stays on. With a cold cache, scanning a million rows takes 1.4 s with readahead and 5-8
+  s without. With a warm cache it takes 0.4 s.
 
-Source: LMDB's documentation; measurements stand with the constants.
+A new file is written under a temporary name, synced and then renamed, so an existing file is always
+complete. Defragmentation works the same way. LMDB has no checksums. Instead, members compare hashes
+of their stores.
+
+Source: LMDB's documentation. Further measurements are next to the constants.
 """
 
 from __future__ import annotations
@@ -53,59 +56,60 @@ from petcd.storage.files import FILE_MODE, sync_directory
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice
 from petcd.storage.pending_writes import PendingWrites, flatten
 
-# Tried in turn; the later ones are for processes whose address space is limited.
+# Map sizes, tried in order. The smaller ones are for processes with limited address space.
 MAP_BYTES: Final = (1 << 40, 1 << 36, 1 << 33)
-# Read transactions at a time: our own one and the views.
+# Maximum concurrent read transactions: the backend's own, plus one per view.
 READERS_MAX: Final = 126
-_LOCK_BYTES: Final = 64 * (READERS_MAX + 8)  # a cache line a reader, and a head
-# Rows written between two sleeps of a commit.  A row takes 0.25-0.5 us, so the loop waits for at
-# most half a millisecond, and 10,000 rows take 16 slices or more.
+_LOCK_BYTES: Final = 64 * (READERS_MAX + 8)  # One cache line per reader, plus a header.
+# Rows that a commit writes between sleeps. A row takes 0.25-0.5 us, so the event loop waits at most
+# 0.5 ms, and 10,000 rows take at least 16 slices.
 SLICE_ROWS_MIN: Final = 250
 SLICE_ROWS_MAX: Final = 1000
 _SLICES: Final = 16
 _SLEEP_S: Final = 0.0001
-# Bytes that ``write_database`` commits together.
+# Bytes per transaction in ``write_database``.
 _TRANSACTION_BYTES: Final = 16 << 20
 
-# LMDB's errors that tell of the file's content.
+# LMDB errors that indicate a corrupt or incompatible file.
 _DAMAGES: Final = (
     lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError,
 )  # fmt: skip
-# Packages that hold two LMDBs write the older one's data format unless the user's environment says
-# otherwise; it is the only one that all of them, and `lmdb_pages`, can read.
+# py-lmdb releases that bundle two LMDB versions write the older data format unless an environment
+# variable overrides it. Pin that format: it is the only one that all releases and `lmdb_pages` can
+# read.
 _DATA_FORMAT: Final[dict[str, Any]] = (
     {"lib_version": 0} if hasattr(lmdb.Environment, "lib_version") else {}
 )
 _NEW: Final = ".new"
 _DEFRAG: Final = ".defrag.tmp"
 LOCK: Final = "-lock"
-"""Of LMDB's lock file, behind the name of the database."""
+"""The suffix that LMDB appends to the database path to name its lock file."""
 
 
 def rest() -> None:
-    """For a worker, between two slices: the loop runs."""
+    """Sleep briefly in a worker thread so that the event loop can take the GIL."""
     time.sleep(_SLEEP_S)
 
 
 class Views:
-    """Who looks at a database file.  One that was replaced is closed with the last of them."""
+    """The open views of one database file. A replaced file is closed with its last view."""
 
     __slots__ = ("open", "replaced")
 
     def __init__(self) -> None:
         self.open: set[LmdbView] = set()
-        self.replaced: list[Any] = []  # its environment, until somebody closes that
+        self.replaced: list[Any] = []  # The replaced file's environment, until it is closed.
 
     def close_replaced(self) -> None:
-        """Close the replaced file if nobody looks at it; any thread, for it takes long when the
-        file is large."""
+        """Close the replaced file if it has no views. Slow for large files, so any thread may call.
+        """
         if not self.open:
-            with suppress(IndexError):  # another thread was faster
+            with suppress(IndexError):  # Another thread closed it first.
                 self.replaced.pop().close()
 
 
 class LmdbView:
-    """A read transaction of its own on the last commit; see ``backend.View``."""
+    """A ``backend.View`` with its own read transaction on the last commit."""
 
     __slots__ = ("_databases", "_owner", "_path", "_txn", "_views")
 
@@ -118,15 +122,15 @@ class LmdbView:
         views.open.add(self)
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
-        """See ``backend.View``."""
+        """Yield the rows with ``start <= key < end``, in key order."""
         return flatten(self.scan_chunks(bucket, start, end))
 
     def scan_chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
     ) -> Iterator[list[Row]]:
-        """See ``backend.View``; in a worker thread it sleeps after each chunk, so the loop runs.
+        """Yield the rows with ``start <= key < end`` in chunks. Raises BackendDamaged.
 
-        Raises BackendDamaged.
+        In a worker thread, sleeps after each chunk to let the event loop run.
         """
         sleep_s = 0.0 if threading.get_ident() == self._owner else _SLEEP_S
         try:
@@ -148,17 +152,18 @@ class LmdbView:
             raise BackendDamaged(self._path, str(error)) from error
 
     def close(self) -> None:
-        """End the transaction; any thread."""
+        """End the transaction. Callable from any thread."""
         if self in self._views.open:
-            self._txn.abort()  # first: who finds no view may close the file
+            # Abort first: once no view is registered, another thread may close the file.
+            self._txn.abort()
             self._views.open.discard(self)
             self._views.close_replaced()
 
 
 class LmdbBackend(PendingWrites):
-    """The backend over the file `path`, made when it is not there.
+    """A ``backend.Backend`` on the LMDB file `path`, which is created if it does not exist.
 
-    Raises BackendDamaged when the file cannot be opened.
+    Raises BackendDamaged if the file cannot be opened.
     """
 
     __slots__ = (
@@ -180,7 +185,7 @@ class LmdbBackend(PendingWrites):
         self._failed = ""
         self._defragmenting = False
         self._views = Views()
-        self._retired: list[Views] = []  # of replaced files that may still be open
+        self._retired: list[Views] = []  # Views of replaced files that may still be open.
         self._env: Any = None
         self._read: Any = None
         self._databases: dict[bytes, Any] = {}
@@ -197,44 +202,44 @@ class LmdbBackend(PendingWrites):
 
     @property
     def path(self) -> str:
-        """The file."""
+        """The path of the database file."""
         return self._path
 
     def write_commit(self, batch: Batch) -> None:
-        """See ``Backend.write_commit``; sleeps between slices, for use in a worker thread."""
+        """Write and sync the batch from a worker thread, sleeping between slices."""
         self._write(batch, _SLEEP_S)
 
     def commit(self) -> None:
-        """See ``Backend.commit``; does not sleep."""
+        """Commit the pending writes synchronously, without sleeping between slices."""
         batch = self.begin_commit()
         if batch is not None:
             self._write(batch, 0.0)
             self.end_commit(batch)
 
     def end_commit(self, batch: Batch) -> None:
-        """See ``Backend.end_commit``; renews the read transaction."""
+        """Release the written batch and renew the read transaction."""
         super().end_commit(batch)
         self._read.abort()
         self._renew()
 
     def size(self) -> int:
-        """See ``Backend.size``."""
+        """Return the file size in bytes as of the last commit."""
         return self._file_bytes
 
     def size_in_use(self) -> int:
-        """See ``Backend.size_in_use``."""
+        """Return the bytes in live pages plus the estimated size of the pending writes."""
         return self._live_bytes + self.pending_bytes()
 
     def snapshot_view(self) -> LmdbView:
-        """See ``Backend.snapshot_view``.  Close it soon: it keeps pages from being reused."""
+        """Return a view of the last commit. Close it promptly, since it prevents page reuse."""
         return LmdbView(self._path, self._env.begin(), self._databases, self._views)
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """One value as of the last commit.  Raises BackendDamaged."""
+        """Return a key's value as of the last commit, or None. Raises BackendDamaged."""
         try:
             value: bytes | None = self._read.get(key[:KEY_BYTES_MAX], None, self._databases[bucket])
         except lmdb.BadValsizeError:
-            return None  # an empty key cannot have been put
+            return None  # LMDB cannot store an empty key.
         except lmdb.Error as error:
             raise BackendDamaged(self._path, str(error)) from error
         if len(key) < KEY_BYTES_MAX or value is None:
@@ -244,7 +249,7 @@ class LmdbBackend(PendingWrites):
         return value if len(key) == KEY_BYTES_MAX else None
 
     def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """Rows as of the last commit.  Raises BackendDamaged."""
+        """Return up to `limit` rows of a range as of the last commit. Raises BackendDamaged."""
         database = self._databases[bucket]
         try:
             stored = _rows_from(self._read, database, bucket, start)
@@ -258,13 +263,13 @@ class LmdbBackend(PendingWrites):
         return rows, rows[-1][0] + b"\0" if is_full else None
 
     def begin_defragment(self) -> None:
-        """See ``Backend.begin_defragment``."""
+        """Suspend commits for a defragmentation. Raises BackendBusy."""
         if self._batch is not None or self._defragmenting:
             raise BackendBusy("a commit or a defragmentation is in progress")
         self._held = self._defragmenting = True
 
     def write_defragment(self) -> None:
-        """See ``Backend.write_defragment``."""
+        """Write and sync a compacted copy of the file, on any thread. Raises CopyFailed."""
         target = self._path + _DEFRAG
         try:
             fd = os.open(target, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, FILE_MODE)
@@ -277,17 +282,17 @@ class LmdbBackend(PendingWrites):
             raise CopyFailed(target, str(error)) from error
 
     def cancel_defragment(self) -> None:
-        """See ``Backend.cancel_defragment``."""
+        """Remove the partial copy and resume commits."""
         _remove(self._path + _DEFRAG)
         self._held = self._defragmenting = False
 
     def end_defragment(self) -> None:
-        """See ``Backend.end_defragment``."""
+        """Replace the file with the compacted copy and resume commits. Raises StorageFailed."""
         self._go_on_with(self._path + _DEFRAG)()
         self._held = self._defragmenting = False
 
     def defragment(self) -> None:
-        """The three steps in a row.  Raises BackendBusy, CopyFailed, StorageFailed."""
+        """Defragment synchronously. Raises BackendBusy, CopyFailed, StorageFailed."""
         self.begin_defragment()
         try:
             self.write_defragment()
@@ -297,9 +302,9 @@ class LmdbBackend(PendingWrites):
         self.end_defragment()
 
     def release_memory(self) -> None:
-        """Unmap and map the file again, so that pages read so far leave the resident memory.
+        """Remap the file so that the pages read so far leave resident memory.
 
-        For after the first walk through everything.  Raises BackendBusy like defragmentation.
+        Call this after the full scan at startup. Raises BackendBusy if the database is in use.
         """
         if self._views.open or self._batch is not None or self._defragmenting:
             raise BackendBusy("the database is in use")
@@ -307,10 +312,10 @@ class LmdbBackend(PendingWrites):
         self._open()
 
     def replace(self, path: str) -> Callable[[], None]:
-        """Go on with the file `path`, which takes the place of ours; what is pending is dropped.
+        """Replace the database with the file `path`, discarding pending writes.
 
-        Views go on showing the old file.  Neither a commit nor a defragmentation may be under way.
-        Returns what lets the old file go, for any thread, since it takes long when it is large.
+        Open views still show the old file. No commit or defragmentation may be in progress. Returns
+        a function that closes the old file. It is slow for a large file and can run on any thread.
         Raises StorageFailed, BackendDamaged.
         """
         assert self._batch is None and not self._defragmenting, "replaced while it is in use"
@@ -318,7 +323,8 @@ class LmdbBackend(PendingWrites):
         return self._go_on_with(path)
 
     def _go_on_with(self, path: str) -> Callable[[], None]:
-        """See `replace`."""
+        """Rename `path` over the database and open it. Return a function that closes the old file.
+        """
         self._read.abort()
         views, self._views = self._views, Views()
         views.replaced.append(self._env)
@@ -328,7 +334,7 @@ class LmdbBackend(PendingWrites):
         return views.close_replaced
 
     def close(self) -> None:
-        """See ``Backend.close``."""
+        """Close all views and the file, discarding pending writes. Idempotent."""
         if self._env is not None:
             self.drop_pending()
             for views in (self._views, *self._retired):
@@ -343,7 +349,7 @@ class LmdbBackend(PendingWrites):
             _fill_up(self._path, self._env)
             with self._env.begin(write=True) as txn:
                 self._databases = {name: self._env.open_db(name, txn=txn) for name in BUCKETS}
-            # What a killed process left in the system's cache counts as durable from now on.
+            # Sync anything a killed process left in the page cache, since it now counts as durable.
             self._env.sync(True)
             sync_directory(os.path.dirname(self._path))
             self._renew()
@@ -358,7 +364,7 @@ class LmdbBackend(PendingWrites):
         self._env = None
 
     def _renew(self) -> None:
-        """A read transaction on the last commit, and the sizes there."""
+        """Start a read transaction on the last commit and update the cached sizes."""
         self._read = self._env.begin()
         page_bytes = self._env.stat()["psize"]
         live = 2 + _pages(self._env.stat())
@@ -372,7 +378,7 @@ class LmdbBackend(PendingWrites):
             raise StorageFailed(self._path, self._failed)
         rows = min(max(batch.operations // _SLICES, SLICE_ROWS_MIN), SLICE_ROWS_MAX)
         try:
-            self._env.reader_check()  # pages that a killed backup was reading can be used again
+            self._env.reader_check()  # Free the pages pinned by a killed backup.
             with self._env.begin(write=True) as txn:
                 for bucket, overlay in batch.overlays.items():
                     database = self._databases[bucket]
@@ -388,7 +394,7 @@ class LmdbBackend(PendingWrites):
 
 
 def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s: float) -> None:
-    """Deletes, then puts, in slices of `rows`."""
+    """Write the deletes and then the puts, in slices of `rows` rows."""
     for part in _slices(sorted(overlay.deletes), rows):
         for key in part:
             txn.delete(key, b"", database)
@@ -411,7 +417,7 @@ def _slices(keys: list[bytes], size: int) -> Iterable[list[bytes]]:
 
 
 def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator[Row] | None:
-    """The stored rows from `start` on; None when there are none."""
+    """Return an iterator over the stored rows from `start`, or None if there are none."""
     cursor = txn.cursor(database)
     if not cursor.set_range(long_keys.place_of(start) if bucket in NAMED else start):
         return None
@@ -420,14 +426,15 @@ def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator
 
 
 def _may_be_large(txn: Any, database: Any) -> bool:
-    """Whether there are values longer than half a page, which is where LMDB gives them pages of
-    their own."""
+    """Return whether any value is on overflow pages, which LMDB uses above half a page."""
     return bool(txn.stat(database)["overflow_pages"])
 
 
 def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
-    """A slice, and whether it is full; without large values, whose bytes have to be counted, a
-    million rows take a third less time."""
+    """Return the next slice of rows and whether it is full.
+
+    Bytes are counted only if large values may exist. Not counting saves a third of the scan time.
+    """
     if may_be_large:
         return take_slice(stored, rows_max)
     rows = list(islice(stored, rows_max))
@@ -439,9 +446,10 @@ def _pages(stat: dict[str, int]) -> int:
 
 
 def open_environment(path: str, sync: bool = True, read_only: bool = False) -> Any:
-    """The environment on `path`, with the largest map that can be had; commits `sync` or not.
+    """Open the LMDB environment at `path` with the largest possible map.
 
-    Raises BackendDamaged, and DataDirUnusable for what is not the file's fault.
+    `sync` controls whether commits are synced. Raises BackendDamaged for a corrupt file and
+    DataDirUnusable for other failures.
     """
     if not read_only:
         _make_lock_file(path + LOCK)
@@ -466,7 +474,7 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
             continue
         except _DAMAGES as error:
             raise BackendDamaged(path, str(error)) from error
-        except lmdb.Error as error:  # no permission, no descriptors
+        except lmdb.Error as error:  # For example, no permission or no free file descriptors.
             raise DataDirUnusable(path, str(error)) from error
     limit = MAP_BYTES[-1] >> 30
     raise DataDirUnusable(
@@ -475,8 +483,10 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
 
 
 def _make_lock_file(path: str) -> None:
-    """With all its blocks: LMDB writes to it through a map, which kills the process (SIGBUS) when
-    the disk is full.  Raises DataDirUnusable."""
+    """Create the lock file with all its blocks allocated. Raises DataDirUnusable.
+
+    LMDB writes to the file through a map, so a sparse file on a full disk would cause SIGBUS.
+    """
     try:
         with open(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, FILE_MODE), "wb") as file:
             file.write(bytes(_LOCK_BYTES))
@@ -488,10 +498,10 @@ def _make_lock_file(path: str) -> None:
 
 
 def _fill_up(path: str, env: Any) -> None:
-    """Give the file the length that its pages need; raises OSError.
+    """Extend the file to cover its last page. Raises OSError.
 
-    A page at the end that was never written may be missing, rightly or because the file was cut.
-    Reading behind the end of a mapped file kills the process; reading zeros is an error of LMDB's.
+    Trailing pages can be missing because they were never written or because the file was truncated.
+    Reading past the end of a mapped file kills the process, whereas zeros only cause an LMDB error.
     """
     size = (env.info()["last_pgno"] + 1) * env.stat()["psize"]
     if os.stat(path).st_size < size:
@@ -499,12 +509,12 @@ def _fill_up(path: str, env: Any) -> None:
 
 
 def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]]]) -> None:
-    """Make a new file, replacing one that is there, with these buckets' rows; complete and synced
-    before it gets its name.
+    """Atomically and durably create a database at `path`, replacing any existing file.
 
-    The rows come in chunks, by key; buckets that are not given are empty.  For a worker thread too:
-    it sleeps between chunks.  Raises StorageFailed, DataDirUnusable when no file can be made there,
-    and what `buckets` raises.
+    `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
+    function sleeps between chunks, so it can run in a worker thread.
+
+    Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error of `buckets`.
     """
     temporary = path + _NEW
     try:
@@ -526,11 +536,11 @@ def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]
     except (lmdb.Error, OSError) as error:
         raise StorageFailed(path, str(error)) from error
     finally:
-        _remove(temporary)  # it may have filled the disk
+        _remove(temporary)  # A partial file may have filled the disk.
 
 
 def _write_rows(env: Any, database: Any, chunks: Iterator[list[Row]]) -> None:
-    """A transaction every so many bytes, since LMDB keeps an open one's pages in memory."""
+    """Append rows in bounded transactions, because LMDB keeps uncommitted pages in memory."""
     more = True
     while more:
         more = False
@@ -548,12 +558,12 @@ def _write_rows(env: Any, database: Any, chunks: Iterator[list[Row]]) -> None:
 
 
 def replace_database(new: str, path: str) -> None:
-    """Rename a database that nobody has open to the name of one that we leave.  Raises
-    StorageFailed.
+    """Rename the closed database `new` over `path`. Raises StorageFailed.
 
-    While anybody holds the lock file, as a backup does, LMDB goes on with the transaction number
-    that it finds there, and shows a database of other numbers as it was at some earlier commit, or
-    empty.  So that file goes with its database, also one that a reader made a moment ago.
+    While any process (such as a backup) holds the lock file, LMDB keeps using the transaction
+    number stored there. A different database would then appear empty or at an earlier commit. The
+    lock file is therefore removed before the rename, and again afterwards in case a reader has just
+    recreated it.
     """
     try:
         for lock in (new + LOCK, path + LOCK):

@@ -1,28 +1,28 @@
-"""Is a file of LMDB's sound? Its pages, looked at from outside before anything is read through it.
+"""Validates the page structure of an LMDB file before LMDB opens it.
 
-LMDB has no checksums. It believes what page headers and rows say of sizes and places: a bit that
-rotted there makes it abort the process, or read behind the end of the file, which kills it; in the
-list of free pages it makes the next commits write over rows. So a file that was left alone for a
-while is walked first, every page that its newest commit can reach:
+LMDB has no checksums and trusts the sizes and offsets in page headers and rows. A flipped bit there
+makes LMDB abort or read past the end of the file, and either kills the process. A flipped bit in
+the free list makes later commits overwrite live rows. A file that has been at rest is therefore
+validated first, by visiting every page reachable from its newest commit:
 
-    meta page -> main tree -> a tree for each bucket -> rows -> pages of large values
-              -> tree of free pages: none of them may be among the others
+    meta page -> main tree -> one tree per bucket -> rows -> overflow pages of large values
+              -> free list tree: no free page may be in use
 
 ::
 
-    page      number 8 | - 2 | kind 2 | lower 2 | upper 2 | places of rows, 2 each | ... | rows
-    row       size 4 (or 6: page below) | kind 2 | key size 2 | key | value, or first page of it
+    page      number 8 | - 2 | kind 2 | lower 2 | upper 2 | row offsets, 2 each | ... | rows
+    row       size 4 (or 6: child page) | kind 2 | key size 2 | key | value, or its first page
     rows      fill the page from `upper` to its end without gaps
     tree      - 4 | flags 2 | depth 2 | branches 8 | leaves 8 | overflow 8 | rows 8 | root 8
 
-Law: one wrong bit of this structure is found, unless it only makes a value a bit longer or shorter
-within its place, or a list of free pages shorter. A page that nobody has is no damage: LMDB may
-leak some, and never uses them again. A million rows of 250 bytes take 0.35 s.
+Any single flipped bit in this structure is detected, unless it only changes a value's length within
+its allocated space or shortens a list of free pages. An unreferenced page is not corruption: LMDB
+can leak pages and never reuses them. Checking a million 250-byte rows takes 0.35 s.
 
-It does not do: telling whether keys and values are those that were written (hashes of the store are
-compared between members), looking at a file in use, repairing.
+The check does not verify the contents of keys and values (members compare store hashes for that),
+does not work on a file in use, and repairs nothing.
 
-Source: LMDB 0.9, its data format.
+Source: the data format of LMDB 0.9.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from typing import Final
 from petcd.storage.errors import BackendDamaged
 
 _PAGE: Final = Struct("<Q2xHHH")  # number, kind, lower, upper
-_LARGE: Final = Struct("<Q2xHI")  # number, kind, pages of one value
-_ROW: Final = Struct("<IHH")  # size of the value, kind of the row, size of the key
-_META: Final = Struct("<IIQQ")  # magic, version, address, size of the map
+_LARGE: Final = Struct("<Q2xHI")  # number, kind, page count of the value
+_ROW: Final = Struct("<IHH")  # value size, row kind, key size
+_META: Final = Struct("<IIQQ")  # magic, version, address, map size
 _TREE: Final = Struct("<IHHQQQQQ")
 _ENDS: Final = Struct("<QQ")  # last page, transaction
 _NUMBER: Final = Struct("<Q")
@@ -51,9 +51,9 @@ _MAIN_AT: Final = _FREE_PAGES_AT + _TREE.size
 _ENDS_AT: Final = _MAIN_AT + _TREE.size
 _PAGE_BYTES: Final = (512, 1024, 2048, 4096, 8192, 16384, 32768)
 _DEPTH_MAX: Final = 32
-# Free pages at the end that were never written.
+# Limit on trailing free pages that were never written and so are missing from the file.
 _UNWRITTEN_MAX: Final = 1 << 20
-# Kinds of pages, of rows, of trees.
+# Flags of pages, rows and trees.
 _BRANCH: Final = 1
 _LEAF: Final = 2
 _OVERFLOW: Final = 4
@@ -70,7 +70,7 @@ def is_lmdb(path: str) -> bool:
 
 
 def check_pages(path: str) -> None:
-    """Return if the file is sound; nobody may have it open for writing.
+    """Validate the file's structure. No process may have the file open for writing.
 
     Raises BackendDamaged, OSError.
     """
@@ -84,7 +84,7 @@ def check_pages(path: str) -> None:
 
 
 class _Walk:
-    """One pass over all that the newest commit can reach; `seen` has a mark for each page met."""
+    """One pass over the pages reachable from the newest commit. `_seen` marks visited pages."""
 
     __slots__ = ("_length", "_page_bytes", "_pages", "_path", "_seen", "_subtrees")
 
@@ -94,7 +94,7 @@ class _Walk:
         self._length = len(pages)
         self._page_bytes = 0
         self._seen = bytearray()
-        self._subtrees: list[int] = []  # where the records of the buckets' trees are
+        self._subtrees: list[int] = []  # Offsets of the buckets' tree records.
 
     def run(self) -> None:
         meta = self._newest_meta()
@@ -115,7 +115,7 @@ class _Walk:
         return BackendDamaged(self._path, f"page {page} is corrupt: {why}")
 
     def _newest_meta(self) -> int:
-        """The offset of the meta page that LMDB goes by."""
+        """Return the offset of the meta page that LMDB will use."""
         if self._length < _HEAD_BYTES + _ENDS_AT + _ENDS.size:
             raise self._damaged(0, "the file ends inside its header")
         self._page_bytes = self._meta(0)
@@ -127,7 +127,7 @@ class _Walk:
         return 0 if transactions[0] >= transactions[1] else self._page_bytes
 
     def _meta(self, offset: int) -> int:
-        """Check the head of a meta page; returns the size of pages."""
+        """Validate a meta page's header and return the page size."""
         number, kind, _, _ = _PAGE.unpack_from(self._pages, offset)
         magic, version, _, _ = _META.unpack_from(self._pages, offset + _HEAD_BYTES)
         page_bytes: int = _TREE.unpack_from(self._pages, offset + _FREE_PAGES_AT)[0]
@@ -140,13 +140,13 @@ class _Walk:
     # -- trees --------------------------------------------------------------------------------
 
     def _tree(self, record: int, values: list[int] | None = None) -> None:
-        """Walk the tree whose record is there, and note subtrees for later.
+        """Walk the tree whose record is at offset `record`, and queue its subtrees.
 
-        `values` is given for the free pages: it gets the places of their lists.
+        For the free list tree, pass `values` to collect the offsets of the page lists.
         """
         _, flags, depth, *told = _TREE.unpack_from(self._pages, record)
         root = told.pop()
-        # Those of the free pages are the environment's, too.
+        # The flags of the free list tree also include the environment's flags.
         wanted = 0 if values is None else flags & ~0xFF | _INTEGER_KEYS
         if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
             raise self._damaged(record, "invalid tree record")
@@ -167,7 +167,7 @@ class _Walk:
             raise self._damaged(record, f"tree counts are {found}, but the record has {told}")
 
     def _enter(self, number: int, kind: int) -> tuple[int, tuple[int, ...], int]:
-        """Check a page's head; returns its offset, the places of its rows, and `upper`."""
+        """Validate a page header. Return the page's offset, its row offsets and `upper`."""
         offset = self._claim(number, 1)
         page_bytes = self._page_bytes
         own, has, lower, upper = _PAGE.unpack_from(self._pages, offset)
@@ -182,7 +182,7 @@ class _Walk:
         return offset, places, upper
 
     def _claim(self, number: int, count: int) -> int:
-        """Note that somebody has these pages; returns the offset of the first."""
+        """Mark `count` pages as used and return the offset of the first."""
         seen, page_bytes = self._seen, self._page_bytes
         if number + count > len(seen) or (number + count) * page_bytes > self._length:
             raise self._damaged(number * page_bytes, "it is past the end of the file")
@@ -193,7 +193,7 @@ class _Walk:
         return number * page_bytes
 
     def _branch(self, number: int) -> list[int]:
-        """The pages below."""
+        """Validate a branch page and return the numbers of its child pages."""
         offset, places, upper = self._enter(number, _BRANCH)
         below: list[int] = []
         filled = 0
@@ -229,7 +229,7 @@ class _Walk:
         found[3] += len(places)
 
     def _special(self, offset: int, value: int, size: int, kind: int, found: list[int]) -> int:
-        """A row with a large value or a tree; returns how many bytes it has in the page itself."""
+        """Validate a row that holds a large value or a subtree. Return the value's in-page size."""
         inside = _NUMBER.size if kind == _LARGE_VALUE else _TREE.size
         if value + inside > offset + self._page_bytes:
             raise self._damaged(offset, "a row extends past the end of the page")
@@ -242,7 +242,7 @@ class _Walk:
         return inside
 
     def _overflow(self, offset: int, number: int, size: int) -> int:
-        """Check the pages of a large value; returns how many there are."""
+        """Validate the overflow pages of a large value and return their count."""
         page_bytes = self._page_bytes
         if (number + 1) * page_bytes > self._length:
             raise self._damaged(offset, f"overflow page {number} is past the end of the file")
@@ -255,14 +255,15 @@ class _Walk:
         return int(count)
 
     def _large_value(self, value: int) -> int:
-        """The offset of a value that has pages of its own."""
+        """Return the file offset of a value stored on overflow pages."""
         number: int = _NUMBER.unpack_from(self._pages, value)[0]
         return number * self._page_bytes + _HEAD_BYTES
 
     # -- free pages ---------------------------------------------------------------------------
 
     def _free_pages(self, lists: list[int]) -> None:
-        """Each list: how many, then their numbers. None of them may be in use, nor free twice."""
+        """Check that no free page is in use or listed twice. A list is a count, then page numbers.
+        """
         seen = self._seen
         for offset in lists:
             (count,) = _NUMBER.unpack_from(self._pages, offset)

@@ -1,8 +1,8 @@
-"""The database of a member, running or stopped, as a tool sees it: to be read, never written.
+"""Read-only access to the database of a running or stopped member, for offline tools.
 
-LMDB registers the reader in its lock file, so that a member that runs leaves alone the pages which
-are being read.  One that is started makes a new lock file, and knows nothing of readers before it:
-what they read from then on is worth nothing, and they are told.
+LMDB registers the reader in its lock file, so a running member does not reuse the pages being read.
+A member that starts later creates a new lock file and does not know about earlier readers. Their
+reads are then unreliable, so they raise ReadingDisturbed.
 """
 
 from __future__ import annotations
@@ -25,14 +25,14 @@ from petcd.storage.lmdb_backend import LOCK, LmdbView, Views, open_environment
 
 
 class ReadingDisturbed(StorageError):
-    """The member was started, or its database replaced, while it was read."""
+    """The member started, or its database was replaced, during the read."""
 
     def __init__(self, path: str) -> None:
         super().__init__(f"the member reopened {path} while it was being read; rerun the command")
 
 
 class LmdbReader:
-    """The file `path` as of its last commit when it is opened.
+    """A read transaction on the last commit of the database at `path`.
 
     Raises BackendDamaged, ProcessNumberTaken.
     """
@@ -56,7 +56,7 @@ class LmdbReader:
             raise BackendDamaged(path, str(error)) from error
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """One value.  Raises BackendDamaged."""
+        """Return the value of a key, or None. Raises BackendDamaged."""
         try:
             value: bytes | None = self._txn.get(key, None, self._databases[bucket])
         except lmdb.Error as error:
@@ -64,7 +64,7 @@ class LmdbReader:
         return value
 
     def buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
-        """All rows, by bucket, in chunks.  Raises BackendDamaged, ReadingDisturbed."""
+        """Yield each bucket's name and chunks of rows. Raises BackendDamaged, ReadingDisturbed."""
         view = LmdbView(self._path, self._txn, self._databases, Views())
         for name in BUCKETS:
             yield name, self._undisturbed(view.scan_chunks(name, b"", None))
@@ -80,13 +80,13 @@ class LmdbReader:
             raise ReadingDisturbed(self._path)
 
     def close(self) -> None:
-        """The reader is not registered any more."""
+        """End the transaction and unregister the reader."""
         self._txn.abort()
         self._env.close()
 
 
 def _identity(path: str) -> tuple[int, int] | None:
-    """Which file has this name; None when there is none."""
+    """Return the (device, inode) of `path`, or None if it does not exist."""
     try:
         status = os.stat(path)
     except FileNotFoundError:

@@ -1,12 +1,13 @@
-"""Keys longer than LMDB takes: names of users and roles, for which etcd has no limit of 511 bytes.
+"""Stores keys longer than LMDB's 511-byte limit. etcd allows such names for users and roles.
 
-All rows whose keys begin with the same 511 bytes lie together in one row, which has these bytes as
-its key. So the order of the keys is kept::
+All rows whose keys share the first 511 bytes are packed into one stored row with that prefix as its
+key, which preserves key order::
 
     511 bytes -> 0 | (length of the rest of the key 4 | length of the value 4 | rest | value) ...
 
-A row whose key has just 511 bytes is stored as it is, when it is alone and its value does not begin
-with 0; records of users and roles never do. So a database without longer names has none of this.
+A row with a key of exactly 511 bytes is stored unpacked if no other key shares the prefix and its
+value does not start with a zero byte, which user and role records never do. A database without
+longer names therefore contains no packed rows.
 """
 
 from __future__ import annotations
@@ -25,12 +26,12 @@ _LENGTHS: Final = Struct("<II")
 
 
 def place_of(key: bytes) -> bytes:
-    """The key under which the database has the row."""
+    """Return the LMDB key under which `key` is stored."""
     return key[:KEY_BYTES_MAX]
 
 
 def pack(rows: list[Row]) -> bytes:
-    """The value of the stored row that holds `rows`, whose keys have the same place."""
+    """Encode `rows`, whose keys share the 511-byte prefix, as one stored value."""
     if len(rows) == 1 and len(rows[0][0]) == KEY_BYTES_MAX and not rows[0][1].startswith(_MARK):
         return rows[0][1]
     parts = [_MARK]
@@ -41,7 +42,7 @@ def pack(rows: list[Row]) -> bytes:
 
 
 def unpack(place: bytes, stored: bytes) -> list[Row]:
-    """Inverse of `pack`."""
+    """Decode a stored value into its rows, given its LMDB key."""
     if not stored.startswith(_MARK):
         return [(place, stored)]
     rows: list[Row] = []
@@ -55,12 +56,12 @@ def unpack(place: bytes, stored: bytes) -> list[Row]:
 
 
 def find(key: bytes, stored: bytes) -> bytes | None:
-    """The value of `key`, of which `stored` is at its place."""
+    """Return the value of `key` within the packed value `stored`, or None."""
     return dict(unpack(place_of(key), stored)).get(key)
 
 
 def whole_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
-    """The rows from `start` on of stored ones, which begin at the place of `start`."""
+    """Unpack `stored`, which begins at the LMDB key of `start`, and yield the rows from `start`."""
     for row in stored:
         if len(row[0]) < KEY_BYTES_MAX:
             yield row
@@ -71,7 +72,7 @@ def whole_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
 
 
 def shortened(overlay: Overlay, stored: Callable[[bytes], bytes | None]) -> Overlay:
-    """The same writes with keys that the database takes; `stored` gives its values."""
+    """Convert an overlay to LMDB keys. `stored` returns the current value of an LMDB key."""
     keys = overlay.puts.keys() | overlay.deletes.keys()
     long = sorted([key for key in keys if len(key) >= KEY_BYTES_MAX])
     if not long:
@@ -95,7 +96,7 @@ def shortened(overlay: Overlay, stored: Callable[[bytes], bytes | None]) -> Over
 
 
 def shortened_chunks(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
-    """Rows in order, with keys that the database takes."""
+    """Convert chunks of sorted rows to LMDB keys, packing the rows that have long keys."""
     together: list[Row] = []
     for rows in chunks:
         short: list[Row] = []

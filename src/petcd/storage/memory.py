@@ -1,7 +1,7 @@
-"""The backend in memory: the same contract, nothing on a disk, for the simulator and for tests.
+"""An in-memory backend with the same contract as the LMDB backend, for simulation and tests.
 
-What was committed lives in a ``MemoryStore`` apart from the backend, so a crash is: throw the
-backend away and make a new one over the same store.
+Committed rows live in a separate ``MemoryStore``. To simulate a crash, discard the backend and
+create a new one on the same store.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from petcd.storage.pending_writes import PendingWrites, flatten
 
 
 class MemoryStore:
-    """What a disk would hold: the committed rows of each bucket, and about how many bytes."""
+    """The simulated disk: the committed rows of each bucket and their estimated size."""
 
     __slots__ = ("buckets", "commits", "row_bytes", "staged")
 
@@ -27,10 +27,10 @@ class MemoryStore:
         self.buckets: dict[bytes, SortedDict] = {name: SortedDict() for name in BUCKETS}
         self.commits = 0
         self.row_bytes = 0
-        self.staged: MemoryStore | None = None  # a snapshot that is about to be installed
+        self.staged: MemoryStore | None = None  # A snapshot that is waiting to be installed.
 
     def apply(self, batch: Batch) -> None:
-        """Take over a batch, whole."""
+        """Apply all writes of a batch."""
         for bucket, overlay in batch.overlays.items():
             rows = self.buckets[bucket]
             for key in overlay.deletes:
@@ -46,7 +46,7 @@ class MemoryStore:
             self.row_bytes -= len(value) + ROW_BYTES
 
     def rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """A slice of the rows from `start` on."""
+        """Return up to `limit` rows with ``start <= key < end``, and the key to continue from."""
         rows = self.buckets[bucket]
         keys = rows.irange(start, end, (True, False))
         found, is_full = take_slice(((key, rows[key]) for key in keys), limit)
@@ -54,7 +54,7 @@ class MemoryStore:
 
 
 class MemoryView:
-    """A copy of the committed rows."""
+    """A ``backend.View`` that holds a copy of the committed rows."""
 
     __slots__ = ("_store",)
 
@@ -63,13 +63,13 @@ class MemoryView:
         self._store.buckets = {name: rows.copy() for name, rows in store.buckets.items()}
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
-        """See ``backend.View``."""
+        """Yield the rows with ``start <= key < end``, in key order."""
         return flatten(self.scan_chunks(bucket, start, end))
 
     def scan_chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
     ) -> Iterator[list[Row]]:
-        """See ``backend.View``."""
+        """Yield the rows with ``start <= key < end``, in chunks of up to `rows` rows."""
         follows: bytes | None = start
         while follows is not None:
             chunk, follows = self._store.rows(bucket, follows, end, rows)
@@ -77,11 +77,11 @@ class MemoryView:
                 yield chunk
 
     def close(self) -> None:
-        """Nothing to let go of."""
+        """Do nothing, since the view holds no resources."""
 
 
 class MemoryBackend(PendingWrites):
-    """A backend over a ``MemoryStore`` (a new one when none is given)."""
+    """A ``backend.Backend`` on `store`, or on a new ``MemoryStore`` by default."""
 
     __slots__ = ("store",)
 
@@ -90,48 +90,48 @@ class MemoryBackend(PendingWrites):
         self.store = MemoryStore() if store is None else store
 
     def write_commit(self, batch: Batch) -> None:
-        """Move the batch into the store."""
+        """Apply the batch to the store."""
         self.store.apply(batch)
         batch.written = True
 
     def size(self) -> int:
-        """An estimate for the committed rows."""
+        """Return the estimated size of the committed rows in bytes."""
         return self.store.row_bytes
 
     def size_in_use(self) -> int:
-        """The same plus what is pending."""
+        """Return the estimated size of the committed rows and the pending writes."""
         return self.size() + self.pending_bytes()
 
     def snapshot_view(self) -> MemoryView:
-        """A copy of what is committed."""
+        """Return a copy of the committed rows."""
         return MemoryView(self.store)
 
     def begin_defragment(self) -> None:
-        """See ``Backend.begin_defragment``; memory has no holes."""
+        """Suspend commits, as a real defragmentation does. Raises BackendBusy."""
         if self._batch is not None or self._held:
             raise BackendBusy("a commit or a defragmentation is in progress")
         self._held = True
 
     def write_defragment(self) -> None:
-        """Nothing to copy."""
+        """Do nothing, since memory has no free pages to reclaim."""
 
     def end_defragment(self) -> None:
-        """Commits go on."""
+        """Resume commits."""
         self._held = False
 
     def cancel_defragment(self) -> None:
-        """Commits go on."""
+        """Resume commits."""
         self._held = False
 
     def close(self) -> None:
-        """Drop what is pending."""
+        """Discard the pending writes."""
         self.drop_pending()
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """One committed value."""
+        """Return the committed value of a key, or None."""
         value: bytes | None = self.store.buckets[bucket].get(key)
         return value
 
     def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """Committed rows."""
+        """Return up to `limit` committed rows of a range."""
         return self.store.rows(bucket, start, end, limit)

@@ -1,6 +1,6 @@
-"""Two names change places in one step, so that at no moment one of them is missing.
+"""Swaps two paths atomically, so that both names exist at all times.
 
-Linux can, on most file systems; Python has no call for it.
+Linux supports this with renameat2 on most file systems, but Python has no binding for it.
 """
 
 import ctypes
@@ -11,8 +11,10 @@ _RENAME_EXCHANGE = 2
 
 
 def exchange(first: str, second: str) -> bool:
-    """Let two files or directories of one file system change names; False where that cannot be done
-    in one step, and then nothing has changed."""
+    """Atomically swap two files or directories on one file system.
+
+    Returns False and changes nothing if an atomic swap is not possible.
+    """
     try:
         rename = ctypes.CDLL(None, use_errno=True).renameat2
     except (AttributeError, OSError):

@@ -1,12 +1,11 @@
-"""Writes of one bucket that are not on the disk yet, and how they lie over what is.
+"""The uncommitted writes of one bucket, and how they are merged with the stored rows.
 
-An overlay holds the newest value of each key put and the set of keys deleted.  A key in both was
-put after it was deleted; so deletes count first and puts last, wherever the two are used.
-Keys that arrive in rising order (revisions) cost nothing to keep sorted; others are sorted when
-somebody wants them in order.
+An overlay holds the latest value of each key that was put, and the set of deleted keys. A key in
+both was put after it was deleted, so deletes are always applied before puts. Keys that arrive in
+ascending order (revisions) stay sorted at no cost. Other keys are sorted on demand.
 
-``merge`` lays overlays over one chunk of stored rows.  The chunk and the overlays are cut at the
-smallest key up to which all of them are known, so memory stays bounded by the chunk's size.
+``merge`` applies overlays to one chunk of stored rows. It stops at the first key beyond which any
+source is incomplete, so memory use is bounded by the chunk size.
 """
 
 from __future__ import annotations
@@ -18,41 +17,41 @@ from typing import Final
 from petcd.slices import SLICE_BYTES, take_slice
 
 Row = tuple[bytes, bytes]
-# Rows from somewhere on, and where those behind them start; None: there are none.
+# A slice of rows, and the key to continue from, or None at the end of the range.
 RowSlice = tuple[list[Row], bytes | None]
 
-# What one row takes in the file beside its value: a key of 17 bytes, node header and slot, and the
-# part of the pages that stays empty.
+# File space per row in addition to its value: a 17-byte key, the node header and slot, and a share
+# of the unused space in pages.
 ROW_BYTES: Final = 40
 
 
 class Overlay:
-    """Pending writes of one bucket.  `row_bytes` estimates what the puts take in the file."""
+    """The pending writes of one bucket. `row_bytes` estimates the file space of the puts."""
 
     __slots__ = ("_keys", "deletes", "last", "ordered", "puts", "row_bytes")
 
     def __init__(self) -> None:
         self.puts: dict[bytes, bytes] = {}
         self.deletes: dict[bytes, None] = {}
-        self.last = b""  # no key put is above it
-        self.ordered = True  # the dict's order is the keys' order
+        self.last = b""  # Upper bound of the keys that were put.
+        self.ordered = True  # Whether `puts` is in key order.
         self.row_bytes = 0
-        self._keys: list[bytes] = []  # the first of the sorted keys
+        self._keys: list[bytes] = []  # Cached prefix of the sorted keys.
 
     def put_below(self, key: bytes) -> None:
-        """Note that `key`, not above `last`, is about to be put."""
+        """Update the sort state before putting a `key` that is not greater than `last`."""
         if key not in self.puts:
             self.ordered = False
             self._keys.clear()
 
     def delete(self, key: bytes) -> None:
-        """Remove a key here and in what lies below."""
+        """Delete a key from this overlay and mask it in the layers underneath."""
         if self.puts.pop(key, None) is not None:
             self._keys.clear()
         self.deletes[key] = None
 
     def sorted_keys(self) -> list[bytes]:
-        """The keys put, in order; valid until the next write."""
+        """Return the sorted keys of `puts`. The list is valid until the next write."""
         keys, puts = self._keys, self.puts
         if len(keys) != len(puts):
             if self.ordered:
@@ -62,7 +61,7 @@ class Overlay:
         return keys
 
     def rows(self, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """A slice of the puts with ``start <= key < end``, in order, `limit` at most."""
+        """Return up to `limit` puts with ``start <= key < end``, in key order."""
         if not self.puts or start > self.last:
             return [], None
         keys, puts = self.sorted_keys(), self.puts
@@ -77,7 +76,7 @@ class Overlay:
 def merge(
     stored: RowSlice, overlays: list[Overlay], start: bytes, end: bytes | None, limit: int
 ) -> RowSlice:
-    """Lay `overlays`, oldest first, over `stored`, a slice of the stored rows from `start` on."""
+    """Apply `overlays`, oldest first, to `stored`, a slice of the stored rows from `start`."""
     if not overlays:
         return stored
     sources = [stored] + [overlay.rows(start, end, limit) for overlay in overlays]

@@ -1,8 +1,8 @@
-"""The half of a backend that is the same wherever the rows end up: pending writes over stored rows.
+"""The write buffer that all backends share: pending writes layered over the stored rows.
 
-A subclass gives the stored half: ``stored_get``, ``stored_rows``, ``write_commit`` and the sizes.
-The active overlays take writes; while a commit is under way its batch lies between them and what is
-stored.  See ``backend`` for the contract.
+Subclasses implement the storage: ``stored_get``, ``stored_rows``, ``write_commit`` and the size
+methods. Writes go to the active overlays. During a commit, its batch is a layer between those
+overlays and the stored rows. ``backend`` defines the contract.
 """
 
 from __future__ import annotations
@@ -15,30 +15,30 @@ from petcd.buckets import CHUNK_ROWS, Row
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge
 
-# A scan starts with few rows, since most want few, and reads more each time.
+# Most scans need few rows, so the first chunk is small and later chunks grow.
 _FIRST_ROWS: Final = 64
 
 
 def flatten(chunks: Iterator[list[Row]]) -> Iterator[Row]:
-    """Row by row through chunks."""
+    """Yield the rows of `chunks` one at a time."""
     for chunk in chunks:
         yield from chunk
 
 
 class PendingWrites:
-    """Writes, reads and the first and last step of a commit."""
+    """Base class of backends. Implements reads, buffered writes, and a commit's begin and end."""
 
     __slots__ = ("_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "pending")
 
     def __init__(self) -> None:
         self._active = {name: Overlay() for name in BUCKETS}
-        self._batch: Batch | None = None  # under way between begin_commit and end_commit
-        self._active_bytes = self._batch_bytes = 0  # the sums of their overlays' `row_bytes`
-        self._held = False  # commits have to wait
+        self._batch: Batch | None = None  # Set between begin_commit and end_commit.
+        self._active_bytes = self._batch_bytes = 0  # Sums of the overlays' `row_bytes`.
+        self._held = False  # Whether commits are suspended.
         self.pending = 0
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """See ``Backend.get``."""
+        """Return the value of a key, including pending writes, or None."""
         overlay = self._active[bucket]
         value = overlay.puts.get(key)
         if value is not None:
@@ -57,7 +57,7 @@ class PendingWrites:
         return self.stored_get(bucket, key)
 
     def put(self, bucket: bytes, key: bytes, value: bytes) -> None:
-        """See ``Backend.put``.  (The overlay's part spelt out: this is the hot path.)"""
+        """Buffer a put. The overlay update is inlined because this is the hot path."""
         overlay = self._active[bucket]
         if key > overlay.last:
             overlay.last = key
@@ -70,7 +70,7 @@ class PendingWrites:
         self.pending += 1
 
     def put_rising(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
-        """See ``Backend.put_rising``."""
+        """Buffer puts of `keys`, which must be in ascending order, with their `values`."""
         overlay = self._active[bucket]
         if len(keys) == 1 or keys[0] <= overlay.last:
             for place, key in enumerate(keys):
@@ -84,12 +84,13 @@ class PendingWrites:
         self.pending += len(keys)
 
     def delete(self, bucket: bytes, key: bytes) -> None:
-        """See ``Backend.delete``."""
+        """Buffer a delete."""
         self._active[bucket].delete(key)
         self.pending += 1
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
-        """See ``Backend.scan``."""
+        """Yield the rows with ``start <= key < end`` in key order. A `limit` of 0 means no limit.
+        """
         first = min(limit, CHUNK_ROWS) if limit else _FIRST_ROWS
         rows = flatten(self._chunks(bucket, start, end, first, CHUNK_ROWS))
         return islice(rows, limit) if limit else rows
@@ -97,11 +98,14 @@ class PendingWrites:
     def scan_chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
     ) -> Iterator[list[Row]]:
-        """See ``Backend.scan_chunks``."""
+        """Yield the rows with ``start <= key < end`` in chunks, including pending writes."""
         return self._chunks(bucket, start, end, rows, rows)
 
     def begin_commit(self) -> Batch | None:
-        """See ``Backend.begin_commit``; None also while another commit is under way."""
+        """Take the pending writes as a batch.
+
+        Returns None if there are none, commits are suspended, or another commit is in progress.
+        """
         if not self.pending or self._held or self._batch is not None:
             return None
         used = {
@@ -110,7 +114,7 @@ class PendingWrites:
             if overlay.puts or overlay.deletes
         }
         for name, overlay in used.items():
-            overlay.sorted_keys()  # both threads only read it from now on
+            overlay.sorted_keys()  # Sort now, so that both threads only read the overlay.
             self._active[name] = Overlay()
         self._batch = Batch(used, self.pending)
         self._batch_bytes, self._active_bytes = self._active_bytes, 0
@@ -118,43 +122,43 @@ class PendingWrites:
         return self._batch
 
     def end_commit(self, batch: Batch) -> None:
-        """See ``Backend.end_commit``."""
+        """Release the written batch. Later reads get its rows from storage."""
         assert batch is self._batch and batch.written, "end_commit of a batch that is not written"
         self._batch = None
 
     def commit(self) -> None:
-        """See ``Backend.commit``."""
+        """Begin, write and end a commit synchronously."""
         batch = self.begin_commit()
         if batch is not None:
             self.write_commit(batch)
             self.end_commit(batch)
 
     def pending_bytes(self) -> int:
-        """Estimate of what the pending writes, those under way included, take in the file."""
+        """Estimate the file space needed by pending writes, including a commit in progress."""
         return self._active_bytes + (0 if self._batch is None else self._batch_bytes)
 
     def drop_pending(self) -> None:
-        """Forget what is not committed."""
+        """Discard all uncommitted writes."""
         self._active = {name: Overlay() for name in BUCKETS}
         self._batch = None
         self.pending = self._active_bytes = 0
 
     def write_commit(self, batch: Batch) -> None:
-        """See ``Backend.write_commit``."""
+        """Store the batch atomically and set `batch.written`."""
         raise NotImplementedError
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """The committed value."""
+        """Return the committed value of a key, or None."""
         raise NotImplementedError
 
     def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """A slice of the committed rows with ``start <= key < end``, `limit` at most."""
+        """Return up to `limit` committed rows with ``start <= key < end``."""
         raise NotImplementedError
 
     def _chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int, rows_max: int
     ) -> Iterator[list[Row]]:
-        """Slices of up to `rows` rows, each larger than the one before, up to `rows_max`."""
+        """Yield merged chunks, starting with `rows` rows per chunk and growing to `rows_max`."""
         follows: bytes | None = start
         while follows is not None and (end is None or follows < end):
             overlays = []

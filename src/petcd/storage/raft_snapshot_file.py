@@ -1,12 +1,12 @@
-"""Files with a Raft snapshot, `<term>-<index>.snap`, as etcd keeps them beside its database.
+"""Reads the Raft snapshot files, `<term>-<index>.snap`, that etcd stores next to its database.
 
 ::
 
-    crc | raftpb.Snapshot: index, term, and etcd's tree of v2, which has the members of the cluster
-                           and the keys of clients of the v2 API
+    crc | raftpb.Snapshot: index, term, and etcd's v2 store, which holds the cluster membership
+                           and the keys of v2 clients
 
-petcd has none: its database holds all of it.  So this reads only, and a damaged file is passed over
-as in etcd, which then goes on from the one before.
+petcd never writes these files, because its database holds the same information. As in etcd, a
+corrupt file is skipped in favor of the previous one.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from petcd.wire.snappb import Snapshot as Envelope
 
 
 class NoSnapshot(StorageError):
-    """The log does not begin at its first entry, and no file has what was before: `directory`."""
+    """The WAL does not start at the first entry, and `directory` has no snapshot to start from."""
 
     def __init__(self, directory: str) -> None:
         super().__init__(f"{directory} has no intact .snap file that matches a WAL snapshot record")
@@ -34,7 +34,7 @@ class NoSnapshot(StorageError):
 
 @dataclass(frozen=True, slots=True)
 class RaftSnapshot:
-    """Where it stands in the log, and its data; zeros and none where the log begins."""
+    """A snapshot's Raft position and data. The defaults mean the start of the Raft log."""
 
     index: int = 0
     term: int = 0
@@ -42,7 +42,7 @@ class RaftSnapshot:
 
 
 def newest_snapshot(directory: str, records: Iterable[SnapshotRecord]) -> RaftSnapshot:
-    """The newest of the files in `directory` that is whole and has one of the log's `records`.
+    """Return the newest intact snapshot in `directory` that matches one of the WAL's `records`.
 
     Raises NoSnapshot, OSError.
     """

@@ -2,16 +2,16 @@
 
 ::
 
-    view --write_snapshot--> bbolt database --(saved by a client: 32 bytes of SHA-256 behind it)
+    view --write_snapshot--> bbolt database --(a file saved by a client ends in its SHA-256)
     bbolt database --read_buckets--> rows for ``lmdb_backend.write_database``
 
-All of etcd's buckets are in it, empty ones too, since etcd expects them.  Our own bucket goes in
-when it has rows: etcd leaves alone what it does not know, and so nothing of the v2 API is lost on
-the way there and back.  What a member notes for itself (where its log starts) stays out.
+The file contains all of etcd's buckets, even empty ones, because etcd expects them. petcd's `v2`
+bucket is included if it has rows. etcd preserves unknown buckets, so the v2 metadata survives a
+round trip through etcd. Member-local keys, such as the WAL start position, are excluded.
 
-It does not do: naming and syncing files, changing membership (whoever restores does).
+Callers name and sync the files, and set the membership when they restore.
 
-Source: etcd's snapshots, etcdutl 3.5 for the status and the rules of the hash.
+Source: etcd's snapshots, and etcdutl 3.5 for the status and hash rules.
 """
 
 from __future__ import annotations
@@ -31,13 +31,13 @@ from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import BoltPieces, write_bolt
 
 META: Final = b"meta"
-# Where the log of one member starts, and whether its notes of API 2 are complete; of no meaning to
-# another. (`member.meta` and `member.v2.markers` know more of them.)
+# Member-local keys: the WAL start position (`member.meta`) and the flag that the v2 notes are
+# complete (`member.v2.markers`). They are meaningless to other members.
 LOCAL_KEYS: Final = frozenset((b"petcdLogStart", b"petcdNoted"))
 ETCD_BUCKETS: Final = frozenset(BUCKETS) - {b"v2"}
 
 DIGEST_BYTES: Final = hashlib.sha256().digest_size
-# A database is a multiple of this, so a file that is longer by a digest has one.
+# A database's size is a multiple of this, so a remainder of DIGEST_BYTES indicates a digest.
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20
 
@@ -45,7 +45,7 @@ Bucket = tuple[bytes, Iterator[list[Row]]]
 
 
 class Status(NamedTuple):
-    """What `snapshot status` shows; `size` in bytes, without the digest."""
+    """The output of `snapshot status`. `size` is in bytes and excludes the digest."""
 
     hash: int
     revision: int
@@ -61,7 +61,7 @@ class DigestMissing(BoltDamaged):
 
 
 class DigestWrong(BoltDamaged):
-    """The digest at the end, `wanted`, is not that of the rest, `found`."""
+    """The digest at the end of the file, `wanted`, differs from the computed digest, `found`."""
 
     def __init__(self, path: str, wanted: bytes, found: bytes) -> None:
         super().__init__(path, f"expected sha256 {_go_bytes(wanted)}, got {_go_bytes(found)}")
@@ -72,16 +72,16 @@ class DigestWrong(BoltDamaged):
 def write_snapshot(
     view: View, file: BinaryIO, expect: Callable[[int], None] = lambda piece_bytes: None
 ) -> int:
-    """Write what `view` shows into an empty file; returns the size in bytes.
+    """Write the contents of `view` to an empty file and return the size in bytes.
 
-    For a worker thread: it works in slices, as the view does.  `expect` is told the size of each
-    piece before it is written, and may raise.  Raises OSError.
+    Suitable for a worker thread, because the view yields between slices. `expect` is called with
+    the size of each chunk before it is written, and may raise to abort. Raises OSError.
     """
     return write_bolt(file, _exported(view), expect)
 
 
 def snapshot_pieces(view: View) -> BoltPieces:
-    """The same file in pieces, made as they are asked for, from a slice of rows at a time."""
+    """Return the snapshot file of `view` as chunks that are generated lazily."""
     return BoltPieces(_exported(view))
 
 
@@ -99,7 +99,7 @@ def without_local_keys(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
 
 
 def read_buckets(file: BoltFile) -> Iterator[Bucket]:
-    """The buckets that a member keeps, each with its rows in chunks.  Raises BoltDamaged."""
+    """Yield the buckets that petcd stores, each with its rows in chunks. Raises BoltDamaged."""
     for name in file.names:
         if name in BUCKETS:
             chunks = _checked(file, name)
@@ -107,7 +107,7 @@ def read_buckets(file: BoltFile) -> Iterator[Bucket]:
 
 
 def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
-    """Rows with keys that the backend can hold, in chunks worth handing on."""
+    """Yield a bucket's rows in larger chunks, rejecting keys too long for the backend."""
     chunk: list[Row] = []
     size = 0
     for rows in file.scan_chunks(bucket):
@@ -124,7 +124,7 @@ def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
 
 
 def read_status(path: str) -> Status:
-    """Check every page and count.  Raises BoltDamaged, OSError."""
+    """Verify every page and compute the snapshot's status. Raises BoltDamaged, OSError."""
     with BoltFile(path) as file:
         try:
             file.check()
@@ -158,7 +158,7 @@ def has_digest(size: int) -> bool:
 
 
 def check_digest(path: str) -> None:
-    """Compare the file with the digest at its end.  Raises DigestMissing, DigestWrong, OSError."""
+    """Verify the SHA-256 at the end of the file. Raises DigestMissing, DigestWrong, OSError."""
     digest = hashlib.sha256()
     with open(path, "rb") as file:
         size = os.fstat(file.fileno()).st_size

@@ -1,22 +1,23 @@
-"""Snapshots between members: made of one backend, put in the place of another.
+"""Creates snapshots of a backend for other members, and installs received snapshots.
 
 ::
 
     sender      view --save--> body ............ network ............ body
-    receiver    body --stage--> staged backend (durable, beside the one in use) --install--> backend
+    receiver    body --stage--> staged backend (durable, next to the live one) --install--> backend
 
-Between `stage` and `install` the log gets its snapshot record; so a crash leaves
+The snapshot record is written to the WAL between `stage` and `install`. After a crash:
 
-    no record yet                     the old state; what is staged is dropped at the next start
-    record, and not yet installed     the new state; the next start installs (`settle`)
-    installed                         the new state
+    before the record                 the old state; the next start drops the staged backend
+    after the record, before install  the new state; the next start installs it (`settle`)
+    after install                     the new state
 
-All but ``install`` work in a thread and may take long (to let a large file go takes long, too);
-``install`` takes milliseconds on the thread that owns the backend.  With files a body is the path
-of a bbolt file; in memory it is the rows themselves.  A member whose disk has no room for such a
-file sends a stream in its place: it needs none, but the view stays open until it is sent.
+All operations except ``install`` run in a worker thread and can be slow, including deleting a large
+file. ``install`` takes milliseconds on the thread that owns the backend. For the LMDB backend, a
+body is the path of a bbolt file. For the memory backend, it is the rows themselves. A member
+without enough disk space for the file sends a stream instead, which needs no space but keeps the
+view open until it has been sent.
 
-It does not do: deciding whether a snapshot is wanted, writing the log, loading state machines.
+Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """
 
 from __future__ import annotations
@@ -42,8 +43,8 @@ from petcd.storage.snapshot_file import LOCAL_KEYS, read_buckets, write_snapshot
 from petcd.storage.snapshot_stream import SnapshotStream
 
 STAGED: Final = "db.staged"
-STAGED_LOCK: Final = STAGED + "-lock"  # LMDB's
-# What a body that is to be sent is called; an arriving one is `<index>.snap.db`, as in etcd.
+STAGED_LOCK: Final = STAGED + "-lock"  # LMDB's lock file.
+# File names of outgoing snapshots. An incoming one is named `<index>.snap.db`, as in etcd.
 _OUTGOING_PREFIX: Final = "outgoing-"
 _OUTGOING_SUFFIX: Final = ".tmp"
 ARRIVED_SUFFIX: Final = ".snap.db"
@@ -51,9 +52,10 @@ _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
 class Saved:
-    """A body that was made: what the network is to send, and how much that is.
+    """A snapshot body that is ready to send, and its size.
 
-    Once `disk_space` is short, the member can afford it no more; None: it costs nothing.
+    The transfer must be aborted when `disk_space.is_short`. `disk_space` is None if the body uses
+    no disk space.
     """
 
     __slots__ = ("body", "disk_space", "size_bytes")
@@ -65,15 +67,16 @@ class Saved:
 
 
 class Reader(Protocol):
-    """A file that is read from front to back."""
+    """A file that is read sequentially."""
 
     def read(self, size: int, /) -> bytes: ...
 
 
 class Export:
-    """A whole bbolt file for one reader.
+    """A complete bbolt file for one client to read.
 
-    `disk_space` as with `Saved`; `is_stream`: it keeps a view open, and so lets the database grow.
+    The transfer must be aborted when `disk_space.is_short`. If `is_stream`, the export keeps a view
+    open, which makes the database grow.
     """
 
     __slots__ = ("_digest", "_file", "close", "disk_space", "is_stream", "size_bytes")
@@ -86,7 +89,7 @@ class Export:
         disk_space: DiskSpace | None = None,
         is_stream: bool = False,
     ) -> None:
-        """`close` lets go of what the file costs; any thread, and a second call does nothing."""
+        """`close` releases the file's resources. It is idempotent and callable from any thread."""
         self._file = file
         self._digest = hashlib.sha256()
         self.size_bytes = size_bytes
@@ -95,55 +98,56 @@ class Export:
         self.is_stream = is_stream
 
     def read(self, size: int) -> bytes:
-        """The next bytes; fewer at the end.  For a worker.  Raises OSError, StorageError."""
+        """Read `size` bytes (fewer at the end) in a worker thread. Raises OSError, StorageError."""
         data = self._file.read(size)
         self._digest.update(data)
         return data
 
     @property
     def digest(self) -> bytes:
-        """SHA-256 of what was read; that of the whole belongs behind it."""
+        """The SHA-256 of the bytes read so far. The final digest is appended to the snapshot."""
         return self._digest.digest()
 
 
 class SnapshotStore(Protocol):
-    """See the module's text."""
+    """Creates, stages and installs snapshots for one backend."""
 
     def export(self, view: View) -> Export:
-        """Make a file for one client; apart from that as `save`."""
+        """Create a snapshot file for one client. Threading and errors are as for `save`."""
 
     def save(self, view: View) -> Saved:
-        """Make a body of what the view shows; any thread.  Raises CopyFailed, BackendDamaged.
+        """Create a snapshot body from the view, on any thread. Raises CopyFailed, BackendDamaged.
 
-        The view is closed as soon as it is not needed; by the caller if this raises.
+        Closes the view once it is no longer needed. If this method raises, the caller must close
+        it.
         """
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Make a backend of a body, edited, durable; any thread.
+        """Build a durable backend from a body and apply `edit` to it, on any thread.
 
-        One at a time: what was staged before goes.  Raises BoltDamaged, StorageFailed and what
-        `edit` raises.
+        Replaces any previously staged backend. Raises BoltDamaged, StorageFailed and any error of
+        `edit`.
         """
 
     def install(self, staged: Backend) -> Callable[[], None]:
-        """Put what was staged in the place of the backend, whose pending writes are dropped.
+        """Replace the live backend's contents with the staged backend, discarding pending writes.
 
-        No commit may be under way.  Returns what is left to do, in any thread.  Raises
+        No commit may be in progress. Returns a cleanup function that can run on any thread. Raises
         StorageFailed.
         """
 
     def unstage(self, staged: Backend) -> None:
-        """Drop what was staged; any thread."""
+        """Discard the staged backend, on any thread."""
 
     def discard(self, body: Any) -> None:
-        """A body is not needed any more; any thread.  One that is gone already is no error.
+        """Delete a body, on any thread. A body that is already deleted is not an error.
 
-        Whoever still sends it fails, so what it costs is free at once.
+        Its resources are freed immediately, so a transfer that is still using it fails.
         """
 
 
 class SnapshotFiles:
-    """Snapshots in the directory of the database, for `backend`."""
+    """A `SnapshotStore` for the LMDB backend, using files in the database's directory."""
 
     __slots__ = ("_backend", "_directory")
 
@@ -152,7 +156,7 @@ class SnapshotFiles:
         self._backend = backend
 
     def export(self, view: View) -> Export:
-        """A file without a name, or a stream."""
+        """Export the view as an unlinked file, or as a stream if disk space is low."""
         saved = self.save(view)
         body, size_bytes, disk_space = saved.body, saved.size_bytes, saved.disk_space
         if isinstance(body, SnapshotStream):
@@ -166,7 +170,7 @@ class SnapshotFiles:
         return Export(file, size_bytes, file.close, disk_space)
 
     def save(self, view: View) -> Saved:
-        """A bbolt file where there is room for it, else a stream."""
+        """Save the view as a bbolt file, or as a stream if disk space is low."""
         try:
             disk_space = DiskSpace(self._directory)
             saved = self._write(view, disk_space)
@@ -179,12 +183,12 @@ class SnapshotFiles:
         return saved
 
     def _write(self, view: View, disk_space: DiskSpace) -> Saved | None:
-        """Write the file, unless that turns out to take the member's last space.
+        """Write the snapshot file. Return None if it would use up the member's disk reserve.
 
-        It is not synced, for a crash makes it worthless.
+        The file is not synced, because it is useless after a crash.
         """
         try:
-            # About as much; so it is looked at again with every piece.
+            # The backend's size is only an estimate, so space is checked again for each chunk.
             disk_space.expect(self._backend.size())
             fd, path = mkstemp(_OUTGOING_SUFFIX, _OUTGOING_PREFIX, self._directory)
             try:
@@ -201,7 +205,7 @@ class SnapshotFiles:
             return None
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Read the bbolt file into an LMDB file of its own."""
+        """Convert the bbolt file to a separate LMDB file and apply `edit` to it."""
         path = os.path.join(self._directory, STAGED)
         with BoltFile(str(body)) as file:
             file.check(rest)
@@ -211,23 +215,23 @@ class SnapshotFiles:
             edit(staged)
             staged.commit()
         except BaseException:
-            self.unstage(staged)  # the disk may be full
+            self.unstage(staged)  # The disk may be full.
             raise
         return staged
 
     def install(self, staged: Backend) -> Callable[[], None]:
-        """Rename the file."""
+        """Rename the staged file over the database."""
         staged.close()
         return self._backend.replace(os.path.join(self._directory, STAGED))
 
     def unstage(self, staged: Backend) -> None:
-        """Remove the file."""
+        """Close and remove the staged file."""
         staged.close()
         for name in (STAGED, STAGED_LOCK):
             _remove(os.path.join(self._directory, name))
 
     def discard(self, body: Any) -> None:
-        """Remove the file, or end the stream."""
+        """Remove the file or close the stream."""
         if isinstance(body, SnapshotStream):
             body.close()
             return
@@ -238,7 +242,7 @@ class SnapshotFiles:
 
 
 class MemorySnapshots:
-    """The same for a backend in memory: a body is the rows."""
+    """A `SnapshotStore` for the memory backend. A body is a dict of rows by bucket."""
 
     __slots__ = ("_backend",)
 
@@ -246,20 +250,20 @@ class MemorySnapshots:
         self._backend = backend
 
     def export(self, view: View) -> Export:
-        """A file in memory."""
+        """Export the view as an in-memory bbolt file."""
         file = BytesIO()
         size_bytes = write_snapshot(view, file)
         file.seek(0)
         return Export(file, size_bytes, file.close)
 
     def save(self, view: View) -> Saved:
-        """Copy the rows."""
+        """Copy the view's rows."""
         rows = {name: list(view.scan(name, b"", None)) for name in BUCKETS}
         size = sum(len(key) + len(value) for part in rows.values() for key, value in part)
         return Saved(rows, size)
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Fill a store that lies beside the one in use."""
+        """Fill a separate store and attach it to the live store as staged."""
         staged = MemoryBackend()
         for bucket, rows in body.items():
             for key, value in rows:
@@ -271,21 +275,21 @@ class MemorySnapshots:
         return staged
 
     def install(self, staged: Backend) -> Callable[[], None]:
-        """Take over the rows."""
+        """Replace the live store's rows with the staged rows."""
         self._backend.drop_pending()
         take_staged(self._backend.store)
         return lambda: None
 
     def unstage(self, staged: Backend) -> None:
-        """Forget the rows."""
+        """Drop the staged rows."""
         self._backend.store.staged = None
 
     def discard(self, body: Any) -> None:
-        """The rows go with the last who knows them."""
+        """Do nothing. The rows are freed with their last reference."""
 
 
 def snapshots_of(backend: Backend) -> SnapshotStore:
-    """The snapshots that go with a backend."""
+    """Return the `SnapshotStore` for a backend."""
     if isinstance(backend, MemoryBackend):
         return MemorySnapshots(backend)
     assert isinstance(backend, LmdbBackend), backend
@@ -293,7 +297,7 @@ def snapshots_of(backend: Backend) -> SnapshotStore:
 
 
 def take_staged(store: MemoryStore) -> None:
-    """What is staged is the store's content from now on."""
+    """Replace the store's contents with its staged snapshot."""
     staged = store.staged
     assert staged is not None, "nothing is staged"
     store.buckets, store.row_bytes = staged.buckets, staged.row_bytes
@@ -303,7 +307,7 @@ def take_staged(store: MemoryStore) -> None:
 def settle_memory(
     store: MemoryStore, applied: Callable[[Backend], int], is_recorded: Callable[[int], bool]
 ) -> None:
-    """The counterpart of `settle` for a store in memory."""
+    """Finish or undo an interrupted installation in a memory store, as `settle` does on disk."""
     if store.staged is not None:
         index = applied(MemoryBackend(store.staged))
         if index > applied(MemoryBackend(store)) and is_recorded(index):
@@ -317,11 +321,11 @@ def settle(
     applied: Callable[[Backend], int],
     recorded: Callable[[], Collection[int]],
 ) -> bool:
-    """Finish or undo what a crash interrupted, before the database is opened; whether a staged one
-    was put in its place.
+    """Finish or undo a snapshot installation that a crash interrupted.
 
-    `applied` tells the index at which a backend stands, `recorded` those at which the log says that
-    there is a snapshot.  Raises BackendDamaged, StorageFailed, OSError.
+    Call this before opening the database. `applied` returns a backend's applied index, and
+    `recorded` returns the indexes of the WAL's snapshot records. Returns whether a staged database
+    was installed. Raises BackendDamaged, StorageFailed, OSError.
     """
     path = os.path.join(directory, STAGED)
     installed = os.path.exists(path) and _is_state(path, database, applied, recorded())
@@ -336,9 +340,10 @@ def settle(
 def _is_state(
     staged: str, database: str, applied: Callable[[Backend], int], recorded: Collection[int]
 ) -> bool:
-    """Whether the log goes on from what is staged.
+    """Return whether the WAL continues from the staged database.
 
-    Nobody looks into it when the log does not know of it: a crash may have left it damaged.
+    The staged file is opened only if the WAL has a newer snapshot record, because a crash may have
+    left it corrupt otherwise.
     """
     reached = _applied(database, applied)
     newer = [index for index in recorded if index > reached]

@@ -1,15 +1,15 @@
-"""A snapshot file that is on no disk: made while it is read, for a member without room for one.
+"""A snapshot file that is generated while it is read, for a member that is low on disk space.
 
-A reader has to know the size before the first byte, and the file begins with what its writer knows
-last.  So the file is made twice out of the same view::
+The reader needs the size before the first byte, and the file starts with the meta pages, which the
+writer knows last. The file is therefore generated twice from the same view::
 
-    first     view --> pieces, dropped    what is left: the size and the front
-    then      view --> front, pieces      as fast as they are read
+    first pass    view --> chunks, discarded     yields the size and the meta pages
+    second pass   view --> meta pages, chunks    generated as they are read
 
-An open view keeps the database from using again the pages that have changed since: its file grows
-with every commit.  So whoever has a stream sees to it that it ends.
+An open view prevents the database from reusing pages that have changed since, so the database file
+grows with every commit. The owner of a stream must make sure that it is closed.
 
-It does not do: deciding between this and a file (`snapshot_store`), noticing that nobody reads.
+`snapshot_store` chooses between a stream and a file. Callers detect stalled readers.
 """
 
 from __future__ import annotations
@@ -23,14 +23,14 @@ from petcd.storage.snapshot_file import snapshot_pieces
 
 
 class SnapshotStream:
-    """The file that a view makes.  Any thread may call: reading and `close` wait for each other."""
+    """The snapshot file of a view. Thread-safe: a lock serializes reads and `close`."""
 
     __slots__ = ("_closed", "_lock", "_view", "front", "size_bytes")
 
     def __init__(self, view: View) -> None:
-        """Goes through everything, so it takes as long as to write the file.
+        """Run the first pass, which takes about as long as writing the file.
 
-        The view is the stream's, unless this raises BackendDamaged.
+        The stream takes ownership of the view, unless this raises BackendDamaged.
         """
         pieces = snapshot_pieces(view)
         for _ in pieces:
@@ -42,26 +42,26 @@ class SnapshotStream:
         self._closed = False
 
     def open(self, mode: str = "rb") -> StreamReader:
-        """Begin to read, as with a path; the next reader begins at the front again."""
+        """Open the stream like `Path.open`. Each reader starts at the beginning."""
         assert mode == "rb", mode
         return StreamReader(self, iter(snapshot_pieces(self._view)))
 
     def next_of(self, pieces: Iterator[bytes]) -> bytes:
-        """The next piece, b"" behind the last.  Raises CopyFailed once the stream is closed."""
+        """Return the next chunk, or b"" at the end. Raises CopyFailed if the stream is closed."""
         with self._lock:
             if self._closed:
                 raise CopyFailed("snapshot", "the transfer was aborted")
             return next(pieces, b"")
 
     def close(self) -> None:
-        """Let the view go; a second call does nothing."""
+        """Close the view. Idempotent."""
         with self._lock:
             self._closed = True
             self._view.close()
 
 
 class StreamReader:
-    """One way through a stream; for one thread at a time."""
+    """One sequential pass over a stream, for one thread at a time."""
 
     __slots__ = ("_offset", "_piece", "_pieces", "_stream")
 
@@ -69,10 +69,10 @@ class StreamReader:
         self._stream = stream
         self._pieces = pieces
         self._piece = stream.front
-        self._offset = 0  # of what comes next in the piece
+        self._offset = 0  # Read position in the current chunk.
 
     def read(self, size: int) -> bytes:
-        """The next bytes; fewer at the end.  Raises CopyFailed, BackendDamaged."""
+        """Read `size` bytes, or fewer at the end. Raises CopyFailed, BackendDamaged."""
         parts = []
         while size:
             if self._offset == len(self._piece):
@@ -86,4 +86,4 @@ class StreamReader:
         return b"".join(parts)
 
     def close(self) -> None:
-        """Nothing to let go of: that is the stream's."""
+        """Do nothing. The stream owns the view."""

@@ -1,28 +1,30 @@
-"""The write-ahead log: what Raft must not forget, in etcd's files.
+"""The write-ahead log (WAL): Raft's durable state, in etcd's file format.
 
 ::
 
     member/wal/0000000000000000-0000000000000000.wal      seq 0, entries from index 0
                0000000000000001-0000000000000c35.wal      seq 1, entries from index 0xc35
-               0.tmp                                       a spare segment in preparation
+               0.tmp                                       a spare segment being preallocated
 
     segment:   crc | metadata | snapshot (in the first) or state (in later ones) | entry ... state
     batch:     entry, entry, ..., state          one ``save``: one write; then one ``sync``
 
-Invariants
-* A batch with entries is synced before the next batch is written (``save`` sees to it).  The reader
-  relies on that to tell a torn tail from damage; see ``wal_tail``.
-* Behind the last record of the last segment there is nothing but zeros.  Only a torn tail stays
-  until something is written: who opens the log may still find a reason to leave all as it is.
-* A segment has been synced whole before its successor gets its name, and the successor's head is
-  synced before it gets its name.  Names are synced before anything relies on them.
-* After a failed write or sync the log refuses everything: what reached the disk is unknown.
-* One caller at a time: no call may overlap another of the same log, ``sync`` included.
+Invariants:
 
-It does not do: deciding what to save or when (that is Raft's Ready), storing snapshots, locking
-the directory (``datadir``), retrying.
+* A batch with entries is synced before the next batch is written (``save`` enforces this). The
+  reader relies on that to distinguish a torn tail from corruption (``wal_tail``).
+* Only zeros follow the last record of the last segment. The exception is a torn tail, which remains
+  until the first write, because the caller may still decide not to modify the WAL.
+* A segment is fully synced, and its successor's header is synced, before the successor is renamed
+  into place. Directory entries are synced before anything depends on them.
+* After a failed write or sync, the WAL rejects further writes and syncs, because the state on disk
+  is unknown.
+* Calls on one WAL must not overlap, including ``sync``.
 
-Source: etcd's file format, so that its tools and servers read ours and we read theirs.
+Raft's Ready decides what to save and when, and ``datadir`` locks the directory. The WAL does not
+store snapshot data and never retries.
+
+Source: etcd's file format, so that etcd and petcd can read each other's WALs.
 """
 
 from __future__ import annotations
@@ -55,18 +57,18 @@ from petcd.storage.wal_record import (
 )
 from petcd.storage.wal_segment import Segment, list_segments, select_segments
 
-# etcd's; a segment is left when it has reached this size, so the last batch may go beyond it.
+# Same as etcd. The WAL rotates after a segment reaches this size, so the last batch may exceed it.
 SEGMENT_BYTES: Final = 64_000_000
-# A spare is begun when this part (one in two) of the active segment's space is used.
+# Preallocation of a spare starts when 1/_SPARE_AT of the active segment's space is used.
 _SPARE_AT: Final = 2
-# How far a log without space of its own grows before it looks (and asks) for a spare again.
+# Once the preallocated space is used up, check for (and request) a spare every this many bytes.
 _LOOK_BYTES: Final = 1 << 20
 _CUT_NAME: Final = "1.tmp"
-_LOST_AND_FOUND: Final = "lost+found"  # on a disk of its own
+_LOST_AND_FOUND: Final = "lost+found"  # Present on a dedicated disk.
 
 
 class Wal:
-    """A log open for appending.  Made by ``create`` or ``open``."""
+    """A WAL that is open for appending. Use ``create`` or ``open`` to get one."""
 
     __slots__ = (
         "_crc",
@@ -105,27 +107,27 @@ class Wal:
         self._files = files
         self._directory = directory
         self._metadata = metadata
-        self._segments = segments  # oldest first; the last one is active
+        self._segments = segments  # Oldest first. The last one is active.
         self._path = os.path.join(directory, segments[-1].name)
         self._file = file
         self._segment_bytes = segment_bytes
         self._spare = SpareSegment(files, directory, segment_bytes)
         self._worker = SpareThread(self._spare, lambda: self.bytes_written) if background else None
         self._crc = 0
-        self._offset = 0  # end of the last record in the active segment
-        self._limit = 0  # 0 <= limit: end of the active segment's zeros
+        self._offset = 0  # End of the last record in the active segment.
+        self._limit = 0  # End of the active segment's preallocated space, or 0.
         self._look_at = 0
         self._last_index = 0
         self._released = 0  # segments[:released] may be purged; 0 <= released < len(segments)
         self._state = HardState()
         self._owes_sync = False
-        self._is_torn = False  # whether a torn tail is behind `offset`
+        self._is_torn = False  # Whether a torn tail follows `_offset`.
         self._failed = ""
         self.bytes_written = 0
 
     @staticmethod
     def exists(directory: str, files: Files | None = None) -> bool:
-        """True when the directory holds a log (at least one segment)."""
+        """Return whether the directory contains at least one WAL segment."""
         return bool(list_segments(OsFiles() if files is None else files, directory))
 
     @classmethod
@@ -138,11 +140,11 @@ class Wal:
         segment_bytes: int = SEGMENT_BYTES,
         background: bool = True,
     ) -> Wal:
-        """Make a new log whose every segment starts with `metadata`.
+        """Create a WAL in which every segment starts with `metadata`.
 
-        The first segment gets its name when it is complete and synced: a log exists whole or not at
-        all.  The directory itself may be there, as a disk of its own is.  `background` False leaves
-        the preparation of spare segments to calls of ``prepare``.  Raises WalExists, StorageFailed.
+        Creation is atomic: the first segment is renamed into place when it is complete and synced.
+        The directory may already exist, for example as a mount point. If `background` is False, the
+        caller preallocates spare segments by calling ``prepare``. Raises WalExists, StorageFailed.
         """
         disk: Files = OsFiles() if files is None else files
         directory = directory.rstrip("/")
@@ -178,13 +180,14 @@ class Wal:
         segment_bytes: int = SEGMENT_BYTES,
         background: bool = True,
     ) -> tuple[Wal, Replay]:
-        """Read the log behind `snapshot` (index, term) and be ready to append; the first write
-        cuts a torn tail.
+        """Read the WAL after `snapshot` (index, term) and open it for appending.
 
-        What is read is on the disk: the last segment and the names are synced first, since a
-        process that was killed may have left them in the system's cache only; and the last batch
-        is read a second time past the cache, since after a failed sync the cache holds what the
-        disk does not.  Raises WalNotFound, WalDamaged, WalSnapshotNotFound, StorageFailed.
+        The first write truncates a torn tail.
+
+        Everything that is returned is durable. The last segment and the directories are synced
+        first, because a killed process may have left them only in the page cache. The last batch is
+        then reread bypassing the cache, because after a failed sync the cache can hold data that
+        the disk does not. Raises WalNotFound, WalDamaged, WalSnapshotNotFound, StorageFailed.
         """
         disk: Files = OsFiles() if files is None else files
         directory = directory.rstrip("/")
@@ -213,7 +216,7 @@ class Wal:
 
     @property
     def directory(self) -> str:
-        """Where the segments are."""
+        """The directory that contains the segments."""
         return self._directory
 
     @property
@@ -228,20 +231,21 @@ class Wal:
 
     @property
     def owes_sync(self) -> bool:
-        """Whether a batch was saved that the next ``save`` may not follow without a ``sync``."""
+        """Whether the last saved batch must be synced before the next ``save``."""
         return self._owes_sync
 
     @property
     def spare_failure(self) -> str:
-        """Why no spare segment could be made (a full disk, mostly); empty when all is well."""
+        """Why preallocating a spare segment failed (usually a full disk), or "" if it did not."""
         return self._spare.failure
 
     def save(self, hard_state: HardState | None, entries: list[Entry]) -> None:
-        """Write a batch: one write, no sync.  Nothing counts as durable before ``sync`` returns.
+        """Write a batch with a single write. The batch is not durable until ``sync`` returns.
 
-        Entries must have rising indexes; one at or below an index written before replaces that
-        entry and all behind it.  `hard_state` is None or empty when it did not change.  If the
-        batch before had entries and was not synced, it is synced first.  Raises StorageFailed.
+        Entries must have increasing indexes. An entry at or below a previously written index
+        replaces that entry and all later ones. `hard_state` is None or empty if it has not changed.
+        If the previous batch had entries and was not synced, it is synced first. Raises
+        StorageFailed.
         """
         if self._owes_sync:
             self.sync()
@@ -260,7 +264,7 @@ class Wal:
         self._write(b"".join(out), crc)
 
     def sync(self) -> None:
-        """Put everything saved on the disk (fdatasync); goes on to a new segment when it is time.
+        """Make all saved batches durable (fdatasync), and rotate to a new segment if it is due.
 
         Raises StorageFailed.
         """
@@ -275,9 +279,9 @@ class Wal:
             raise self._fail(error) from error
 
     def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None:
-        """Record that a snapshot of the log up to `index` is safely stored, and sync.
+        """Record that a snapshot up to `index` is durably stored, and sync.
 
-        From then on the log can be opened at (index, term).  `conf_state` is needed above index 0.
+        The WAL can then be opened at (index, term). `conf_state` is required unless `index` is 0.
         Raises StorageFailed.
         """
         assert index == 0 or conf_state is not None, f"snapshot {index} without a configuration"
@@ -288,7 +292,7 @@ class Wal:
         self.sync()
 
     def release_to(self, index: int) -> None:
-        """Allow purging what stands before `index`; the segment that holds `index` - 1 stays."""
+        """Allow purging the segments before `index`, except the one that contains `index` - 1."""
         for place, segment in enumerate(self._segments):
             if segment.index >= index:
                 self._released = max(self._released, place - 1)
@@ -296,10 +300,9 @@ class Wal:
         self._released = max(self._released, len(self._segments) - 1)
 
     def purge(self, segments_max: int) -> list[str]:
-        """Remove released segments, oldest first, while more than `segments_max` are there.
+        """Remove released segments, oldest first, until at most `segments_max` segments remain.
 
-        May not run beside other calls, like all of them.  Returns the removed names; raises
-        StorageFailed.
+        Must not overlap any other call. Returns the removed file names. Raises StorageFailed.
         """
         removed: list[str] = []
         try:
@@ -316,14 +319,14 @@ class Wal:
         return removed
 
     def prepare(self) -> bool:
-        """Work on the spare segment for one slice; False when there is nothing to do.
+        """Preallocate one slice of the spare segment. Return False if there is nothing to do.
 
-        Only for logs opened with `background` False.
+        Only for a WAL that was opened with `background=False`.
         """
         return self._spare.step()
 
     def close(self) -> None:
-        """Sync what is owed, stop the thread, close the file.  Raises StorageFailed."""
+        """Stop the preallocation thread, sync, and close the file. Raises StorageFailed."""
         if self._worker is not None:
             self._worker.stop()
         try:
@@ -352,9 +355,10 @@ class Wal:
         self.bytes_written += len(data)
 
     def _look_ahead(self) -> None:
-        """Order a spare when the space gets short; move on when it is used up.
+        """Request a spare when preallocated space runs low, and rotate when it is used up.
 
-        Past the full size the log moves on in any case, before that only to a spare that is ready.
+        A segment that has reached the full size is always rotated. A smaller segment is rotated
+        only if a spare is ready.
         """
         offset, limit = self._offset, self._limit
         if offset >= self._segment_bytes or (offset >= limit and self._spare.ready):
@@ -368,7 +372,7 @@ class Wal:
         self._look_at = min(again, self._segment_bytes)
 
     def _cut(self) -> None:
-        """Leave the active segment, which is synced, for a new one."""
+        """Rotate from the active segment, which must be synced, to a new one."""
         self._file.truncate(self._offset)
         spare = self._spare.take()
         if spare is None:
@@ -389,7 +393,7 @@ class Wal:
     def _start_segment(
         self, file: File, limit: int, snapshot: bytes | None, state: bytes | None = None
     ) -> None:
-        """Write and sync the head of a segment and make it the active one."""
+        """Write and sync a segment's header, and make the segment active."""
         crc = extend(self._crc, self._metadata)
         head = encode_record(CRC, self._crc, None) + encode_record(METADATA, crc, self._metadata)
         if snapshot is not None:
@@ -405,7 +409,7 @@ class Wal:
         self._look_at = limit // _SPARE_AT
 
     def _resume(self, reader: WalReader) -> None:
-        """Stand where the reader stopped."""
+        """Continue appending at the position where the reader stopped."""
         self._crc = reader.crc
         self._offset = reader.end
         self._is_torn = reader.replay.torn_bytes > 0
@@ -423,7 +427,7 @@ class Wal:
 def _read_from_disk(
     files: Files, directory: str, snapshot: tuple[int, int], segments: list[Segment], file: File
 ) -> WalReader:
-    """Read the log until the disk agrees with what was read; `file` is the last segment."""
+    """Read the WAL, retrying until the last batch matches the disk. `file` is the last segment."""
     for _ in range(3):
         reader = WalReader(files, directory, snapshot)
         reader.read(segments)

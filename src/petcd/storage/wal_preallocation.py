@@ -1,30 +1,29 @@
-"""Segments made ready before they are needed: files full of zeros that are on the disk.
+"""Preallocates WAL segments as synced files full of zeros.
 
-Why zeros: writing into blocks that exist and were written once is all that fdatasync then has to
-sync.  A file that grows, or one of reserved but never written blocks, makes it commit the file
-system's journal as well.  Measured (ext4, 400 writes with fdatasync each, median):
+Why zeros: when a write goes to blocks that have been written before, fdatasync only has to flush
+the data. If the file grows, or its blocks are allocated but unwritten, fdatasync must also commit
+the file system journal. Median latency of 400 writes with fdatasync on ext4:
 
-=================  =======  =========  ==========
+```
 write              growing  fallocate  zeros
-=================  =======  =========  ==========
 512 bytes           205 us     134 us   120-138 us
 8 KiB               203 us     185 us      134 us
 64 KiB              261 us     257 us      167 us
-=================  =======  =========  ==========
+```
 
-Beside a backend that commits 5,000 rows every 100 ms, batches of 20 entries of 300 bytes sync in
-0.22 ms (p99 1.1-1.6 ms) with spares and in 0.29 ms (p99 3.6 ms) without; with batches of 200, where
-the log writes 30 MB/s, it makes no difference.
+While the backend commits 5,000 rows every 100 ms, batches of 20 entries of 300 bytes sync in 0.22
+ms (p99 1.1-1.6 ms) with spares and in 0.29 ms (p99 3.6 ms) without. With batches of 200 entries (30
+MB/s of WAL writes) there is no difference.
 
-Why a spare file and no zeroing ahead in the active one: a sync of the active segment would have to
-take the zeros along.  So a fresh log starts with a small segment, which costs next to nothing, and
-while that fills up a thread writes a spare of full size in slices, each synced, so that a sync of
-the log never queues behind more than one slice.  The log moves to the spare once the space that it
-has is used up.
+Why a spare file instead of zeroing ahead in the active segment: each sync of the active segment
+would also have to flush the zeros. A new WAL therefore starts with a small segment, which is cheap
+to create. While that segment fills, a thread writes a full-size spare in individually synced
+slices, so a WAL sync never waits for more than one slice. The WAL rotates to the spare when its
+preallocated space is used up.
 
-A spare that cannot be made (a full disk) is no error: the log grows its file instead, and fails
-when that fails.  None is made where less than another segment's space would be left.  It does not
-do: naming segments, deciding when to cut.
+Failing to create a spare (on a full disk) is not an error. The WAL grows its current file instead,
+and fails only if that fails. No spare is created if it would leave less than one segment of free
+space. `wal` names the segments and decides when to rotate.
 """
 
 from __future__ import annotations
@@ -38,15 +37,16 @@ from typing import Final
 
 from petcd.storage.files import File, Files
 
-# The first segment of a new log: enough for twenty thousand small entries, written in about 10 ms.
-# Making the first spare costs syncs on the same disk; with 1 MiB that fell into the first seconds.
+# Size of a new WAL's first segment. It holds 20,000 small entries and takes about 10 ms to write.
+# Creating the first spare adds syncs on the same disk, and with 1 MiB that happened within seconds
+# of startup.
 FIRST_SEGMENT_BYTES: Final = 8 << 20
-# One slice of zeros: a sync that meets it is delayed by its transfer time, about 0.2 ms on a disk
-# of 1 GB/s.
+# Zeros written per step. A concurrent WAL sync is delayed by one slice's transfer time, about 0.2
+# ms at 1 GB/s.
 SLICE_BYTES: Final = 256 << 10
-# After each slice the thread rests this many times as long as it took, and as long again for each
-# of these bytes that the log writes in a second.  A quiet log has its spare within two seconds;
-# under full load, when zeros would take more from the disk than they give back, few are made.
+# After each slice, the thread sleeps for the slice's duration multiplied by (REST_TIMES + WAL bytes
+# per second / REST_LOG_BYTES). An idle WAL gets its spare within two seconds. Under full load, when
+# zeroing would cost more disk time than it saves, few spares are created.
 REST_TIMES: Final = 3
 REST_LOG_BYTES: Final = 1_000_000
 SPARE_NAME: Final = "0.tmp"
@@ -55,7 +55,7 @@ _ZEROS: Final = bytes(SLICE_BYTES)
 
 
 def write_zeros(file: File, start: int, end: int) -> None:
-    """Fill ``start..end`` with zeros, not synced; raises OSError."""
+    """Fill ``start..end`` with zeros, without syncing. Raises OSError."""
     while start < end:
         size = min(SLICE_BYTES, end - start)
         file.write(start, _ZEROS[:size])
@@ -63,7 +63,9 @@ def write_zeros(file: File, start: int, end: int) -> None:
 
 
 class SpareSegment:
-    """Makes one segment ahead.  `step` works, `take` hands over; a lock lets a thread do the steps.
+    """Preallocates the next segment. `step` does the work and `take` returns the finished file.
+
+    A lock allows `step` to run on another thread.
 
     States: idle -> (wanted) -> filling -> ready -> (taken) -> idle.
     """
@@ -78,20 +80,21 @@ class SpareSegment:
         self._filled = 0
         self._lock = threading.Lock()
         self.wanted = False
-        self.failure = ""  # why the last attempt ended, until the next one works
+        self.failure = ""  # Why the last attempt failed. Cleared by the next success.
 
     @property
     def path(self) -> str:
-        """Where the spare stands while it has no segment's name."""
+        """The temporary path of the spare, until it is renamed to a segment."""
         return os.path.join(self._directory, SPARE_NAME)
 
     @property
     def ready(self) -> bool:
-        """True when `take` would give a file."""
+        """Whether `take` would return a file."""
         return self._file is not None and self._filled >= self._size
 
     def step(self) -> bool:
-        """Write and sync one slice; False when nothing is left to do.  Never raises OSError."""
+        """Write and sync one slice. Return False if there is nothing to do. Never raises OSError.
+        """
         with self._lock:
             if not self.wanted or self.ready:
                 return False
@@ -111,7 +114,7 @@ class SpareSegment:
             return True
 
     def take(self) -> File | None:
-        """The finished file, still under `path`; None when it is not finished."""
+        """Return the finished file, which is still at `path`, or None if it is not finished."""
         with self._lock:
             if not self.ready:
                 return None
@@ -119,7 +122,7 @@ class SpareSegment:
             return file
 
     def drop(self) -> None:
-        """Remove whatever there is; raises OSError."""
+        """Remove the spare, finished or not. Raises OSError."""
         with self._lock:
             self.wanted = False
             if self._file is not None:
@@ -128,7 +131,7 @@ class SpareSegment:
                 self._files.remove(self.path)
 
     def _leave_room(self) -> None:
-        """A spare is a comfort: it may not take the last space from the log and the backend."""
+        """Raise ENOSPC if the optional spare would take space that the WAL and backend may need."""
         if self._files.free_bytes(self._directory) < 2 * self._size - self._filled:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
 
@@ -141,13 +144,13 @@ class SpareSegment:
         try:
             self._files.remove(self.path)
         except OSError:
-            pass  # opening the log again removes it
+            pass  # `Wal.open` removes the leftover.
 
 
 class SpareThread:
-    """A thread that runs the steps of a spare when told that there is something to do.
+    """A background thread that runs `SpareSegment.step` when woken.
 
-    `log_bytes` tells how much the log has written so far; it is asked from this thread.
+    `log_bytes` returns the total bytes written to the WAL, and is called on the background thread.
     """
 
     __slots__ = ("_event", "_log_bytes", "_spare", "_stop", "_worker")
@@ -160,14 +163,14 @@ class SpareThread:
         self._worker: threading.Thread | None = None
 
     def wake(self) -> None:
-        """Start working; the thread itself is started by the first call."""
+        """Wake the thread. The first call starts it."""
         if self._worker is None:
             self._worker = threading.Thread(target=self._run, name="wal-spare", daemon=True)
             self._worker.start()
         self._event.set()
 
     def stop(self) -> None:
-        """Return when the thread has ended (at most one slice later)."""
+        """Stop the thread and wait for it, which takes at most one slice."""
         self._stop = True
         self._event.set()
         if self._worker is not None:

@@ -1,23 +1,23 @@
-"""Reading a log: from a snapshot's position to the end, in one pass.
+"""Reads a WAL in one pass, from a snapshot's position to the end.
 
-The rules of a replay, all of them etcd's:
-* an entry replaces the entry of the same index and everything behind it (a new leader overwrote an
-  uncommitted tail); a hole between entries is damage.  This holds for entries up to the start as
-  well (a rule of ours): the tail that one of them replaced is not what follows the snapshot.  etcd
-  3.5 skips those entries and takes the tail back; then its last term is older than it should be,
-  and it may vote for a member that lacks what was committed;
-* the last hard state wins; the metadata must be the same in every segment;
-* the position to start from must have a snapshot record of the same index and term;
-* if the log had another entry there, the snapshot came from a leader in the place of everything
-  before: entries that were written before it are not entries behind it (a rule of ours).
+The replay rules are etcd's, except where noted:
 
-The CRC covers the data of a record, not its type, and an entry without data has the shape of a hard
-state, and the other way round.  So what one flipped bit in a type would make of a record is told by
-Raft's own laws: terms begin at 1, do not fall along the log nor leap, hard states never go back.
+* An entry replaces the entry with the same index and all later entries (a new leader overwrote an
+  uncommitted tail). A gap between entries is corruption. petcd also applies this rule to entries at
+  or before the start index, so a tail that such an entry replaced is not returned. etcd 3.5 skips
+  those entries and revives the tail. Its last term is then too old, and it may vote for a member
+  that lacks committed entries.
+* The last hard state wins. The metadata must be identical in every segment.
+* The start position must have a snapshot record with the same index and term.
+* petcd only: if the WAL had a different entry at the start index, the snapshot came from a leader
+  and replaced the whole Raft log. Entries written before the snapshot record are then discarded.
 
-Reading changes nothing on the disk, so tools may read the log of a running member.
+The CRC covers a record's data but not its type, and an entry without data is encoded like a hard
+state. A flipped bit in the type is therefore detected through Raft's invariants: terms start at 1
+and neither decrease nor jump implausibly, and hard states never go backwards.
 
-It does not do: repairing, writing, deciding where to start.
+Reading modifies nothing, so tools can read the WAL of a running member. The caller chooses the
+start position and truncates any torn tail.
 """
 
 from __future__ import annotations
@@ -49,18 +49,20 @@ from petcd.storage.wal_segment import (
 from petcd.storage.wal_tail import damage_at
 from petcd.wire.hot import DecodeError, parse_raft_entry
 
-# Terms count elections, member ids are 64-bit hashes: a step of this size is a mistaken id.
+# Terms count elections and member IDs are 64-bit hashes, so a jump this large is a misread ID.
 _TERM_JUMP: Final = 1 << 32
-# Above every index, so that no entry is kept.
+# Greater than any index, so that no entry is retained.
 _BEYOND: Final = 1 << 64
 
 
 class Replay:
-    """What a log says from a position on.
+    """The contents of a WAL after a start position.
 
-    `entries` are those behind the start, in order and without holes; those above
-    ``hard_state.commit`` may still be overwritten.  `snapshots` are all snapshot records met.
-    `torn_bytes` is how much of a torn tail was left out, 0 for a clean end.
+    Attributes:
+        entries: The contiguous entries after the start. Entries above ``hard_state.commit`` may
+            still be overwritten.
+        snapshots: All snapshot records that were read.
+        torn_bytes: The size of the torn tail that was skipped, or 0 for a clean end.
     """
 
     __slots__ = ("entries", "hard_state", "metadata", "snapshots", "torn_bytes")
@@ -74,13 +76,17 @@ class Replay:
 
 
 class WalReader:
-    """One pass over the segments; `replay` fills up, and the rest is what appending needs.
+    """One pass over the segments. It fills `replay` and records the state needed for appending.
 
-    `start` is the (index, term) of the snapshot to start behind; None keeps no entries at all.
+    `start` is (index, term) of the snapshot to start after. With None, no entries are retained.
 
-    `last_index`: of the last entry or snapshot written; `crc`: the chain at the end; `end`: offset
-    behind the last good record of the last segment; `last_size`: that segment's length;
-    `last_batch`: its bytes from `batch_start` to the end, where the last batch of entries starts.
+    Attributes:
+        last_index: Index of the last entry or snapshot record written.
+        crc: The running CRC at the end of the WAL.
+        end: Offset after the last valid record in the last segment.
+        last_size: Length of the last segment.
+        batch_start: Offset of the last batch of entries in the last segment.
+        last_batch: The bytes from `batch_start` to `end`.
     """
 
     __slots__ = (
@@ -115,7 +121,7 @@ class WalReader:
         self.matched = start is None
         self._file = ""
         self._has_metadata = False
-        self._term_there = 0  # of the log's entry at the start, as long as none was met
+        self._term_there = 0  # Term of the WAL's entry at the start index, or 0 if none.
 
     def read(self, segments: list[Segment]) -> None:
         """Read `segments`, the last of which may have a torn tail.
@@ -137,7 +143,7 @@ class WalReader:
             raise WalDamaged(self._file, self.end, why)
 
     def _judge(self, walk: SegmentWalk, headed: bool, last: bool) -> None:
-        """Refuse damage behind the last good record.  A segment's head is never torn."""
+        """Raise WalDamaged for corruption after the last valid record. A header cannot be torn."""
         content = content_end(walk.data)
         damage = walk.fault
         if last and headed:
@@ -154,7 +160,7 @@ class WalReader:
         self.replay.torn_bytes = max(0, content - walk.end)
 
     def _take(self, walk: SegmentWalk) -> bool:
-        """Put the segment's records into the replay; False when its head is not complete."""
+        """Add a segment's records to the replay. Return False if its header is incomplete."""
         offset = self.batch_start = 0
         headed = closed = False
         entries, start = self.replay.entries, self.start_index
@@ -191,7 +197,7 @@ class WalReader:
         return headed
 
     def _make_place(self, offset: int, term: int, index: int) -> None:
-        """Drop the entries that the one of `term` and `index` replaces; check what it follows."""
+        """Drop the entries that the entry (`term`, `index`) replaces, and check its predecessor."""
         entries = self.replay.entries
         place = index - self.start_index - 1
         if place < len(entries):
@@ -233,7 +239,7 @@ class WalReader:
 def read_wal(
     directory: str, snapshot: tuple[int, int] = (0, 0), files: Files | None = None
 ) -> Replay:
-    """Read the log behind `snapshot` (index, term) without touching it.
+    """Read the WAL after `snapshot` (index, term) without modifying it.
 
     Raises WalNotFound, WalDamaged, WalSnapshotNotFound, OSError.
     """
@@ -244,7 +250,7 @@ def read_wal(
 
 
 def read_metadata(directory: str) -> bytes:
-    """What the first readable segment says whose log it is.  Raises WalNotFound, OSError."""
+    """Return the metadata of the first readable segment. Raises WalNotFound, OSError."""
     disk = OsFiles()
     for segment in list_segments(disk, directory):
         walk = SegmentWalk(disk.read(os.path.join(directory, segment.name)), None)
@@ -256,11 +262,11 @@ def read_metadata(directory: str) -> bytes:
 
 
 def valid_snapshots(directory: str, files: Files | None = None) -> list[SnapshotRecord]:
-    """The snapshot records that a member may start from: those at or below the commit index.
+    """Return the snapshot records that a member can start from: those up to the commit index.
 
-    Reads the segments that are there, from the oldest of the unbroken row at the end; the last one
-    past the system's cache, which after a failed sync holds what the disk does not.  Raises
-    WalNotFound, WalDamaged, OSError.
+    Reads the last contiguous sequence of segments. The last segment is read bypassing the page
+    cache, which after a failed sync can hold data that the disk does not. Raises WalNotFound,
+    WalDamaged, OSError.
     """
     disk = OsFiles() if files is None else files
     segments = list_segments(disk, directory)
@@ -277,7 +283,7 @@ def valid_snapshots(directory: str, files: Files | None = None) -> list[Snapshot
 
 
 def _forget_cached(disk: Files, path: str) -> None:
-    """Have the next read of a file come from the disk; not where we may only read."""
+    """Sync a file and evict it from the page cache. Does nothing without write access."""
     try:
         file = disk.open(path)
     except OSError as error:

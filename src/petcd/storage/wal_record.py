@@ -1,31 +1,30 @@
-"""Records of the log: their bytes, one at a time and many at once.
+"""Encodes and decodes WAL records, singly and in batches.
 
 ::
 
-    frame      8 bytes, little endian: the low 56 bits are the record's size; when the size is
-               no multiple of 8, the top byte is 0x80 | number of padding bytes (1..7)
+    frame      8 bytes, little endian: the low 56 bits are the record's size; if the size is
+               not a multiple of 8, the top byte is 0x80 | number of padding bytes (1..7)
     record     protobuf: 1 type (varint)  2 crc (varint)  3 data (bytes)
     padding    zero bytes up to the next multiple of 8
 
-A frame of zero means that nothing more was written: the rest of the segment is preallocated.  As
-every frame starts at a multiple of 8, a frame is never half in one sector and half in the next.
-``crc`` is the CRC-32C over the data of all records so far, across segments: a chain, so that a
-record is proved by its forerunner.  A crc record has no data and only states the chain's value.
+A zero frame marks the end of the written data, and the rest of the segment is preallocated space.
+Every frame starts at a multiple of 8, so a frame never spans two sectors. ``crc`` is the running
+CRC-32C over the data of all records so far, across segments. Each record is thus verified against
+its predecessor. A CRC record has no data and only carries the running value.
 
-=====  ========  ====================================================================
+```
 type   name      data
-=====  ========  ====================================================================
-1      METADATA  what ``Wal.create`` was given (etcd: node id and cluster id)
+1      METADATA  the argument of ``Wal.create`` (in etcd: member ID and cluster ID)
 2      ENTRY     raftpb.Entry
 3      STATE     raftpb.HardState
 4      CRC       none; starts every segment
 5      SNAPSHOT  walpb.Snapshot
-=====  ========  ====================================================================
+```
 
-``encode_entries`` is the hot path: a put's way to the disk.  It must equal the general codec, and
-a test holds it to that.  It does not do: files, order of records, judging damage.
+``encode_entries`` is on the hot path of every write. A test verifies that its output equals that of
+the generic codec. Other modules handle files, record order and corruption.
 
-Source: etcd's record.proto and raft.proto; framing as its log tools read it.
+Source: etcd's record.proto and raft.proto, and the framing that etcd's WAL tools read.
 """
 
 from __future__ import annotations
@@ -49,28 +48,28 @@ SNAPSHOT: Final = 5
 FRAME_BYTES: Final = 8
 SIZE_MASK: Final = (1 << 56) - 1
 
-# A record of more bytes than this is damage, not data: entries are limited to a few megabytes by
-# the API (1.5 MiB by default, etcd's hard limit is 1 GiB of protobuf).
+# A larger record is corrupt. The API limits entries to a few megabytes (1.5 MiB by default), and
+# etcd's hard limit is 1 GiB of protobuf.
 RECORD_BYTES_MAX: Final = 1 << 30
 
 pack_frame: Final = struct.Struct("<Q").pack
 _extend: Final[Callable[[int, bytes], int]] = extend
 
-# A CRC of at least this has five groups of seven bits; the last one by its value.
+# A CRC of at least this value is a five-byte varint. _CRC_TOP maps its top bits to the last byte.
 _CRC_FULL: Final = 1 << 28
 _CRC_TOP: Final = [bytes((i,)) for i in range(16)]
-# Longer data is not copied to have one piece to checksum.
+# Data of this size or more is checksummed in place instead of being copied into one buffer.
 _COPIED_BYTES: Final = 4096
 
 _FRAME_FLAGS: Final = [0] + [(0x80 | 8 - i) << 56 for i in range(1, 8)]
 _PADDING: Final = [b""] + [bytes(8 - i) for i in range(1, 8)]
 _ENTRY_START: Final = bytes((0x08, ENTRY, 0x10))
-# By the size of an entry with a full CRC: what stands before that, behind it, and behind the entry.
+# Cached framing by entry size, for five-byte CRCs: [before the CRC, after the CRC, padding].
 _framings: Final[dict[int, list[bytes]]] = {}
 
 
 def encode_record(kind: int, crc: int, data: bytes | None) -> bytes:
-    """One whole record, frame and padding included.  `crc` is the chain after `data`."""
+    """Encode a record with its frame and padding. `crc` is the running CRC including `data`."""
     if data is None:
         body = b"\x08%b\x10%b" % (uvarint(kind), _crc_varint(crc))
     else:
@@ -80,7 +79,7 @@ def encode_record(kind: int, crc: int, data: bytes | None) -> bytes:
 
 
 def _crc_varint(crc: int) -> bytes:
-    """`uvarint` keeps the upper bits of long numbers, which never come again in these."""
+    """Encode a CRC as a varint, bypassing the cache in `uvarint`, which CRCs would never hit."""
     if crc < _CRC_FULL:
         return uvarint(crc)
     return b"".join(
@@ -92,10 +91,11 @@ def _crc_varint(crc: int) -> bytes:
 
 
 def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
-    """Append the records of `entries` to `out`, in pieces to be joined; returns the new chain.
+    """Append the records of `entries` to `out` as fragments to join. Return the running CRC.
 
-    Entries of one batch nearly always share type and term and count up, so what is equal is
-    encoded once: the head, the upper bits of the index, and what depends on a size that stays.
+    The entries of a batch almost always share type and term and have consecutive indexes. The
+    shared parts are encoded once: the prefix, the upper bits of the index, and the size-dependent
+    framing.
     """
     kind = term = base = size = -1
     head = index_end = between = b""
@@ -138,7 +138,7 @@ def _framing(entry_bytes: int) -> list[bytes]:
 
 
 def _encode_entry(start: bytes, data: bytes, crc: int, out: list[bytes]) -> int:
-    """Any entry; `start` is all of it before the data, which is not copied."""
+    """Encode any entry without copying `data`. `start` is the encoding of the earlier fields."""
     if data:
         start += b'"' + uvarint(len(data))
     crc = _extend(_extend(crc, start), data)
@@ -150,12 +150,12 @@ def _encode_entry(start: bytes, data: bytes, crc: int, out: list[bytes]) -> int:
 
 
 def encode_hard_state(state: HardState) -> bytes:
-    """Data of a STATE record."""
+    """Encode the data of a STATE record."""
     return b"\x08%b\x10%b\x18%b" % (uvarint(state.term), uvarint(state.vote), uvarint(state.commit))
 
 
 def encode_snapshot(index: int, term: int, conf_state: ConfState | None) -> bytes:
-    """Data of a SNAPSHOT record."""
+    """Encode the data of a SNAPSHOT record."""
     conf = None
     if conf_state is not None:
         conf = raftpb.ConfState(
@@ -169,7 +169,7 @@ def encode_snapshot(index: int, term: int, conf_state: ConfState | None) -> byte
 
 
 class SnapshotRecord:
-    """What a SNAPSHOT record says; etcd before 3.5 wrote no configuration."""
+    """A decoded SNAPSHOT record. `conf_state` is None if etcd before 3.5 wrote the record."""
 
     __slots__ = ("conf_state", "index", "term")
 
@@ -194,13 +194,13 @@ class SnapshotRecord:
 
 
 def parse_hard_state(data: bytes) -> HardState:
-    """The state of a STATE record; raises DecodeError."""
+    """Decode the data of a STATE record. Raises DecodeError."""
     state = raftpb.HardState.decode(data)
     return HardState(state.term, state.vote, state.commit)
 
 
 def parse_snapshot(data: bytes) -> SnapshotRecord:
-    """The position of a SNAPSHOT record; raises DecodeError."""
+    """Decode the data of a SNAPSHOT record. Raises DecodeError."""
     snapshot = walpb.Snapshot.decode(data)
     conf = snapshot.conf_state
     if conf is None:

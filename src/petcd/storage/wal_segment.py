@@ -1,15 +1,15 @@
-"""Segments of the log: their names, which of them to read, and walking the records of one.
+"""WAL segments: naming them, selecting which to read, and iterating over their records.
 
-A segment is called ``<sequence, 16 hex>-<first index, 16 hex>.wal``: sequences count up by one,
-and every entry with an index at or above the first index, up to the next segment's, stands in it.
-Other names in the directory are not segments (``*.tmp`` is one in preparation, ``*.broken`` a copy
-that etcd's repair leaves).
+A segment is named ``<sequence, 16 hex>-<first index, 16 hex>.wal``. Sequence numbers are
+consecutive. A segment contains the entries from its first index up to the next segment's first
+index. Other files in the directory are not segments: ``*.tmp`` is a segment in preparation, and
+``*.broken`` is a copy left by etcd's WAL repair.
 
-A walk stops at the end of the file, at a frame of zero, or at the first record that is not whole;
-it says where and why and judges nothing (that is ``wal_tail``'s part).
+Iteration stops at the end of the file, at a zero frame, or at the first invalid record. It reports
+where and why it stopped, and ``wal_tail`` decides whether that is corruption.
 
-etcd pads records to 8 bytes since 3.0.  Before, it did not, and later versions went on in the same
-segment: so records without padding are read up to the first that has some.
+etcd has padded records to 8 bytes since 3.0. Later versions kept appending to unpadded segments, so
+unpadded records are accepted up to the first padded one.
 
 Source: etcd's naming and framing.
 """
@@ -35,7 +35,7 @@ from petcd.storage.wal_record import (
 from petcd.wire.hot import DecodeError, parse_wal_record
 
 _NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
-# A frame's top byte: padding.
+# Maps a frame's top byte to the number of padding bytes.
 _PADDING_OF: Final = {0: 0, **{0x80 | padding: padding for padding in range(1, 8)}}
 _BLOCK_BYTES: Final = 1 << 20
 _ZEROS: Final = bytes(_BLOCK_BYTES)
@@ -43,7 +43,7 @@ _frame_at: Final = struct.Struct("<Q").unpack_from
 
 
 class Segment:
-    """One segment's place in the row."""
+    """A segment's sequence number, first index and file name."""
 
     __slots__ = ("index", "name", "sequence")
 
@@ -57,7 +57,7 @@ class Segment:
 
 
 def list_segments(files: Files, directory: str) -> list[Segment]:
-    """All segments in the directory, oldest first."""
+    """Return all segments in the directory, oldest first."""
     found = [_NAME.fullmatch(name) for name in files.names(directory)]
     return sorted(
         (Segment(int(match[1], 16), int(match[2], 16)) for match in found if match),
@@ -66,10 +66,10 @@ def list_segments(files: Files, directory: str) -> list[Segment]:
 
 
 def select_segments(segments: list[Segment], index: int, directory: str) -> list[Segment]:
-    """The segments to read for everything behind log position `index`.
+    """Return the segments to read for all entries after `index`. Raises WalNotFound.
 
-    Starts with the last one whose first index is not above `index`; from there on none may be
-    missing (older gaps are leftovers of a purge and harmless).  Raises WalNotFound.
+    Starts with the last segment whose first index is at most `index`. No later segment may be
+    missing. Earlier gaps are harmless leftovers of a purge.
     """
     for place in range(len(segments) - 1, -1, -1):
         if segments[place].index <= index:
@@ -84,26 +84,27 @@ def select_segments(segments: list[Segment], index: int, directory: str) -> list
 
 
 def frame_at(data: bytes, offset: int) -> tuple[int, int]:
-    """(record size, padding) that the frame at `offset` states; a padding of -1 for no frame."""
+    """Return (record size, padding) of the frame at `offset`. The padding is -1 if it is invalid.
+    """
     (frame,) = _frame_at(data, offset)
     return frame & SIZE_MASK, _PADDING_OF.get(frame >> 56, -1)
 
 
 def frame_is_sound(size: int, padding: int) -> bool:
-    """False when no writer makes such a frame."""
+    """Return whether etcd 3.0 or later, or petcd, could have written this frame."""
     return 0 < size <= RECORD_BYTES_MAX and padding >= 0 and (size + padding) & 7 == 0
 
 
 def frame_was_sound(size: int, padding: int) -> bool:
-    """The same for etcd before 3.0, which knew no padding."""
+    """Return whether etcd before 3.0, which did not pad records, could have written this frame."""
     return 0 < size <= RECORD_BYTES_MAX and padding == 0
 
 
 def content_end(data: bytes | bytearray) -> int:
-    """The offset behind the last byte that is not zero.
+    """Return the offset after the last non-zero byte.
 
-    Most of a segment may be preallocated zeros, and comparing blocks is ten times as fast as
-    looking at bytes.
+    Most of a segment may be preallocated zeros, and comparing blocks is ten times faster than
+    scanning bytes.
     """
     end = len(data)
     while end and data[max(0, end - _BLOCK_BYTES) : end] == _ZEROS[: min(end, _BLOCK_BYTES)]:
@@ -113,13 +114,15 @@ def content_end(data: bytes | bytearray) -> int:
 
 
 class SegmentWalk:
-    """Walks the records of one segment that was read whole into `data`.
+    """Iterates over the records of one segment, whose whole contents are in `data`.
 
-    `crc` is the chain at the end of the segment before; None when that was not read, and then the
-    segment's own crc record is believed.  After the walk: `end` is the offset behind the last good
-    record, `crc` the chain there, and `fault` says why the walk stopped before the end of the data,
-    or is empty when it met a frame of zero or the end.  `is_unpadded`: only etcd before 3.0 has
-    written to the segment.
+    `crc` is the running CRC at the end of the previous segment. If it is None, the segment's own
+    CRC record is trusted. After iteration:
+
+        end: The offset after the last valid record.
+        crc: The running CRC at `end`.
+        fault: Why iteration stopped early, or "" at a zero frame or the end of the data.
+        is_unpadded: Whether only etcd before 3.0 has written to the segment.
     """
 
     __slots__ = ("crc", "data", "end", "fault", "is_unpadded")
@@ -132,13 +135,13 @@ class SegmentWalk:
         self.is_unpadded = False
 
     def records(self) -> Iterator[tuple[int, int, bytes]]:
-        """(offset, type, data) of each good record in turn, without the crc record at the start."""
+        """Yield (offset, type, data) for each valid record, except the leading CRC record."""
         data, limit, pos = self.data, len(self.data), 0
         crc, padded = -1, False
         while pos + FRAME_BYTES <= limit:
             size, padding = frame_at(data, pos)
             if not size and not padding:
-                return  # preallocated space
+                return  # Preallocated space.
             start = pos + FRAME_BYTES
             stop = start + size
             if padding:
@@ -174,7 +177,7 @@ class SegmentWalk:
             self.fault = "the file ends inside a frame"
 
     def _chain_fault(self, kind: int, stated: int) -> str:
-        """What is wrong with the first record."""
+        """Return what is wrong with the segment's first record, or "" if it is valid."""
         if kind != CRC:
             return "the segment does not start with a crc"
         if self.crc is not None and stated != self.crc:

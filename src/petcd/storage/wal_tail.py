@@ -1,24 +1,24 @@
-"""The end of the last segment after a crash: what was torn off, and what is damage.
+"""Distinguishes a torn write from corruption at the end of the last WAL segment.
 
-The log is written in batches: one write, one sync, and only then the next batch.  What a power
-cut leaves of the last, unsynced batch is any choice of its sectors; a sector that did not arrive
-still holds zeros, since segments are preallocated with zeros and a cut tail is zeroed before
-anything is written behind it.  So the log may end in one of three ways:
+The WAL is written in batches, and each batch is synced before the next is written. After a power
+loss, any subset of the last, unsynced batch's sectors may be on disk. A sector that was not written
+still holds zeros, because segments are preallocated with zeros and a torn tail is removed before
+anything is written after it. The WAL can therefore end in three ways:
 
-* zeros (or the end of the file) behind the last good record: a clean end;
-* a record that lacks a sector (all zeros there), runs beyond the end of the file, or stops in the
-  middle with nothing but zeros after it: the **torn tail**.  It was never acknowledged; it is cut;
-* anything else is **damage** of bytes that had arrived: refused.
+* Zeros or the end of the file follow the last valid record. This is a clean end.
+* A record has an all-zero sector, extends past the end of the file, or stops midway with only zeros
+  after it. This is a **torn tail**. It was never acknowledged and is truncated.
+* Anything else is **corruption** of data that was written, and the WAL is rejected.
 
-The first two rules alone would also cut synced records when a medium loses a whole sector.  So
-whatever follows a torn place is searched for records that prove themselves by the CRC chain: an
-entry, then the hard state that closes its batch, then one more record.  The last can only have
-been written after the batch before it was synced, hence the torn place was synced too: damage.
+The first two rules alone would also truncate synced records if the disk lost a whole sector. The
+data after a torn position is therefore searched for records with a valid CRC chain: an entry, the
+hard state that ends its batch, and one more record. That last record can only have been written
+after the preceding batch was synced. The torn position was then synced too, so it is corruption.
 
-It does not do: repairing (the caller truncates), segments before the last (any fault there is
-damage, since a segment is synced before its successor gets its name).
+The caller does the truncating. In segments before the last, any fault is corruption, because a
+segment is synced before its successor is renamed into place.
 
-Source: the first two rules are etcd's, in 512-byte sectors; the proof is ours.
+Source: the first two rules are etcd's, with 512-byte sectors. The search is petcd's addition.
 """
 
 from __future__ import annotations
@@ -33,17 +33,17 @@ from petcd.storage.wal_segment import frame_at, frame_is_sound, frame_was_sound
 from petcd.wire.hot import DecodeError, parse_wal_record
 
 SECTOR_BYTES: Final = 512
-# Type, crc and size of the data of a record, at most: 2 + 6 + 6 bytes.
+# Maximum size of a record's type, CRC and data length fields: 2 + 6 + 6 bytes.
 _HEAD_BYTES: Final = 14
 
 _RECORD_START: Final = re.compile(rb"\x08[\x01-\x05]\x10")
 
 
 def damage_at(data: bytes, end: int, content: int, fault: str, *, is_unpadded: bool = False) -> str:
-    """Judge the tail behind `end`, the end of the last good record; `fault` as the walk saw it.
+    """Return why the data after `end` is corrupt, or "" if the WAL can be truncated at `end`.
 
-    `content` is the offset behind the last byte that is not zero, `is_unpadded` as the walk saw it.
-    Returns "" when the tail may be cut at `end`, else why it must not be.
+    `end` is the offset after the last valid record, and `content` is the offset after the last
+    non-zero byte. `fault` and `is_unpadded` come from the `SegmentWalk`.
     """
     if content <= end:
         return ""
@@ -57,7 +57,7 @@ def damage_at(data: bytes, end: int, content: int, fault: str, *, is_unpadded: b
 
 
 def _is_torn(data: bytes, offset: int, content: int, is_unpadded: bool) -> bool:
-    """True when the record at `offset` looks half written.  `content` ends the last non-zero."""
+    """Return whether the record at `offset` looks partly written. Only zeros follow `content`."""
     start = offset + FRAME_BYTES
     if content <= start:
         return True
@@ -68,7 +68,7 @@ def _is_torn(data: bytes, offset: int, content: int, is_unpadded: bool) -> bool:
     border = min(stop, start - start % SECTOR_BYTES + SECTOR_BYTES)
     if not any(data[start:border]):
         return True
-    # The sector behind has arrived as well, unless it holds nothing but zeros.
+    # The next sector was written too, unless it is all zeros.
     arrived = content if any(data[border : border + SECTOR_BYTES]) else border
     if not _may_start_record(data[start : min(arrived, content, start + _HEAD_BYTES)], size):
         return False
@@ -80,7 +80,7 @@ def _is_sound(size: int, padding: int, is_unpadded: bool) -> bool:
 
 
 def _has_zero_sector(data: bytes, start: int, stop: int) -> bool:
-    """True when the part of the record in one of the sectors is nothing but zeros."""
+    """Return whether the record's bytes in any one sector are all zeros."""
     while start < stop:
         border = min(stop, start - start % SECTOR_BYTES + SECTOR_BYTES)
         if not any(data[start:border]):
@@ -90,10 +90,9 @@ def _has_zero_sector(data: bytes, start: int, stop: int) -> bool:
 
 
 def _may_start_record(head: bytes, size: int) -> bool:
-    """True when `head`, all of a record's start that arrived, fits a record of `size` bytes.
+    """Return whether `head`, the written prefix of a record, is consistent with `size` bytes.
 
-    A frame whose size was damaged is told from one whose record was cut off by the second size,
-    that of the data, inside the record.
+    The data length inside the record distinguishes a corrupt frame size from a truncated record.
     """
     if head[:1] != b"\x08" or head[2:3] not in (b"\x10", b""):
         return False
@@ -110,17 +109,17 @@ def _may_start_record(head: bytes, size: int) -> bool:
 
 
 def _behind_varint(head: bytes, pos: int) -> int:
-    """The position behind the varint at `pos`; beyond the end when `head` ends inside it."""
+    """Return the position after the varint at `pos`, or past the end if `head` ends inside it."""
     while pos < len(head) and head[pos] >= 128:
         pos += 1
     return pos + 1
 
 
 def _synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
-    """The offset of a record that proves that the place `end` had been synced; 0 for none.
+    """Return the offset of a record that proves that offset `end` was synced, or 0 if none does.
 
-    As far as the frames are there they tell where records begin, and what a client put into a value
-    is not taken for a log.  From the first missing frame on, a record may begin anywhere.
+    While frames are intact they give the record boundaries, so a client's value cannot be mistaken
+    for WAL records. After the first missing frame, a record may start anywhere.
     """
     while pos := _behind_record(data, end, is_unpadded):
         if pos + FRAME_BYTES > len(data):
@@ -138,7 +137,7 @@ def _synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
         if match is None:
             return 0
         pos = match.start() - FRAME_BYTES
-        if is_unpadded or (pos - end) % 8 == 0:  # etcd before 3.0 may have left the end anywhere
+        if is_unpadded or (pos - end) % 8 == 0:  # etcd before 3.0 did not align records.
             proof, walked = _follow_chain(data, pos, is_unpadded)
             if proof:
                 return proof
@@ -147,7 +146,7 @@ def _synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
 
 
 def _behind_record(data: bytes, pos: int, is_unpadded: bool) -> int:
-    """The offset behind the record whose frame is at `pos`; 0 when no frame is there."""
+    """Return the offset after the record whose frame is at `pos`, or 0 for an invalid frame."""
     if pos + FRAME_BYTES > len(data):
         return 0
     size, padding = frame_at(data, pos)
@@ -156,10 +155,10 @@ def _behind_record(data: bytes, pos: int, is_unpadded: bool) -> int:
 
 
 def _follow_chain(data: bytes, pos: int, is_unpadded: bool) -> tuple[int, int]:
-    """Walk records from `pos`; the first is believed to be one when the next proves its crc.
+    """Follow the CRC chain from `pos`. The first record counts if the next one's CRC confirms it.
 
-    Returns (offset of a record behind an entry and then a state, or 0; offset behind the last
-    record that was proved).
+    Returns two offsets: that of a record following an entry and a hard state (0 if there is none),
+    and the end of the last verified record.
     """
     crc, before, walked = -1, 0, 0
     entry_seen = state_seen = False
