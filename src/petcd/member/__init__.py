@@ -1,6 +1,6 @@
-"""The mind of a member: raft and the replicated state machines behind one pair of verbs.
+"""The deterministic core of a member: the Raft node and the replicated state machines.
 
-See `member.py` for the contract between the mind and the shell that drives it.
+The core performs no I/O. `member.py` describes how the runtime drives it.
 """
 
 from petcd.member.apply import Applier, Outcome

@@ -1,7 +1,7 @@
-"""Alarms raised by members: NOSPACE and CORRUPT, kept in bucket `alarm`.
+"""The NOSPACE and CORRUPT alarms, stored in the `alarm` bucket.
 
-The key is the encoded AlarmMember and the value is empty, as in etcd's database, so that a
-snapshot carries them over.
+As in etcd's database, the key is the encoded AlarmMember and the value is empty, so snapshots carry
+alarms between etcd and petcd.
 """
 
 from petcd.buckets import Buckets
@@ -12,17 +12,17 @@ ALARM = b"alarm"
 
 
 class AlarmStore:
-    """Which member raised which alarm. Law: memory and backend hold the same set."""
+    """The active alarms by type and member. Invariant: memory and backend hold the same set."""
 
     def __init__(self, backend: Buckets) -> None:
         self._backend = backend
         self._raised: dict[tuple[int, int], AlarmMember] = {}
         self.nospace = False
         self.corrupt = False
-        self.changes = 0  # how often they have changed, for whoever tells of it
+        self.changes = 0  # Incremented on every change, so that observers can detect one.
 
     def load(self) -> None:
-        """Read the alarms from the backend; a record that does not parse is left alone."""
+        """Load the alarms from the backend, ignoring records that cannot be decoded."""
         self._raised.clear()
         for key, _ in self._backend.scan(ALARM, b"", None):
             try:
@@ -33,7 +33,7 @@ class AlarmStore:
         self._count()
 
     def get(self, alarm_type: int = AlarmType.NONE) -> list[AlarmMember]:
-        """Alarms of one type, or all with NONE; ordered by type and member."""
+        """Return the alarms of one type, or all alarms for NONE, sorted by type and member ID."""
         return [
             alarm
             for (kind, _), alarm in sorted(self._raised.items())
@@ -41,7 +41,7 @@ class AlarmStore:
         ]
 
     def activate(self, member_id: int, alarm_type: int) -> AlarmMember:
-        """Raise an alarm; raising it again changes nothing."""
+        """Raise an alarm and return it. Idempotent."""
         known = self._raised.get((alarm_type, member_id))
         if known is not None:
             return known
@@ -52,7 +52,7 @@ class AlarmStore:
         return alarm
 
     def deactivate(self, member_id: int, alarm_type: int) -> AlarmMember | None:
-        """Clear an alarm; None when it was not raised."""
+        """Clear an alarm and return it, or None if it was not active."""
         alarm = self._raised.pop((alarm_type, member_id), None)
         if alarm is not None:
             self._backend.delete(ALARM, alarm.encode())

@@ -1,19 +1,22 @@
-"""Apply: committed log entries in, changed state machines and outcomes out.
+"""Applies committed Raft entries to the state machines and returns their outcomes.
 
     entry -> parse the internal request -> one handler -> outcome
 
-The outcome of a request is a value of the handler's own type, or the exception that explains why
-it was refused; refusing is as deterministic as doing.
+An outcome is the handler's result, or the exception that explains why the request was rejected.
+Rejections are as deterministic as successes.
 
-Invariants: the result depends on the entry and on the state alone, never on clock, chance or
-what else this member is doing, so that every member ends with the same data; each entry, also a
-refused one, advances the applied index; data and applied index wait in the same backend buffer
-and so reach the disk in one transaction.
+Invariants:
 
-While authentication is on, an entry is applied only if the user that it names may have it done:
-`petcd.auth.access`. What members propose on their own names root.
+* The result depends only on the entry and the replicated state, never on a clock, randomness or
+  other local activity, so all members end up with the same data.
+* Every entry advances the applied index, even if its request is rejected.
+* Data and the applied index share one backend buffer, so they are committed in one transaction.
 
-It does not answer clients, does not decide who leads, and does no I/O.
+If authentication is enabled, an entry is applied only if the user named in it has the required
+permissions (`petcd.auth.access`). Entries that members propose themselves name root.
+
+This module does not respond to clients, elect leaders or perform I/O.
+
 Source: the apply layer of etcd 3.5 (backend, quota and alarm appliers).
 """
 
@@ -46,7 +49,7 @@ from petcd.wire.lease import LeaseCheckpointRequest, LeaseGrantRequest, LeaseRev
 from petcd.wire.maintenance import AlarmAction, AlarmMember, AlarmRequest, AlarmType
 from petcd.wire.v2request import Request
 
-# Field numbers of InternalRaftRequest, which name the request in the log.
+# Field numbers of InternalRaftRequest, which identify the request type in a Raft entry.
 V2: Final = 2
 PUT: Final = 4
 DELETE_RANGE: Final = 5
@@ -61,15 +64,17 @@ CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
 REFUSALS: Final = (MvccError, LeaseError, V2Refused, AuthRefused, NoSpace, ClusterCorrupt)
-# Bytes of transactions that are kept decoded between proposal and apply, more than a batch has; and
-# what each costs besides its own.
+# Size limit of the cache of decoded transactions between proposal and apply (larger than one
+# batch), and the overhead charged per cached transaction.
 REMEMBERED_BYTES_MAX: Final = 16 << 20
 REMEMBERED_OVERHEAD_BYTES: Final = 2_000
 
 
 class UnreadableEntry(Exception):
-    """An entry of the log that others may be able to read. The member must end: its data would not
-    be theirs any more if it went on without."""
+    """This member cannot decode a Raft entry that other members may be able to apply.
+
+    The member must exit, because its data would diverge if it skipped the entry.
+    """
 
     def __init__(self, error: DecodeError) -> None:
         super().__init__(f"cannot decode a Raft log entry: {error}")
@@ -78,8 +83,8 @@ class UnreadableEntry(Exception):
 class Applier:
     """Applies requests to the state machines of one member.
 
-    `now_s` is the monotonic time that the shell passed in with the current turn. Only the
-    lessor of a leader looks at it, for expiry, which is not replicated state.
+    `now_s` is the monotonic time that the runtime passed in for the current Raft cycle. Only the
+    leader's lessor uses it, for lease expiry, which is not replicated state.
     """
 
     def __init__(
@@ -105,7 +110,7 @@ class Applier:
         self.put_runs = PutRuns(store)
         self.now_s = 0.0
         self._backend = backend
-        self._who: Identity | None = None  # of the entry that is applied; None: users are off
+        self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
         self._headroom_bytes = 0
         self._decoded: dict[int, tuple[bytes, TxnRequest]] = {}
         self._decoded_bytes = 0
@@ -122,17 +127,18 @@ class Applier:
         }
 
     def begin_batch(self, now_s: float) -> None:
-        """Look once at time and space for all entries of a batch.
+        """Record the time and the quota headroom for a batch of entries.
 
-        The size is read once a batch: what the batch itself adds is charged by its cost.
+        The backend size is read once per batch. Each write in the batch then subtracts its own
+        cost.
         """
         self.now_s = now_s
         self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
 
     def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
-        """Apply the plain puts from `entries[start]` on, if there are any; see `put_runs`.
+        """Apply any consecutive plain puts starting at `entries[start]` in bulk (`put_runs`).
 
-        Returns (request id, outcome) of each put or batch.
+        Returns (request ID, outcome) for each put or batch of puts.
         """
         if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
             return []
@@ -140,10 +146,10 @@ class Applier:
         return outcomes
 
     def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome]:
-        """Apply one normal entry, which stands at `index`. Returns (request id, outcome).
+        """Apply the normal entry at `index` and return (request ID, outcome).
 
-        A request that this version does not know gives NotSupported on every member alike. Raises
-        UnreadableEntry, which is no outcome: the member must end.
+        An unknown request type has the outcome NotSupported on every member. Raises
+        UnreadableEntry, after which the member must exit.
         """
         try:
             if self.users.enabled:
@@ -174,7 +180,7 @@ class Applier:
         return request_id, outcome
 
     def _bare(self, request: Request) -> tuple[int, Outcome]:
-        """An entry of an etcd member's that is no internal request; see `bare_requests`."""
+        """Apply a v2 request from an etcd member that is not an InternalRaftRequest."""
         known = apply_bare_request(request, self.membership)
         return request.ID, None if known else NotSupported(0)
 
@@ -195,7 +201,7 @@ class Applier:
             outcome = self.store.put_plain(key, value)
         self._headroom_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
         if self._headroom_bytes <= 0:
-            # As in etcd the put is done but answered with the error, which raises the alarm.
+            # As in etcd, the put is applied but returns the error, which triggers the alarm.
             return NoSpace()
         return outcome
 
@@ -207,11 +213,11 @@ class Applier:
         return self.store.delete_range(request)
 
     def remember(self, request_id: int, body: bytes, request: TxnRequest) -> None:
-        """A transaction that this member proposes is decoded already; spare it the second time.
+        """Cache a decoded transaction that this member proposes, to avoid decoding it again.
 
-        An entry with the id counts as this one only when it has the same bytes, so it has the same
-        effect here as on a member that decodes it. Forgotten requests, whose entries never came,
-        are bounded.
+        The cache is used only if the entry has the same ID and the same bytes, so the effect equals
+        that on a member that decodes the entry. A size limit evicts requests that are never
+        committed.
         """
         size = REMEMBERED_OVERHEAD_BYTES + len(body)
         self._decoded_bytes += size
@@ -298,7 +304,7 @@ class Applier:
             self.lessor.checkpoint(checkpoint.ID, checkpoint.remaining_TTL, self.now_s)
         return self.store.revision
 
-    # -- users --------------------------------------------------------------------------------
+    # -- authentication ----------------------------------------------------------------------------
 
     def _refuse_unless_root(self) -> None:
         if self._who is not None:
@@ -343,5 +349,5 @@ class Applier:
 
 
 def is_removal(body: bytes) -> bool:
-    """Whether a v2 request only takes away, which is allowed when the space is used up."""
+    """Return whether a v2 request only deletes, which is allowed when the quota is exhausted."""
     return Request.decode(body).Method in ("DELETE", "SYNC")

@@ -1,14 +1,15 @@
-"""What etcd's own members say in bare v2 requests: who they are, and the cluster's version.
+"""Bare v2 requests, with which etcd members publish their attributes and the cluster version.
 
     PUT /0/members/<id in hexadecimal>/attributes   {"name":"...","clientURLs":["..."]}
     PUT /0/version                                   3.5.0
 
-Up to 3.5 an etcd member puts these into the log as bare requests, not wrapped in an
-InternalRaftRequest as petcd does. Other bare requests are of clients of etcd's v2 API, which
-changes a store that only etcd's members keep: they are nothing to us, on every member alike.
+Up to 3.5, etcd writes these to the Raft log as bare requests, whereas petcd wraps them in an
+InternalRaftRequest. Other bare requests come from clients of etcd's v2 API and change a store that
+only etcd members have. All petcd members ignore them.
 
-Members before 3.5 know no other form, and end when they meet one. So in a cluster that has them we
-write it, too, with a field of our own in the JSON, which etcd skips: `petcdVersion`.
+etcd members before 3.5 only understand the bare form and crash on the wrapped form. In a cluster
+with such members, petcd therefore writes the bare form too. It adds the JSON field `petcdVersion`,
+which etcd ignores.
 
 Source: etcd 3.5's apply_v2.go.
 """
@@ -28,7 +29,7 @@ _PETCD_VERSION = "petcdVersion"
 
 
 def request_id_of(data: bytes) -> int:
-    """The id of the request in an entry, which may be a bare one. Raises DecodeError."""
+    """Return the ID of the request in an entry, whether bare or wrapped. Raises DecodeError."""
     try:
         return parse_internal(data)[0]
     except DecodeError:
@@ -36,7 +37,7 @@ def request_id_of(data: bytes) -> int:
 
 
 def apply_bare_request(request: Request, membership: Membership) -> bool:
-    """Do what the request says of members or version; False when it is about something else."""
+    """Apply a member attribute or cluster version update. Return False for any other request."""
     conditional = request.PrevExist is not None or request.PrevIndex or request.PrevValue
     if request.Method != "PUT" or conditional:
         return False
@@ -59,7 +60,7 @@ def apply_bare_request(request: Request, membership: Membership) -> bool:
 
 
 def bare_publication(request_id: int, request: PublishRequest) -> bytes:
-    """The entry by which a member says who it is, where members before 3.5 read it."""
+    """Encode a member's attributes as a bare request that etcd before 3.5 understands."""
     told = request.member_attributes
     assert told is not None, request
     attributes = {

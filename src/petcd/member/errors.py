@@ -1,20 +1,20 @@
-"""Why the member refuses a request. Each carries data; texts for clients live in `api.errors`."""
+"""Reasons for a member to reject a request. `api.errors` maps them to client-facing errors."""
 
 
 class RequestRefused(Exception):
-    """Base of what the member answers instead of a result."""
+    """Base class of the errors that a member returns instead of a result."""
 
 
 class NoSpace(RequestRefused):
-    """The store is at its quota, or the NOSPACE alarm is on; deletes and compaction go on."""
+    """The quota is exhausted or the NOSPACE alarm is active. Deletes and compaction still work."""
 
 
 class ClusterCorrupt(RequestRefused):
-    """The CORRUPT alarm is on; nothing may be written."""
+    """The CORRUPT alarm is active, so all writes are rejected."""
 
 
 class RequestTooLarge(RequestRefused):
-    """The encoded log entry would exceed `--max-request-bytes`."""
+    """The encoded Raft entry would exceed `--max-request-bytes`."""
 
     def __init__(self, size_bytes: int, bytes_max: int) -> None:
         super().__init__(f"request of {size_bytes} bytes, at most {bytes_max} are allowed")
@@ -23,23 +23,23 @@ class RequestTooLarge(RequestRefused):
 
 
 class TooManyRequests(RequestRefused):
-    """More proposals wait than the member is willing to hold."""
+    """The limit on pending proposals has been reached."""
 
 
 class NoLeader(RequestRefused):
-    """There is no leader to take the request."""
+    """There is no leader to accept the request."""
 
 
 class TimedOut(RequestRefused):
-    """The request was not committed in time; its outcome is not known."""
+    """The request was not committed in time. Its outcome is unknown."""
 
 
 class TimedOutByLeaderFailure(TimedOut):
-    """The same, and a leader was lost meanwhile."""
+    """The request timed out, and the leader failed while it was pending."""
 
 
 class TimedOutByConnectionLoss(TimedOut):
-    """The same, and this member was cut off from those who must take the request."""
+    """The request timed out while this member was disconnected from the peers that it needed."""
 
 
 class ResponseLost(Exception):
@@ -47,35 +47,35 @@ class ResponseLost(Exception):
 
 
 class NotLeader(RequestRefused):
-    """Only the leader can do this."""
+    """The operation must run on the leader."""
 
 
 class NotEnoughStarted(RequestRefused):
-    """The change would leave too few members that have started."""
+    """The membership change would leave too few started members for a quorum."""
 
 
 class Unhealthy(RequestRefused):
-    """The change needs a healthy quorum, and this member does not see one."""
+    """The membership change needs a healthy quorum, and this member is not connected to one."""
 
 
 class LearnerNotReady(RequestRefused):
-    """The learner is too far behind to vote."""
+    """The learner lags too far behind the leader to be promoted."""
 
 
 class BadLeaderTransferee(RequestRefused):
-    """The lead cannot be given to whom is no voter."""
+    """The target of a leadership transfer is not a voting member."""
 
 
 class TransferTimedOut(RequestRefused):
-    """Nobody took over the lead in time."""
+    """The leadership transfer did not complete in time."""
 
 
 class DowngradeFormat(RequestRefused):
-    """The version to go down to cannot be read."""
+    """The target version of a downgrade cannot be parsed."""
 
 
 class DowngradeTarget(RequestRefused):
-    """The cluster cannot go down to this version."""
+    """The cluster cannot be downgraded to the target version."""
 
 
 class NoDowngrade(RequestRefused):
@@ -83,16 +83,20 @@ class NoDowngrade(RequestRefused):
 
 
 class NotServedByLearner(RequestRefused):
-    """A learner does not serve this."""
+    """Learners do not serve this request."""
 
 
 class V2NotWritable(RequestRefused):
-    """Members of etcd are in the cluster, which keep what v2 writes apart from what v3 writes."""
+    """v2 writes are disabled because the cluster has etcd members, which store v2 data separately.
+    """
 
 
 class MemberTooOld(RequestRefused):
-    """A member would apply what others refuse while users and roles are on. `version`: what it
-    runs, "" when it does not say. `is_found`: they are on already, and this member has to end."""
+    """With authentication enabled, an old member would apply writes that other members reject.
+
+    `version` is the old member's version, or "" if it does not respond. `is_found` means that
+    authentication is already enabled, so the local member must exit.
+    """
 
     def __init__(self, name: str, version: str, *, is_found: bool = False) -> None:
         found = f"member {name} runs {version}" if version else f"member {name} does not respond"
@@ -113,7 +117,7 @@ class Stopped(RequestRefused):
 
 
 class NotSupported(RequestRefused):
-    """The log holds a request that this version does not know."""
+    """The Raft log contains a request type that this version does not know."""
 
     def __init__(self, field_number: int) -> None:
         super().__init__(f"request with field number {field_number} is not supported")

@@ -1,26 +1,29 @@
-"""The mind of a member: events in, effects out.
+"""A member's deterministic state machine: it consumes events and returns effects.
+
+::
 
             proposals, ticks, messages, finished writes
                              |
                         +---------+      Ready: what to write, what to send
-              events -> | Member  | ->   outcomes: what to answer
+              events -> | Member  | ->   outcomes: results for clients
                         +---------+
                   raft | apply -> store, leases, membership, alarms
 
-The shell (or the simulator) drives it in turns:
+The runtime (or the simulator) drives it in Raft cycles:
 
-    1. propose(), step(), tick() as events come in
-    2. ready = take_ready(); nothing to do when it is None
-    3. write ready.entries and ready.hard_state to the WAL, and sync when ready.must_sync.
-       A leader may send ready.messages meanwhile; everybody else only afterwards.
-    4. outcomes = complete(ready, now_s): the entries are durable, committed ones are applied
-    5. again from 2
+1. Call propose(), step() and tick() as events arrive.
+2. Call ready = take_ready(). If it returns None, there is nothing to do.
+3. Write ready.entries and ready.hard_state to the WAL, and sync if ready.must_sync. A leader may
+   send ready.messages during the write. Other members must send them afterwards.
+4. Call outcomes = complete(ready, now_s) once the entries are durable. This applies the committed
+   entries.
+5. Repeat from step 2.
 
-Order that must never break: a vote or an append is answered only after it is durable; only
-committed entries are applied; data and applied index go to the backend in one transaction; a
-failed write ends the process and is never retried.
+Invariants: a vote or an append is acknowledged only after it is durable. Only committed entries are
+applied. Data and the applied index are written to the backend in one transaction. A failed write
+terminates the process and is never retried.
 
-Nothing here reads a clock, draws a random number, opens a file or a socket.
+This module uses no clock, random numbers, files or sockets.
 """
 
 from typing import Final
@@ -56,10 +59,10 @@ PROP: Final = MessageType.PROP
 
 
 class Member:
-    """One member's replicated state and its raft node.
+    """One member's replicated state and its Raft node.
 
-    Laws: `applied_index` <= committed index; `applied_index` is what the backend buffer says;
-    outcomes come in log order, one for each entry that carries a request id.
+    Invariants: `applied_index` is at most the commit index and equals the value in the backend's
+    write buffer. Outcomes are returned in Raft log order, one for each entry that has a request ID.
     """
 
     def __init__(
@@ -85,38 +88,38 @@ class Member:
         self._first_commit_term = 0
         self._was_leader = False
         self.leader_changes = 0
-        # Entries that were applied outside of runs of plain puts: they may have changed anything.
+        # Counts applied entries other than runs of plain puts. Such entries can change any state.
         self.others_applied = 0
-        # When this member learned of the present leader, or of the last one when there is none.
+        # When this member learned of the current leader, or of the last leader if there is none.
         self.leader_since_s = 0.0
         self._last_leader_id = 0
         self._look_at_voters()
 
-    # -- who we are ---------------------------------------------------------------------------
+    # -- status ------------------------------------------------------------------------------------
 
     @property
     def id(self) -> int:
-        """This member's id."""
+        """This member's ID."""
         return self.membership.local_id
 
     @property
     def term(self) -> int:
-        """The current raft term."""
+        """The current Raft term."""
         return self.node.raft.term
 
     @property
     def leader_id(self) -> int:
-        """Id of the leader as far as known, 0 for none."""
+        """The ID of the known leader, or 0 if there is none."""
         return self.node.raft.lead
 
     @property
     def is_leader(self) -> bool:
-        """Whether this member leads in its term."""
+        """Whether this member is the leader in its current term."""
         return self.node.raft.state == StateType.LEADER
 
     @property
     def state_name(self) -> str:
-        """What this member is in its term, in the words of etcd's logs: StateLeader, ..."""
+        """The Raft state as named in etcd's log messages, such as StateLeader."""
         return STATE_NAMES[self.node.raft.state]
 
     @property
@@ -132,7 +135,7 @@ class Member:
     # -- events -------------------------------------------------------------------------------
 
     def propose(self, payloads: list[bytes]) -> None:
-        """Append requests to the log. Raises NoLeader when nobody can take them."""
+        """Propose requests for the Raft log. Raises NoLeader if no leader can accept them."""
         if not self.leader_id:
             raise NoLeader
         try:
@@ -141,9 +144,9 @@ class Member:
             raise NoLeader from None
 
     def propose_conf_change(self, change: ConfChange) -> None:
-        """Propose a change of the raft configuration. Raises NoLeader.
+        """Propose a Raft configuration change. Raises NoLeader.
 
-        One that may not be proposed now is dropped in silence, as in raft.
+        As in etcd's Raft, a change that cannot be proposed now is silently dropped.
         """
         if self._is_outdated(change.context):
             return
@@ -153,7 +156,7 @@ class Member:
             raise NoLeader from None
 
     def step(self, message: Message) -> None:
-        """Take a message from a peer. Raises what `RawNode.step` raises."""
+        """Process a Raft message from a peer. Raises the errors of `RawNode.step`."""
         entries = message.entries
         if message.type == PROP and len(entries) == 1 and entries[0].type != NORMAL:
             change = decode_conf_change(entries[0])
@@ -162,18 +165,19 @@ class Member:
         self.node.step(message)
 
     def _is_outdated(self, change: bytes) -> bool:
-        """Whether a leader is to drop this change: others vote by now than when it was checked."""
+        """Return whether the leader must drop a change because the voters changed since its check.
+        """
         return self.is_leader and is_outdated(change, self.membership.members())
 
     def tick(self) -> None:
-        """One heartbeat interval has passed."""
+        """Advance the Raft clock by one heartbeat interval."""
         self.node.tick()
 
     def read_is_confirmed(self) -> bool:
-        """Whether a linearizable read may be served this instant, without asking anybody.
+        """Return whether a linearizable read can be served now, without a read index round trip.
 
-        True for the leader of a group of one voter once it committed in its term and has applied
-        all that is committed: no one else can have committed anything newer.
+        This holds if the leader is the only voter, has committed an entry in its term, and has
+        applied all committed entries. No other member can then have committed anything newer.
         """
         raft = self.node.raft
         return (
@@ -184,18 +188,19 @@ class Member:
         )
 
     def is_ahead_of(self, peer: int, index: int) -> bool:
-        """Whether this member leads, and a peer does not hold its log up to `index` yet."""
+        """Return whether this member is the leader and `peer` has not replicated up to `index`."""
         progress = self.node.raft.tracker.progress.get(peer)
         return self.is_leader and progress is not None and progress.match < index
 
     # -- effects ------------------------------------------------------------------------------
 
     def take_ready(self) -> Ready | None:
-        """The next bundle of effects, or None. It must be completed before the next is taken."""
+        """Return the next Ready, or None. Complete it before taking another."""
         return self.node.ready() if self.node.has_ready() else None
 
     def take_urgent(self) -> list[Message]:
-        """What a leader may send while a write is still under way, heartbeats above all."""
+        """Take the messages that a leader may send while a WAL write is pending, mainly heartbeats.
+        """
         raft = self.node.raft
         if raft.state != StateType.LEADER:
             return []
@@ -203,22 +208,22 @@ class Member:
         return messages
 
     def take_read_states(self) -> list[ReadState]:
-        """The reads that were confirmed since the last bundle: they wait for no write."""
+        """Take the reads confirmed since the last Ready. They need not wait for a WAL write."""
         raft = self.node.raft
         states, raft.read_states = raft.read_states, []
         return states
 
     def installed(self, snapshot: Snapshot) -> None:
-        """Log and state machines stand at this snapshot now, durably."""
+        """Record that the WAL and the state machines are now durably at this snapshot."""
         metadata = snapshot.metadata
         self.raft_storage.apply_snapshot(snapshot)
         self.applied_index, self.applied_term = metadata.index, metadata.term
         self._look_at_voters()
 
     def complete(self, ready: Ready, now_s: float) -> list[tuple[int, Outcome]]:
-        """The effects are done: keep the entries, apply what is committed.
+        """Finish a persisted Ready: store its entries and apply the committed ones.
 
-        Returns (request id, outcome) for each applied request, in log order.
+        Returns (request ID, outcome) for each applied request, in Raft log order.
         """
         if ready.entries:
             self.raft_storage.append(ready.entries)
@@ -244,7 +249,7 @@ class Member:
             run = applier.apply_run(entries, place) if data and data[0] == PUT_TAG else None
             if run:
                 outcomes += run
-                place += self.store.revision - revision  # one for each put
+                place += self.store.revision - revision  # Each put creates one revision.
                 continue
             place += 1
             self.others_applied += 1
@@ -275,13 +280,16 @@ class Member:
         return change.id, self.membership.members()
 
     def _look_at_voters(self) -> None:
-        """Whether this member is the only voter. One that removed itself is not, even if only one
-        voter is left: that one decides now."""
+        """Update `decides_alone`, which is true if this member is the only voter.
+
+        A member that removed itself is not a voter, even if exactly one voter remains.
+        """
         voters = self.node.raft.tracker.config.voters
         self.decides_alone = voters.ids() == {self.id}
 
     def _follow_leadership(self, now_s: float) -> None:
-        """The leader alone watches lease expiry, from its first commit in the term on."""
+        """Track leader changes. Only a leader expires leases, after its first commit in the term.
+        """
         leader_id = self.leader_id
         if leader_id != self._last_leader_id:
             self._last_leader_id = leader_id

@@ -1,5 +1,4 @@
-"""What committed entries do to the list of members: changes of raft's configuration, and what
-members and the cluster say of themselves."""
+"""Applies configuration changes, member attributes and the cluster version to the membership."""
 
 from petcd.cluster import MemberInfo, Membership, is_promotion
 from petcd.member.publishing import PublishRequest
@@ -26,7 +25,8 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
 
 
 def publish_member(membership: Membership, body: bytes) -> None:
-    """A member says who it is: an encoded ClusterMemberAttrSetRequest. Raises DecodeError."""
+    """Apply a member's attributes from an encoded ClusterMemberAttrSetRequest. Raises DecodeError.
+    """
     request = PublishRequest.decode(body)
     attributes = request.member_attributes
     if attributes is not None:
@@ -36,5 +36,5 @@ def publish_member(membership: Membership, body: bytes) -> None:
 
 
 def set_cluster_version(membership: Membership, body: bytes) -> None:
-    """The members agreed on a version: a ClusterVersionSetRequest. Raises DecodeError."""
+    """Apply an encoded ClusterVersionSetRequest. Raises DecodeError."""
     membership.set_version(ClusterVersionSetRequest.decode(body).ver)

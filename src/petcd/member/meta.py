@@ -1,12 +1,12 @@
-"""What the backend knows of the write-ahead log: bucket `meta`, keys as in etcd's database.
+"""The backend's position in the Raft log, stored in the `meta` bucket under etcd's keys.
 
-    consistent_index  8 bytes, big endian: index of the last entry whose effects are in the backend
-    term              8 bytes, big endian: its term
-    confState         JSON of the raft configuration after it
-    petcdLogStart     8 + 8 bytes: index and term of the WAL's newest snapshot record (our own key)
+    consistent_index  8 bytes, big endian: index of the last entry applied to the backend
+    term              8 bytes, big endian: the term of that entry
+    confState         JSON of the Raft configuration after that entry
+    petcdLogStart     8 + 8 bytes: index and term of the WAL's newest snapshot record (petcd only)
 
-They are written through the same buffer as the data they speak of and so reach the disk in the
-same transaction: after a crash the log is applied again from exactly the right entry.
+These keys share the write buffer with the data and are committed in the same transaction. After a
+crash, replay therefore resumes at exactly the right entry.
 """
 
 import json
@@ -23,20 +23,20 @@ LOG_START: Final = b"petcdLogStart"
 
 
 def save_applied(backend: Buckets, index: int, term: int) -> None:
-    """Record that everything up to this entry is in the backend."""
+    """Record that all entries up to (`index`, `term`) are applied to the backend."""
     backend.put(META, CONSISTENT_INDEX, index.to_bytes(8, "big"))
     backend.put(META, TERM, term.to_bytes(8, "big"))
 
 
 def load_applied(backend: Lookup) -> tuple[int, int]:
-    """(index, term) of the last applied entry; zeros in a new store."""
+    """Return (index, term) of the last applied entry, or zeros for a new store."""
     index = backend.get(META, CONSISTENT_INDEX) or b""
     term = backend.get(META, TERM) or b""
     return int.from_bytes(index, "big"), int.from_bytes(term, "big")
 
 
 def save_conf_state(backend: Buckets, state: ConfState) -> None:
-    """Record the raft configuration, in etcd's JSON."""
+    """Record the Raft configuration in etcd's JSON format."""
     fields: dict[str, object] = {}
     for name in ("voters", "learners", "voters_outgoing", "learners_next"):
         ids = getattr(state, name)
@@ -47,7 +47,7 @@ def save_conf_state(backend: Buckets, state: ConfState) -> None:
 
 
 def load_conf_state(backend: Lookup) -> ConfState:
-    """The raft configuration after the last applied entry; empty in a new store."""
+    """Return the Raft configuration after the last applied entry. It is empty for a new store."""
     data = backend.get(META, CONF_STATE)
     if data is None:
         return ConfState()
@@ -62,15 +62,15 @@ def load_conf_state(backend: Lookup) -> ConfState:
 
 
 def save_wal_start(backend: Buckets, index: int, term: int) -> None:
-    """Note the snapshot record from which the log is to be read at the next start.
+    """Record the snapshot record from which to read the WAL at the next start.
 
-    Written after the record itself is synced; without the note the whole WAL is searched for it.
+    Call this after the record is synced. Without this key, startup searches the whole WAL.
     """
     backend.put(META, LOG_START, index.to_bytes(8, "big") + term.to_bytes(8, "big"))
 
 
 def load_wal_start(backend: Lookup) -> tuple[int, int] | None:
-    """(index, term) noted by `save_wal_start`, or None."""
+    """Return the (index, term) recorded by `save_wal_start`, or None."""
     data = backend.get(META, LOG_START)
     if data is None:
         return None

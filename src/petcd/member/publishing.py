@@ -1,7 +1,7 @@
-"""What a member of petcd publishes of itself: etcd's message with a field of our own.
+"""The message with which a petcd member publishes its attributes: etcd's, plus one field.
 
-etcd skips the field, and never writes it. So the members of a cluster know who of them keeps the
-data of v2 together with that of v3.
+etcd ignores the extra field and never writes it. Members can thus tell which of their peers store
+v2 and v3 data together.
 """
 
 from __future__ import annotations
@@ -11,8 +11,10 @@ from petcd.wire.membership import Attributes
 
 
 class PublishRequest(Message):
-    """membershippb.ClusterMemberAttrSetRequest and the kind of member (`cluster.kinds`); "" from
-    etcd."""
+    """membershippb.ClusterMemberAttrSetRequest plus `petcd_version` (`cluster.kinds`).
+
+    `petcd_version` is "" for etcd members.
+    """
 
     member_ID: int = field(1, UINT64)
     member_attributes: Attributes | None = field(2, Attributes)

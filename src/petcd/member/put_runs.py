@@ -1,10 +1,11 @@
-"""Plain puts that follow each other in the log, applied in one go.
+"""Applies runs of consecutive plain puts in the Raft log in bulk.
 
-A run is as long as nothing has to be decided: each of its puts has no lease and no option, finds no
-lease on its key, and leaves room below the quota. Its effect is that of `Applier.apply` on one
-entry after the other, wherever runs begin and end; a test holds it to that.
+A run continues while no put needs special handling: each has no lease or option, its key has no
+lease, and it stays below the quota. The effect equals calling `Applier.apply` on each entry,
+regardless of where runs begin and end. A test verifies this.
 
-It does not look at alarms and users: `Applier` has no runs while they matter.
+Alarms and permissions are not checked here. `Applier` uses runs only when no alarm is active and
+authentication is disabled.
 """
 
 from typing import Any, Final
@@ -16,27 +17,28 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal, parse_put
 from petcd.wire.hot_puts import PlainPuts
 
-PUT_TAG: Final = 0x22  # of the field `put` of InternalRaftRequest
-# Entries are known by their bytes; longer ones take more time to hash than to parse.
+PUT_TAG: Final = 0x22  # Protobuf tag of InternalRaftRequest.put.
+# The cache is keyed by entry bytes. Longer entries take more time to hash than to parse.
 KNOWN_BYTES_MAX: Final = 1024
-# More than a few batches have. Entries that never came are forgotten when there are so many.
+# Cache limits, larger than a few batches. A full cache is cleared, which drops proposals that were
+# never committed.
 KNOWN_MAX: Final = 10_000
 BATCHED_BYTES_MAX: Final = 8 << 20
 
-# (request id, key, value); of any length, so that compiled code does not take it apart and
-# make it again at each step.
+# (request ID, key, value). Typed as variable-length so that mypyc does not unbox and rebuild the
+# tuple at each step.
 PlainPut = tuple[Any, ...]
 
 
 class Revisions:
-    """The outcome of a whole batch, under its first request id: they count up from `first`."""
+    """The outcome of a batch, under its first request ID: consecutive revisions from `first`."""
 
     def __init__(self, first: int) -> None:
         self.first = first
 
 
 class _Batch:
-    """Plain puts that were proposed together; their request ids count up."""
+    """Plain puts that were proposed together, with consecutive request IDs."""
 
     def __init__(self, first_id: int, payloads: list[bytes], puts: PlainPuts) -> None:
         self.first_id = first_id
@@ -46,23 +48,23 @@ class _Batch:
 
 
 class PutRuns:
-    """Those of one store."""
+    """Applies consecutive option-free puts to one store in bulk."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
         self._known: dict[bytes, PlainPut] = {}
-        self._batches: dict[bytes, _Batch] = {}  # by their first entry
+        self._batches: dict[bytes, _Batch] = {}  # Keyed by the first entry's bytes.
         self._batched_bytes = 0
 
     def remember(self, data: bytes, put: PlainPut) -> None:
-        """This member proposes `data`, which says `put`: it need not be parsed again."""
+        """Cache `put`, the parsed form of the proposal `data`, to avoid parsing it on apply."""
         if len(data) <= KNOWN_BYTES_MAX:
             if len(self._known) >= KNOWN_MAX:
                 self._known.clear()
             self._known[data] = put
 
     def remember_batch(self, first_id: int, payloads: list[bytes], puts: PlainPuts) -> None:
-        """The same for puts that are proposed together, and are likely to come so."""
+        """Cache puts that are proposed together, since they are likely to be committed together."""
         if self._batched_bytes >= BATCHED_BYTES_MAX:
             self._batches, self._batched_bytes = {}, 0
         batch = self._batches[payloads[0]] = _Batch(first_id, payloads, puts)
@@ -73,8 +75,8 @@ class PutRuns:
     ) -> tuple[list[tuple[int, object]], int]:
         """Apply the run that begins at `entries[start]`, which may be empty.
 
-        Returns (request id, revision) of each of its puts, and the room that is left. A batch that
-        this member has proposed has one outcome, `Revisions`.
+        Returns (request ID, revision) for each put, and the remaining quota headroom. A batch that
+        this member proposed has a single outcome, `Revisions`.
         """
         known, leased = self._known, self._store.leases_by_key
         outcomes: list[tuple[int, object]] = []
@@ -118,7 +120,8 @@ class PutRuns:
         return outcomes, headroom_bytes
 
     def _take_batch(self, entries: list[Entry], start: int) -> _Batch | None:
-        """The one that begins at `start`, if all of it stands there and no key has a lease."""
+        """Return the cached batch at `start`, if it is contiguous and none of its keys has a lease.
+        """
         batch = self._batches.pop(entries[start].data, None)
         if batch is None:
             return None

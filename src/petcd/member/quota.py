@@ -1,8 +1,8 @@
-"""What a request costs against the backend quota.
+"""The cost of requests against the backend quota.
 
-etcd charges 256 bytes for a put beside its key and value, 64 for a lease, and for a transaction
-the dearer of its branches. The quota itself is measured on bytes in use, not on the size of the
-file: pages that compaction freed are room again without a defragmentation.
+etcd charges a put 256 bytes plus its key and value, a lease 64 bytes, and a transaction the cost of
+its more expensive branch. petcd compares the quota with the bytes in use rather than the file size,
+so pages freed by compaction count as free without a defragmentation.
 """
 
 from typing import Final
@@ -14,22 +14,23 @@ PUT_OVERHEAD_BYTES: Final = 256
 LEASE_OVERHEAD_BYTES: Final = 64
 QUOTA_BYTES_DEFAULT: Final = 2 * 1024 * 1024 * 1024
 NO_LIMIT_BYTES: Final = 1 << 62
-# The alarm is cleared only with this share of the quota free, so that it does not flap.
+# The alarm clears only when usage falls below this share of the quota, so that it does not flap.
 CLEAR_SHARE: Final = 0.9
 
 
 def put_cost(request: PutRequest) -> int:
-    """Bytes charged for one put."""
+    """Return the bytes charged for a put."""
     return PUT_OVERHEAD_BYTES + len(request.key) + len(request.value)
 
 
 def txn_cost(request: TxnRequest) -> int:
-    """Bytes charged for a transaction: the dearer branch, nested ones included."""
+    """Return the bytes charged for a transaction's costlier branch, including nested transactions.
+    """
     return max(_branch_cost(request.success), _branch_cost(request.failure))
 
 
 def puts_cost(puts: Puts) -> int:
-    """The same for a transaction of nothing but these."""
+    """Return the bytes charged for a transaction that consists only of `puts`."""
     return sum([PUT_OVERHEAD_BYTES + len(key) + len(value) for key, value, _ in puts])
 
 
@@ -46,7 +47,7 @@ def _operation_cost(operation: RequestOp) -> int:
 
 
 class Quota:
-    """The limit and what is left of it. `bytes_max` < 0: no limit; 0: the default of 2 GiB."""
+    """The backend quota. A negative `bytes_max` means no limit, and 0 the default of 2 GiB."""
 
     __slots__ = ("bytes_max",)
 
@@ -54,9 +55,9 @@ class Quota:
         self.bytes_max = QUOTA_BYTES_DEFAULT if bytes_max == 0 else bytes_max
 
     def headroom_bytes(self, in_use_bytes: int) -> int:
-        """What is left; a very large number without a limit."""
+        """Return the bytes left under the quota, or NO_LIMIT_BYTES if there is no limit."""
         return NO_LIMIT_BYTES if self.bytes_max < 0 else self.bytes_max - in_use_bytes
 
     def has_room_again(self, in_use_bytes: int) -> bool:
-        """Whether a NOSPACE alarm may clear itself."""
+        """Return whether usage is low enough to clear a NOSPACE alarm automatically."""
         return self.bytes_max < 0 or in_use_bytes < self.bytes_max * CLEAR_SHARE

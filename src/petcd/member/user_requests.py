@@ -1,7 +1,7 @@
-"""Entries of the log that change users and roles.
+"""Handlers for the Raft entries that change users and roles.
 
-The fields of InternalRaftRequest name them; those that
-only read (1013, 1102, 1106, 1107, 1202) change nothing and are for whoever asked.
+The constants are field numbers of InternalRaftRequest. The read-only requests (1013, 1102, 1106,
+1107, 1202) have no handler: they change nothing and matter only to the member that proposed them.
 """
 
 from collections.abc import Callable

@@ -1,4 +1,4 @@
-"""The v2 view: etcd's first API, a tree of files and directories, on the store of v3."""
+"""The v2 view: etcd's v2 API, a tree of files and directories, on top of the v3 store."""
 
 from petcd.member.v2.view import V2View
 

@@ -1,18 +1,19 @@
-"""What a request of API 2 needs of the rights of whoever sends it, while authentication is on.
+"""The permissions that v2 requests need when authentication is enabled.
 
-Rights are ranges of keys (`petcd.auth`), and a path needs them on the keys that stand for it:
+Permissions are key ranges (`petcd.auth`). An operation on a path needs them on these keys:
 
-    read a file, watch a path      its key
-    list or watch a directory      all keys below it, whether `recursive` or not: values are shown
-    write or delete a file         its key; with prevValue, prevIndex or refresh it is read, too
-    make or remove an empty one    its key or its marker; markers on the way to a file need no right
-    delete a directory with all    all keys below it; the same to let it expire
-      that is in it
-    POST                           the key that gets the next name
+    read a file, watch a path        its key
+    list or watch a directory        all keys under it, even without `recursive`: values are shown
+    write or delete a file           its key; also read permission with prevValue, prevIndex,
+    refresh
+    create or remove an empty dir    its key or its marker; implicit parents need no permission
+    delete a directory recursively   all keys under it
+    set a TTL on a directory         all keys under it
+    POST                             the key that would be created
 
-Requests without credentials have no user, and the rights of the role `guest`.
+Requests without credentials have no user and get the permissions of the `guest` role.
 
-Members ask this when they apply an entry, so it depends on the entry and the state alone.
+Members run these checks on apply, so the result depends only on the entry and the replicated state.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from petcd.wire.v2request import Request
 
 
 class V2Access:
-    """The checks return when the request is allowed, and raise an AuthRefused when it is not."""
+    """Permission checks for v2 requests. Each check raises an auth error if access is denied."""
 
     __slots__ = ("_users", "_view")
 
@@ -45,7 +46,7 @@ class V2Access:
     # -- reading ------------------------------------------------------------------------------
 
     def check_read(self, who: Identity, path: bytes) -> None:
-        """Show what is at a path now."""
+        """Check permission to read the node that is currently at `path`."""
         rights = self._rights(who)
         if self._is_file(path):
             is_allowed = rights.may_read(path)
@@ -56,27 +57,29 @@ class V2Access:
         _refuse_unless(is_allowed)
 
     def check_watch(self, who: Identity, path: bytes, recursive: bool) -> None:
-        """Tell what happens at a path, or also below it."""
+        """Check permission to watch `path`, and everything under it if `recursive`."""
         rights = self._rights(who)
         is_wide = recursive or path == paths.ROOT
         _refuse_unless(rights.may_read(*keys_below(path)) if is_wide else rights.may_read(path))
 
-    # -- what was allowed before ----------------------------------------------------------------
+    # -- rechecking earlier requests ---------------------------------------------------------------
 
     def may_watch_now(self, who: Identity, path: bytes, recursive: bool) -> bool:
-        """Whether a watch that began earlier may go on."""
+        """Return whether the current permissions still allow an existing watch."""
         return self._holds_now(who, lambda now: self.check_watch(now, path, recursive))
 
     def as_writer(self, who: Identity, event: Event) -> Event:
-        """What a write did, without the value that was there before if the user may not read it."""
+        """Return a write's event, without the previous value if the user may not read it."""
         prev = event.prev
         if prev is None or prev.value is None or self._may_read_now(who, prev.path):
             return event
         return Event(event.action, event.node, _without_value(prev), event.index)
 
     def as_watcher(self, who: Identity, event: Event) -> Event:
-        """What has happened, likewise: a file may be in the place of a directory that is watched
-        with all in it."""
+        """Return a watch event, without its values if the user may not read them.
+
+        This matters when a file takes the place of a recursively watched directory.
+        """
         node, prev = event.node, event.prev
         if node.is_dir or self._may_read_now(who, node.path):
             return event
@@ -97,7 +100,7 @@ class V2Access:
     # -- writing ------------------------------------------------------------------------------
 
     def check_write(self, who: Identity, body: bytes) -> None:
-        """Apply an encoded Request. Raises DecodeError, too."""
+        """Check permission to apply an encoded v2 Request. Can also raise DecodeError."""
         plain = parse_plain_set(body)
         if plain is not None:
             _refuse_unless(self._rights(who).may_write(plain[0]))
@@ -107,7 +110,7 @@ class V2Access:
             self._users.check_root(who.user)
             return
         path = path_in_log(request.Path)
-        if path is not None:  # the view serves no other
+        if path is not None:  # The view rejects all other paths.
             _refuse_unless(self._may_write(self._rights(who), path, request))
 
     def _may_write(self, rights: Rights, path: bytes, request: Request) -> bool:
@@ -125,7 +128,7 @@ class V2Access:
 
 
 def keys_below(directory: bytes) -> tuple[bytes, bytes]:
-    """The range of all keys in a directory, with its marker; the root has none."""
+    """Return the key range of a directory, including its marker. The root has no marker."""
     prefix = paths.below(directory)
     return b"/\0" if directory == paths.ROOT else prefix, prefix[:-1] + b"0"
 

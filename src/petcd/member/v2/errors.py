@@ -1,12 +1,12 @@
-"""Why the v2 view refuses a request. Each carries data; numbers and texts live in `api.v2.errors`.
+"""Reasons for the v2 view to reject a request. `api.v2.errors` has the codes and messages.
 
-`cause` is the path (or the failed comparison) that the answer names, `index` the store's revision
-when the request was looked at.
+`cause` is the path or failed comparison that the response names. `index` is the store's revision
+when the request was evaluated.
 """
 
 
 class V2Refused(Exception):
-    """Base of the refusals: nothing was changed, no revision was used."""
+    """Base class of v2 rejections. A rejected request changes nothing and uses no revision."""
 
     def __init__(self, cause: str, index: int) -> None:
         super().__init__(cause)
@@ -15,32 +15,32 @@ class V2Refused(Exception):
 
 
 class NodeNotFound(V2Refused):
-    """Nothing is there; `cause` is the first part of the path that is missing."""
+    """The node does not exist. `cause` is the path up to its first missing component."""
 
 
 class CompareFailed(V2Refused):
-    """prevValue or prevIndex differ from what is there."""
+    """prevValue or prevIndex does not match the node."""
 
 
 class NotAFile(V2Refused):
-    """A directory is in the place of a file."""
+    """The request needs a file, but the node is a directory."""
 
 
 class NotADirectory(V2Refused):
-    """A file is in the place of a directory; `cause` is the file's path."""
+    """The request needs a directory, but found a file. `cause` is the file's path."""
 
 
 class NodeExists(V2Refused):
-    """Something is there, and it was to be created."""
+    """The node to create already exists."""
 
 
 class RootReadOnly(V2Refused):
-    """The root is neither replaced nor removed."""
+    """The root cannot be replaced or removed."""
 
 
 class DirectoryNotEmpty(V2Refused):
-    """The directory has something in it, and not the whole of it was to be removed."""
+    """A non-recursive delete named a directory that is not empty."""
 
 
 class HistoryCleared(V2Refused):
-    """The events from the wanted index on are compacted."""
+    """The events from the requested index have been compacted."""

@@ -1,28 +1,28 @@
-"""When v2 nodes expire: absolute times, by lease.
+"""Tracks the absolute expiration times of v2 nodes, by lease.
 
-Each node with a time to live hangs on a lease of its own, so that v3 clients see one and a snapshot
-carries it. The lease is the carrier only: it is granted longer than the node lives, and what ends
-the node is a SYNC entry with the leader's time, as in etcd, so that all members drop the same nodes
-in the same order and a change of leader gives nobody more time.
+Each node with a TTL is attached to its own lease, so that v3 clients see a lease and snapshots
+carry it. The lease does not trigger the expiry, and is granted for longer than the node's TTL. As
+in etcd, a SYNC entry with the leader's time expires the node. All members thus remove the same
+nodes in the same order, and a leader change does not extend any TTL.
 
-Invariant: replicated state, equal on all members; ties go by lease id.
+Invariant: this is replicated state, identical on all members. Ties are broken by lease ID.
 """
 
 import heapq
 from typing import Final
 
-# Above the revision, so that ids of v2's leases never repeat and stand apart ("v2" in ASCII).
+# The high bits of v2 lease IDs ("v2" in ASCII). The low bits are the revision, so IDs never repeat.
 LEASE_BASE: Final = 0x7632 << 48
-# How much longer the lease lives than the node.
+# How long the lease outlives the node.
 LEASE_GRACE_S: Final = 60
 _NS_PER_S: Final = 1_000_000_000
 LEASE_TTL_S_MAX: Final = 9_000_000_000
-# etcd takes an expiration before the year 2000 for none.
+# etcd treats an expiration time before the year 2000 as no expiration.
 EXPIRATION_NS_MIN: Final = 946_684_800 * _NS_PER_S
 
 
 def lease_ttl_s(expiration_ns: int, asked_ns: int) -> int:
-    """How long the lease of a node is granted; `asked_ns` 0: the request did not say when."""
+    """Return the TTL for a node's lease. `asked_ns` is the time of the request, or 0 if unknown."""
     if asked_ns <= 0:
         return LEASE_TTL_S_MAX
     left_s = -((asked_ns - expiration_ns) // _NS_PER_S)
@@ -30,7 +30,7 @@ def lease_ttl_s(expiration_ns: int, asked_ns: int) -> int:
 
 
 class Expiries:
-    """Lease id -> expiration in nanoseconds since 1970, with the earliest at hand."""
+    """Maps lease IDs to expiration times in Unix nanoseconds, with fast access to the earliest."""
 
     __slots__ = ("_heap", "_of")
 
@@ -45,36 +45,36 @@ class Expiries:
         return len(self._of)
 
     def add(self, lease_id: int, expiration_ns: int) -> None:
-        """Note a new lease."""
+        """Start tracking a lease."""
         self._of[lease_id] = expiration_ns
         heapq.heappush(self._heap, (expiration_ns, lease_id))
 
     def discard(self, lease_id: int) -> None:
-        """Forget a lease."""
+        """Stop tracking a lease."""
         self._of.pop(lease_id, None)
         if len(self._heap) > 2 * len(self._of) + 64:
             self._heap = [(time_ns, lease) for lease, time_ns in self._of.items()]
             heapq.heapify(self._heap)
 
     def clear(self) -> None:
-        """Forget all."""
+        """Stop tracking all leases."""
         self._of.clear()
         self._heap.clear()
 
     def next_ns(self) -> int | None:
-        """The earliest expiration."""
+        """Return the earliest expiration time, or None."""
         heap = self._heap
         while heap and heap[0][1] not in self._of:
             heapq.heappop(heap)
         return heap[0][0] if heap else None
 
     def due(self, cutoff_ns: int) -> list[int]:
-        """The leases that expired by the cutoff, the earliest first."""
+        """Return the leases that have expired by `cutoff_ns`, earliest first."""
         found = sorted((time_ns, lease) for lease, time_ns in self._of.items())
         return [lease for time_ns, lease in found if time_ns <= cutoff_ns]
 
     def pop_due(self, cutoff_ns: int) -> int | None:
-        """Take out the lease that expired first, if one did by the cutoff."""
+        """Remove and return the earliest lease that has expired by `cutoff_ns`, or None."""
         next_ns = self.next_ns()
         if next_ns is None or next_ns > cutoff_ns:
             return None

@@ -1,17 +1,18 @@
-"""Markers of directories that were written without a note, found in the store's history.
+"""Backfills notes for directory markers in older data, using the store's history.
 
-Every revision with markers of v2 has a note by now, which proves that they are v2's. Data that was
-written before notes said so may hold markers of a plain `set` that made directories on its way:
+Every revision that writes v2 directory markers has a note, which identifies the markers as v2's.
+Older data can contain markers without a note, written by a plain `set` that created parent
+directories:
 
-    /a/        ""        each key is the beginning of the next one; the pairs are new, empty but
-    /a/b/      ""        for the last, and on no lease; nothing else has this revision
+    /a/        ""        each key is a prefix of the next; all but the last are new and empty;
+    /a/b/      ""        none has a lease, and no other key has this revision
     /a/b/file  value
 
-For each such revision a note is written, once: `meta/petcdNoted` says that it was done. Of a marker
-whose file was written again and compacted nothing can be known any more: like any key that a v3
-client may have put, it is shown.
+A note is written once for each such revision, and `meta/petcdNoted` records that this was done. A
+marker whose file was later overwritten and compacted can no longer be recognized. It stays visible,
+like any key that a v3 client might have put.
 
-It does not hide anything (the store does), and does not look at revisions that have a note.
+Revisions that already have a note are skipped. The store, not this module, hides the markers.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ NOTED: Final = b"petcdNoted"
 
 
 def note_old_markers(store: Store, notes: Notes, backend: Buckets) -> None:
-    """Write the notes that are missing, unless it was done before."""
+    """Write the missing notes, unless this has been done before."""
     if backend.get(META, NOTED) is not None:
         return
     for revision in sorted(store.puts_of_directories()):
@@ -43,12 +44,13 @@ def note_old_markers(store: Store, notes: Notes, backend: Buckets) -> None:
 
 
 def mark_noted(backend: Buckets) -> None:
-    """No note is missing, also where a snapshot came from a member that writes them all."""
+    """Record that no note is missing, as is also true of a snapshot from a member that writes them.
+    """
     backend.put(META, NOTED, b"1")
 
 
 def is_set_with_directories(changes: list[Change]) -> bool:
-    """Whether the changes of one revision are as a `set` leaves them that made directories."""
+    """Return whether one revision's changes look like a `set` that created parent directories."""
     if len(changes) < 2:
         return False
     above = b"/"

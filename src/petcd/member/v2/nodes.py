@@ -1,4 +1,4 @@
-"""What v2 answers with: nodes and events, without their JSON."""
+"""The results of v2 requests: nodes and events, independent of their JSON encoding."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ EXPIRE: Final = "expire"
 
 
 class Node:
-    """A file or directory at some moment.
+    """A file or directory at one point in time.
 
-    `value` is None for directories and for nodes that went away; `expiration_ns` is nanoseconds
-    since 1970, 0 for ever. Directories that only v3 knows of, and the root, have no indexes: both
-    are 0.
+    `value` is None for directories and removed nodes. `expiration_ns` is Unix time in nanoseconds,
+    or 0 for never. Both indexes are 0 for the root and for directories that are only implied by v3
+    keys.
     """
 
     __slots__ = ("created", "expiration_ns", "is_dir", "modified", "path", "value")
@@ -46,7 +46,7 @@ class Node:
 
 
 class Event:
-    """What a request did, or what a watcher is told; `index` is the store's revision then."""
+    """The result of a request, or a watch event. `index` is the store's revision at that time."""
 
     __slots__ = ("action", "index", "node", "prev")
 
@@ -58,7 +58,7 @@ class Event:
 
     @property
     def is_created(self) -> bool:
-        """Whether the answer's status is 201."""
+        """Whether the response has status 201 Created."""
         return self.action == CREATE or (self.action == SET and self.prev is None)
 
     def __repr__(self) -> str:

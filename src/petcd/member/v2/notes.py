@@ -1,16 +1,16 @@
-"""Notes: what v2 must know of a revision beyond the rows of the store.
+"""Notes: per-revision metadata that the v2 API needs in addition to the store's rows.
 
     bucket `v2`    key: main revision, 8 bytes big endian
                    value: action, 1 byte | flags, 1 | created index, 8 | expiration ns, 8 | path
 
-Most revisions need none: a put is read as `set` with the revision as its created index, a delete of
-a key as `delete`. A note says which other action it was, that it was done to a directory, when the
-node expires, which created index an update kept, or that watchers are not to be woken. It also
-proves that the markers of directories in its revision are v2's, and not keys of a v3 client: so
-each revision with markers has one (`markers` makes up for those that were written without).
+Most revisions need no note. By default, a put is a `set` whose created index is its revision, and a
+delete is a `delete`. A note records anything else: another action, that the node is a directory,
+its expiration time, the created index that an update preserved, or that watchers are not notified.
+A note also identifies the directory markers in its revision as v2's rather than keys of a v3
+client, so every revision with markers has one. `markers` backfills notes for older data.
 
-Invariants: a note belongs to the one event of its revision; it is written in the batch of the rows
-and lives as long as one of them can be read or watched.
+Invariants: a note describes the single event of its revision. It is committed in the same batch as
+the revision's rows, and is retained as long as any of those rows can be read or watched.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from petcd.member.v2 import nodes, paths
 from petcd.mvcc.store import Store
 
 BUCKET: Final = b"v2"
-# The order is the format: new names go to the end.
+# The positions are stored on disk, so new actions must be appended.
 ACTIONS: Final = (
     *(nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP),
     *(nodes.DELETE, nodes.COMPARE_AND_DELETE, nodes.EXPIRE),
@@ -34,12 +34,15 @@ REMOVALS: Final = (nodes.DELETE, nodes.COMPARE_AND_DELETE, nodes.EXPIRE)
 _NUMBERS: Final = {name: number for number, name in enumerate(ACTIONS)}
 _IS_DIR, _REFRESH = 1, 2
 _HEAD: Final = Struct(">BBQq")
-# Notes looked at between two yields of `trim_steps`: 5 to 10 us each.
+# Notes examined between yields of `trim_steps`, at 5 to 10 us each.
 SLICE_NOTES: Final = 200
 
 
 class Note:
-    """One note; `created` 0: the revision itself, `expiration_ns` 0: never."""
+    """The v2 metadata of one revision.
+
+    A `created` of 0 means the revision itself. An `expiration_ns` of 0 means no expiration.
+    """
 
     __slots__ = ("action", "created", "expiration_ns", "is_dir", "path", "refresh")
 
@@ -61,18 +64,18 @@ class Note:
 
     @property
     def key(self) -> bytes:
-        """The key of the store that the event is about."""
+        """The store key that the event refers to."""
         return self.path + b"/" if self.is_dir else self.path
 
     def keys_put(self) -> list[bytes]:
-        """The keys that its revision may have put, the markers first; none for a removal."""
+        """Return the keys that the revision may have put, markers first. A removal puts none."""
         if self.action in REMOVALS:
             return []
         return [*(directory + b"/" for directory in paths.ancestors(self.path)), self.key]
 
     @property
     def says_something(self) -> bool:
-        """Whether it differs from what is assumed without a note."""
+        """Whether the note differs from the defaults for a revision without a note."""
         return bool(
             self.action not in (nodes.SET, nodes.DELETE)
             or self.is_dir
@@ -82,14 +85,14 @@ class Note:
         )
 
     def encode(self) -> bytes:
-        """The value of the row."""
+        """Encode the note as a row value."""
         flags = (_IS_DIR if self.is_dir else 0) | (_REFRESH if self.refresh else 0)
         number = _NUMBERS[self.action]
         return _HEAD.pack(number, flags, self.created, self.expiration_ns) + self.path
 
     @classmethod
     def decode(cls, data: bytes) -> Note:
-        """Inverse of `encode`."""
+        """Decode a row value."""
         number, flags, created, expiration_ns = _HEAD.unpack_from(data)
         return cls(
             ACTIONS[number],
@@ -102,43 +105,43 @@ class Note:
 
 
 class Notes:
-    """The bucket of notes."""
+    """Reads and writes the notes in the `v2` bucket."""
 
     __slots__ = ("_backend", "_newest", "_trimmed")
 
     def __init__(self, backend: Buckets) -> None:
         self._backend = backend
-        self._newest = sys.maxsize  # no note is of a later revision
-        self._trimmed = 0  # up to here notes were looked through since the start
+        self._newest = sys.maxsize  # Upper bound of the revisions that have a note.
+        self._trimmed = 0  # Compacted revision of the last trim in this process.
 
     def load(self) -> None:
-        """Find the newest note: to look for one behind it costs nothing."""
+        """Find the newest note, so that lookups of later revisions can skip the backend."""
         self._newest = 0
         for rows in self._backend.scan_chunks(BUCKET, b"", None):
             self._newest = int.from_bytes(rows[-1][0], "big")
 
     def get(self, revision: int) -> Note | None:
-        """The note of a revision."""
+        """Return the note of a revision, or None."""
         if revision > self._newest:
             return None
         data = self._backend.get(BUCKET, revision.to_bytes(8, "big"))
         return None if data is None else Note.decode(data)
 
     def put(self, revision: int, note: Note, proves: bool = False) -> None:
-        """Write a note, unless it says nothing and proves no markers."""
+        """Write a note, unless it only has default values and is not needed to identify markers."""
         if proves or note.says_something:
             self._newest = max(self._newest, revision)
             self._backend.put(BUCKET, revision.to_bytes(8, "big"), note.encode())
 
     def scan(self) -> Iterator[tuple[int, Note]]:
-        """All notes with their revisions, in order."""
+        """Yield (revision, note) for all notes, in revision order."""
         for key, data in self._backend.scan(BUCKET, b"", None):
             yield int.from_bytes(key, "big"), Note.decode(data)
 
     def trim_steps(self, store: Store) -> Generator[None, None, None]:
-        """Drop the notes below the compacted revision whose rows are gone; yields now and then.
+        """Delete the notes whose rows have been compacted, yielding periodically.
 
-        A pair that is still current at the compacted revision keeps its note.
+        A key-value pair that is still current at the compacted revision keeps its note.
         """
         compacted = store.compact_revision
         if compacted <= self._trimmed:

@@ -1,29 +1,30 @@
-"""Paths of v2 and keys of the store.
+"""The mapping between v2 paths and store keys.
 
     node                    key
-    /                       none, it is always there
+    /                       none; the root always exists
     file /a/b               /a/b
     directory /a            /a/ with an empty value (its marker), or any key that begins with /a/
 
-Paths are bytes, begin with a slash and have no empty, "." or ".." part; the root is "/". A key
-that is no such path (binary, without the slash at the front, with an empty part) has no node: v2
-neither lists nor watches it, and counts it only when it asks whether a directory is empty.
+Paths are bytes, begin with a slash, and have no empty, "." or ".." component. The root is "/". A
+key that is not such a path (binary, without a leading slash, or with an empty component) has no
+node. v2 neither lists nor watches such a key, and only counts it when checking whether a directory
+is empty.
 """
 
 import re
 from typing import Final
 
 ROOT: Final = b"/"
-# Deeper keys have no node: the paths of all directories above one take the square of its depth.
+# Deeper keys have no node, because the total size of a key's ancestor paths is quadratic in depth.
 PARTS_MAX: Final = 500
-# What etcd puts before the paths of clients in its log.
+# The prefix that etcd adds to client paths in the Raft log.
 LOG_PREFIX: Final = "/1"
 
 _ODD_PART: Final = re.compile(rb"\A(?!/)|/(?=/|\Z)|/\.\.?(?=/|\Z)")
 
 
 def clean(path: bytes) -> bytes:
-    """The path without empty, "." and ".." parts, as Go's path.Clean of "/" + path."""
+    """Remove empty, "." and ".." components, like Go's path.Clean("/" + path)."""
     parts: list[bytes] = []
     for part in path.split(b"/"):
         if part == b"..":
@@ -34,12 +35,12 @@ def clean(path: bytes) -> bytes:
 
 
 def parent_of(path: bytes) -> bytes:
-    """The directory that a path other than the root lies in."""
+    """Return the parent directory of a path other than the root."""
     return path[: path.rindex(b"/")] or ROOT
 
 
 def ancestors(path: bytes) -> list[bytes]:
-    """The directories above a path, without the root, the highest first."""
+    """Return the ancestor directories of a path, outermost first, excluding the root."""
     found = []
     above = path.rpartition(b"/")[0]
     while above:
@@ -50,13 +51,13 @@ def ancestors(path: bytes) -> list[bytes]:
 
 
 def below(directory: bytes) -> bytes:
-    """What the keys below a directory begin with; the marker of all but the root is this key."""
+    """Return the key prefix of a directory's contents. Except for the root, it is the marker key.
+    """
     return ROOT if directory == ROOT else directory + b"/"
 
 
 def is_shown(path: bytes) -> bool:
-    """Whether a key (of a marker: without the slash behind it) is the path of a node in listings
-    and watches."""
+    """Return whether a key appears in v2 listings and watches. Pass a marker without its slash."""
     if _ODD_PART.search(path) or (len(path) > PARTS_MAX and path.count(b"/") > PARTS_MAX):
         return False
     if path.isascii():
@@ -69,15 +70,15 @@ def is_shown(path: bytes) -> bool:
 
 
 def is_hidden_from(watched: bytes, path: bytes) -> bool:
-    """Whether a part of the path below the watched one begins with an underscore."""
+    """Return whether a component of `path` under `watched` begins with an underscore."""
     return b"/_" in path[0 if watched == ROOT else len(watched) :]
 
 
 def lies_below(path: bytes, directory: bytes) -> bool:
-    """Whether the path is within the directory, at any depth, and not the directory itself."""
+    """Return whether `path` is strictly inside `directory`, at any depth."""
     return path != directory and path.startswith(below(directory))
 
 
 def text_of(path: bytes) -> str:
-    """A path as text; bytes that are not UTF-8 survive as surrogates."""
+    """Decode a path. Bytes that are not valid UTF-8 are preserved as surrogates."""
     return path.decode("utf-8", "surrogateescape")

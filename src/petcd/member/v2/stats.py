@@ -1,4 +1,4 @@
-"""Counters of the v2 view since the start of the process, as /v2/stats/store shows them."""
+"""v2 operation counters since process start, as reported by /v2/stats/store."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from petcd.member.v2.errors import V2Refused
 
 T = TypeVar("T")
 
-# Operations in the order of the answer.
+# In the order of the response's fields.
 OPERATIONS: Final = (
     *("gets", "sets", "delete", "update", "create"),
     *("compareAndSwap", "compareAndDelete"),
@@ -17,7 +17,7 @@ OPERATIONS: Final = (
 
 
 class StoreStats:
-    """How often each operation succeeded and was refused; writes count on every member."""
+    """Success and failure counts per operation. Writes are counted on every member."""
 
     __slots__ = (
         "_fail",
@@ -39,7 +39,7 @@ class StoreStats:
         self._fail = dict.fromkeys(OPERATIONS, 0)
 
     def counted(self, operation: str, work: Callable[[], T]) -> T:
-        """Do the work and count what came of it."""
+        """Run `work` and count its success or failure."""
         try:
             result = work()
         except V2Refused:
@@ -49,11 +49,11 @@ class StoreStats:
         return result
 
     def get_failed(self) -> None:
-        """A read found nothing."""
+        """Count a failed read."""
         self._fail["gets"] += 1
 
     def numbers(self) -> dict[str, int]:
-        """All counters, in etcd's order and under its names."""
+        """Return all counters, with etcd's names and order."""
         found: dict[str, int] = {}
         for operation in OPERATIONS:
             found[operation + "Success"] = self._success[operation]

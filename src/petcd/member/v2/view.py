@@ -1,23 +1,25 @@
-"""The v2 view: nodes read from the store, v2 requests applied to it, one revision each.
+"""The v2 view: reads nodes from the store and applies v2 requests to it, one revision each.
 
-    entry of the log -> Request -> checks on the tree -> rows of the store + note -> Event
-                                         |
-                                     V2Refused
+    Raft entry -> Request -> checks on the tree -> store rows + note -> Event
+                                   |
+                               V2Refused
 
-    createdIndex, modifiedIndex   of a file: the revision of the last `set` or `create`, and of the
-                                  last write; of a directory both: where its marker was created
+    createdIndex, modifiedIndex   file: the revisions of the last `set` or `create` and of the
+                                  last write; directory: the revision that created its marker
     X-Etcd-Index                  the store's revision
 
-Rules, where two APIs meet (docs/reference/v2.md):
-a pair that v3 wrote is read as if `set` wrote it. A key
-that is also a prefix is a file; what lies below it can be read by its own path, is not listed, and
-v2 writes nothing there. A directory that v2 made, also on the way to a file, has a marker and so
-outlives its children; others end with their last key.
+How v2 and v3 interact (docs/reference/v2.md):
 
-Invariants: the result depends on the entry and the state alone; a refused request changes nothing;
-each request that changes something takes one revision and wakes watchers with one event.
+* A key written through v3 is read as if `set` had written it.
+* A key that is also a prefix of other keys is a file. The keys under it can be read by their own
+  paths, but are not listed, and v2 cannot write there.
+* A directory created through v2, including an implicit parent, has a marker and so outlives its
+  children. Other directories disappear with their last key.
 
-It does not translate HTTP, check permissions, or read a clock. Source: etcd's v2 store as of 3.5.
+Invariants: the result depends only on the entry and the replicated state. A rejected request
+changes nothing. Each request that changes something uses one revision and sends watchers one event.
+
+The view does not handle HTTP, check permissions or read a clock. Source: etcd 3.5's v2 store.
 """
 
 from __future__ import annotations
@@ -57,12 +59,12 @@ from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.v2hot import parse_plain_set
 from petcd.wire.v2request import Request
 
-# A request that no method of this view serves; it is an outcome, equal on every member.
+# An unsupported method is returned as an outcome, so that all members treat it alike.
 _UNKNOWN_METHOD: Final = "v2 method {} is not served"
 
 
 class V2View:
-    """See the module's text. Made when store and leases are loaded."""
+    """The v2 tree on top of a v3 store. Create it after the store and the leases are loaded."""
 
     def __init__(self, store: Store, lessor: Lessor, backend: Buckets) -> None:
         self.store = store
@@ -76,7 +78,8 @@ class V2View:
         self.load()
 
     def load(self) -> None:
-        """Find again which leases are v2's and when they end, and which pairs are markers."""
+        """Rebuild the in-memory state from the notes: v2 leases, their expiry, and hidden markers.
+        """
         self.expiries.clear()
         self.notes.load()
         note_old_markers(self.store, self.notes, self._backend)
@@ -92,7 +95,7 @@ class V2View:
                 self.expiries.add(lease, note.expiration_ns)
 
     def trim_step(self) -> bool:
-        """Drop notes of compacted revisions for a few milliseconds; False when none are left."""
+        """Delete notes of compacted revisions for a few milliseconds. Return False when done."""
         if self._trimming is None:
             self._trimming = self.notes.trim_steps(self.store)
         for _ in self._trimming:
@@ -103,7 +106,7 @@ class V2View:
     # -- reading ------------------------------------------------------------------------------
 
     def node_of(self, kv: bytes) -> Node:
-        """The file, or with a marker the directory, of an encoded pair."""
+        """Convert an encoded KeyValue to a file node, or to a directory node if it is a marker."""
         key, create, modified, version, value, lease = decode_kv(kv)
         return self._node_of(key, create, modified, version, value, lease)
 
@@ -122,12 +125,12 @@ class V2View:
         return Node(key, value, False, modified, created, expiration_ns)
 
     def file(self, path: bytes) -> Node | None:
-        """The file at a path."""
+        """Return the file at `path`, or None."""
         kv = self.store.get(path)
         return None if kv is None or path == paths.ROOT else self.node_of(kv)
 
     def directory(self, path: bytes) -> Node | None:
-        """The directory at a path, without its children."""
+        """Return the directory at `path` without its children, or None."""
         if path == paths.ROOT:
             return Node(b"", None, True, 0, 0)
         marker = self.store.get(path + b"/")
@@ -136,18 +139,18 @@ class V2View:
         return Node(path, None, True, 0, 0) if self.is_directory(path) else None
 
     def is_directory(self, path: bytes) -> bool:
-        """Whether a directory is at a path; a file of the same name is not looked for."""
+        """Return whether `path` is a directory, ignoring any file with the same name."""
         return path == paths.ROOT or self.store.any_below(path + b"/")
 
     def node(self, path: bytes) -> Node:
-        """What is at a path, children not loaded. Raises NodeNotFound, NotADirectory."""
+        """Return the node at `path` without its children. Raises NodeNotFound, NotADirectory."""
         found = self.file(path) or self.directory(path)
         if found is None:
             raise self._missing(path)
         return found
 
     def _missing(self, path: bytes) -> NodeNotFound | NotADirectory:
-        """Why there is nothing at a path: the first part that is missing, or a file on the way."""
+        """Return the error for a missing path: its first missing component, or an ancestor file."""
         index = self.store.revision
         for directory in paths.ancestors(path):
             if self.store.has(directory):
@@ -159,9 +162,9 @@ class V2View:
     # -- applying -----------------------------------------------------------------------------
 
     def apply(self, body: bytes, now_s: float) -> object:
-        """Apply one encoded Request; its Event, or None for SYNC. Raises V2Refused, DecodeError.
+        """Apply an encoded Request. Return its Event, or None for SYNC.
 
-        `now_s` is for the lessor of a leader alone.
+        `now_s` is used only by the leader's lessor. Raises V2Refused, DecodeError.
         """
         self._now_s = now_s
         plain = parse_plain_set(body)
@@ -212,7 +215,7 @@ class V2View:
     # -- set and create -----------------------------------------------------------------------
 
     def _set_file(self, path: bytes, value: bytes) -> Event:
-        """Set without options; over a file it must be quick."""
+        """Apply a `set` without options. Overwriting an existing file is the fast path."""
         store = self.store
         prev_kv = store.get(path)
         if prev_kv is None:
@@ -250,11 +253,11 @@ class V2View:
         )
 
     def _post(self, path: bytes, request: Request) -> Event:
-        """Create under a name in order."""
+        """Create an in-order key in the directory `path`."""
         return self._create(self.next_in_order(path), request)
 
     def next_in_order(self, path: bytes) -> bytes:
-        """What a POST to a directory makes now: the name is the next index, so it is a new one."""
+        """Return the path that a POST to `path` would create. It is named after the next index."""
         return paths.below(path) + b"%020d" % (self.store.revision + 1)
 
     def _place(
@@ -267,7 +270,7 @@ class V2View:
         asked_ns: int,
         refresh: bool,
     ) -> Event:
-        """Put a new node in the place of a file or of nothing, with the directories above it."""
+        """Create a node and its parent directories, replacing any file at `path`."""
         self._check_ancestors(path)
         prev = self.file(path)
         if prev is None and self.is_directory(path):
@@ -303,7 +306,7 @@ class V2View:
         return self._rewrite(nodes.COMPARE_AND_SWAP, prev, request)
 
     def _compare(self, node: Node, request: Request) -> None:
-        """Raises CompareFailed; unset conditions hold."""
+        """Check prevValue and prevIndex, if they are set. Raises CompareFailed."""
         wanted = _bytes(request.PrevValue)
         value_holds = not wanted or node.value == wanted
         index_holds = not request.PrevIndex or node.modified == request.PrevIndex
@@ -317,7 +320,7 @@ class V2View:
         raise CompareFailed(" ".join(causes), self.store.revision)
 
     def _rewrite(self, action: str, prev: Node, request: Request) -> Event:
-        """Write a node in place: it keeps its created index."""
+        """Update a node in place, preserving its created index."""
         path, is_dir = prev.path, prev.is_dir
         value = (prev.value or b"") if request.Refresh else _bytes(request.Val)
         expiration_ns = _expiration(request)
@@ -351,7 +354,7 @@ class V2View:
         return self._remove(nodes.COMPARE_AND_DELETE, prev)
 
     def _remove(self, action: str, prev: Node, more_keys: tuple[bytes, ...] = ()) -> Event:
-        """Take a file, or a directory with all that is in it, out of the store."""
+        """Delete a file, or a directory recursively, from the store."""
         path, is_dir = prev.path, prev.is_dir
         keys = self._keys_below(path) if is_dir else [path]
         revision = self.store.delete_keys([*keys, *more_keys])
@@ -359,26 +362,29 @@ class V2View:
         return Event(action, Node(path, None, is_dir, revision, prev.created), prev, revision)
 
     def _keys_below(self, path: bytes) -> list[bytes]:
-        """The keys of a directory, its marker first."""
+        """Return all keys in a directory, starting with its marker."""
         return self.store.keys_below(path + b"/")
 
     def _sync(self, cutoff_ns: int) -> None:
-        """End the nodes whose time is over, the earliest first."""
+        """Expire the nodes that are due by `cutoff_ns`, earliest first."""
         while (lease := self.expiries.pop_due(cutoff_ns)) is not None:
             self._expire(lease)
             self.end_lost_leases()
 
     def end_lease(self, lease: int, is_alone: bool) -> None:
-        """A lease of v2 was revoked by itself: its node expires now, with all that is in it.
+        """Handle the direct revocation of a v2 lease: its node expires now, with all its children.
 
-        Unless `is_alone`: members of etcd delete the keys of the lease and no others.
+        With `is_alone`, only the lease's own keys are deleted, to match the cluster's etcd members.
         """
         self.expiries.discard(lease)
         self._expire(lease, is_alone)
 
     def ends_for_etcd(self, cutoff_ns: int) -> Iterator[TxnRequest | LeaseRevokeRequest]:
-        """What ends the nodes whose time is over where members of etcd are, which do not know SYNC:
-        requests of v3, for everybody alike. They may be made twice."""
+        """Yield v3 requests that expire the due nodes in a cluster with etcd members.
+
+        etcd members do not apply SYNC to the v3 store, but v3 requests have the same effect on all
+        members. The requests are idempotent.
+        """
         for lease in self.expiries.due(cutoff_ns):
             for key in self._owned_keys(lease):
                 if key.endswith(b"/"):
@@ -391,9 +397,9 @@ class V2View:
             yield LeaseRevokeRequest(ID=lease)
 
     def end_lost_leases(self) -> None:
-        """After each change: a lease of v2 whose node went, or was written again, goes with it.
+        """Revoke the v2 leases whose node was deleted or overwritten. Call after each change.
 
-        One that v3 hung keys on is left to end by itself, and is v3's from now on.
+        A lease to which v3 clients attached keys becomes an ordinary v3 lease and expires normally.
         """
         loosened = sorted(self._lessor.loosened)
         self._lessor.loosened.clear()
@@ -405,7 +411,7 @@ class V2View:
                 self._lessor.revoke(lease)
 
     def _expire(self, lease: int, is_alone: bool = False) -> None:
-        """Revoke a lease that is no longer among the expiries; its node goes as one event."""
+        """Revoke a lease that was removed from `expiries`, and delete its node as one event."""
         if not self._lessor.exists(lease):
             return
         own = self._owned_keys(lease)
@@ -419,10 +425,10 @@ class V2View:
         self.stats.expire_count += 1
 
     def _owned_keys(self, lease: int) -> list[bytes]:
-        """The keys that v2 hung on a lease of its own (v3 clients may have hung others)."""
+        """Return the keys that v2 attached to its lease, excluding any that v3 clients attached."""
         return [key for key in self._lessor.keys(lease) if self._own_lease(key) == lease]
 
-    # -- inside -------------------------------------------------------------------------------
+    # -- helpers -----------------------------------------------------------------------------------
 
     def _check_not_root(self, path: bytes) -> None:
         if path == paths.ROOT:
@@ -434,7 +440,7 @@ class V2View:
                 raise NotADirectory(paths.text_of(directory), self.store.revision)
 
     def _own_lease(self, key: bytes) -> int:
-        """The lease that v2 gave to a node; 0 for none, or when v3 wrote the key since."""
+        """Return the lease that v2 granted for a key, or 0 if none or if v3 overwrote the key."""
         kv = self.store.get(key)
         if kv is None:
             return 0
@@ -443,11 +449,11 @@ class V2View:
         return lease if note is not None and note.key == key and note.expiration_ns > 0 else 0
 
     def _grant(self, revision: int, expiration_ns: int, asked_ns: int) -> int:
-        """A lease for a node written at `revision`; 0 for one that stays."""
+        """Grant a lease for a node written at `revision`. Return 0 if the node does not expire."""
         if not expiration_ns:
             return 0
         lease = LEASE_BASE | revision
-        while self._lessor.exists(lease):  # somebody chose this very id
+        while self._lessor.exists(lease):  # A client has already chosen this ID.
             lease += 1 << 40
         self._lessor.grant(lease, lease_ttl_s(expiration_ns, asked_ns), self._now_s)
         self.expiries.add(lease, expiration_ns)
@@ -456,7 +462,7 @@ class V2View:
     def _write(
         self, deletes: list[bytes], puts: list[tuple[bytes, bytes, int]], note: Note
     ) -> None:
-        """Deletes and puts under one revision, with its note; markers are not for v3's readers."""
+        """Write deletes, puts and the note as one revision, and hide the markers from v3 reads."""
         if len(puts) == 1 and not deletes:
             self.store.put(*puts[0])
         else:
@@ -472,7 +478,7 @@ class V2View:
 
 
 def path_in_log(path: str) -> bytes | None:
-    """The path of a client's key; None when etcd keeps something of its own there."""
+    """Convert a path in a Raft entry to a client path. Return None for etcd's internal paths."""
     prefix = paths.LOG_PREFIX
     if path != prefix and not path.startswith(prefix + "/"):
         return None
@@ -484,5 +490,5 @@ def _bytes(text: str) -> bytes:
 
 
 def _expiration(request: Request) -> int:
-    """When the node ends in ns since 1970; 0 for never, which times before 2000 mean, too."""
+    """Return the expiration in Unix nanoseconds, or 0 for never (any time before the year 2000)."""
     return request.Expiration if request.Expiration >= EXPIRATION_NS_MIN else 0

@@ -1,19 +1,25 @@
-"""v2's watchers: events out of the store's changes, as they come and from any revision back.
+"""v2 watchers: derives events from the store's changes, live or from any retained revision.
 
-    change(s) of one revision + note --> one Event --> whoever watches its path
+    changes of one revision + note --> one Event --> the watchers of its path
+    lagging watcher --(reads history in slices, up to the last notified revision)--> live
 
-    behind --(history read, in slices, up to what was notified)--> live
+An event goes to:
 
-An event is for a watcher of its path; for a recursive one above it, unless a part between begins
-with an underscore; and, when a directory went away, for all watchers below it. A pair that v3 wrote
-is a `set`, one that it deleted a `delete`; markers of directories are events only when a note says
-so, and refreshes are none.
+* watchers of its path,
+* recursive watchers of an ancestor, unless a component in between begins with an underscore,
+* all watchers under a directory, if that directory was removed.
 
-History is the store's, so a watcher may begin at every revision above the compacted one, of which
-the pair before it is gone; etcd keeps 1000 events. Invariants: a watcher is told each event from
-its index on once and in order, whole, or it ends; a step reads a bounded number of changes.
+A v3 put is reported as `set` and a v3 delete as `delete`. Directory markers produce events only if
+a note says so. Refreshes produce no events.
 
-It does not know HTTP, and keeps no event. Source: etcd's v2 store (watcher hub, event history).
+History comes from the store, so a watcher can start at any revision above the compacted revision
+(whose previous values are gone). etcd retains only 1000 events.
+
+Invariants: a watcher receives every event from its start index exactly once, complete and in order,
+or else it is closed. Each step reads a bounded number of changes.
+
+This module does not handle HTTP and stores no events. Source: etcd's v2 store (watcher hub, event
+history).
 """
 
 from __future__ import annotations
@@ -33,17 +39,17 @@ from petcd.mvcc.revision import DELETE, Change
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import decode_kv
 
-# Changes read for one watcher in one step: 10 to 20 us each.
+# Changes read for one watcher per step, at 10 to 20 us each.
 SLICE_CHANGES: Final = 150
 
 _revision_of: Final = attrgetter("revision")
 
-# Called with each event, and with None when the watch ends without one.
+# Called with each event, or with None if the watch closes without an event.
 Deliver = Callable[[Event | None], None]
 
 
 class V2Watch:
-    """One watcher; it ends after its first event unless it is a stream."""
+    """One watcher. It closes after its first event, unless it is a stream."""
 
     __slots__ = (
         *("deliver", "ended", "history", "history_end", "next_revision"),
@@ -64,17 +70,17 @@ class V2Watch:
         self.stream = stream
         self.deliver = deliver
         self.ended = False
-        # Events below this are not for it, or were handed out.
+        # Events below this revision were not requested or have been delivered.
         self.next_revision = since
-        # How many events of that revision it was told of before. Of a long poll that has ended: how
-        # many of its event's revision, when there may be more.
+        # The number of events of `next_revision` that were already delivered. For a finished long
+        # poll, the number delivered from its event's revision, if that revision may have more.
         self.told = told
         self.history: Iterator[tuple[int, Iterator[Change]]] | None = None
-        self.history_end = 0  # where that ends
-        self.who = NOBODY  # whose rights it needs
+        self.history_end = 0  # The revision at which `history` ends, exclusive.
+        self.who = NOBODY  # The user whose permissions apply.
 
     def wants(self, path: bytes, directory_gone: bool) -> bool:
-        """Whether an event on a path is for it."""
+        """Return whether this watcher should receive an event on `path`."""
         watched = self.path
         if path == watched:
             return True
@@ -83,12 +89,13 @@ class V2Watch:
         return directory_gone and paths.lies_below(watched, path)
 
     def may_want(self, change: Change) -> bool:
-        """A quick look at one change: False means that its revision is not for it."""
+        """A fast prefilter. False means that this change cannot produce an event for the watcher.
+        """
         return change.kind == DELETE or change.key.startswith(self.path)
 
 
 class V2Watchers:
-    """All v2 watchers of a member. Made when the store has been loaded."""
+    """All v2 watchers of a member. Create it after the store is loaded."""
 
     def __init__(self, view: V2View, behind: Callable[[], None]) -> None:
         """`behind` is called when there is work for `catch_up_step`."""
@@ -108,10 +115,10 @@ class V2Watchers:
         deliver: Deliver,
         told: int = 0,
     ) -> V2Watch:
-        """Watch a path from index `since` on, 0: from now on. Raises HistoryCleared.
+        """Watch `path` from index `since`, or from now if `since` is 0. Raises HistoryCleared.
 
-        `told`: so many events of `since` itself are known; `V2Watch.told` of an earlier one.
-        Nothing is delivered before this returns.
+        `told` is the number of events of revision `since` to skip, taken from the `V2Watch.told` of
+        an earlier watch. No event is delivered before this method returns.
         """
         store = self._store
         oldest = max(store.compact_revision, 0) + 1
@@ -128,7 +135,7 @@ class V2Watchers:
         return watch
 
     def remove(self, watch: V2Watch) -> None:
-        """Stop a watch without a word; one that ended is left alone."""
+        """Remove a watch without notifying it. Does nothing if the watch is already closed."""
         if watch.ended:
             return
         watch.ended = True
@@ -142,16 +149,16 @@ class V2Watchers:
             del self._live[watch.path]
 
     def open(self) -> list[V2Watch]:
-        """All watches."""
+        """Return all open watches."""
         return [*self._behind, *(w for there in self._live.values() for w in there)]
 
     def close(self) -> None:
-        """The member stops: end all watches without an event."""
+        """Close all watches without an event, when the member shuts down."""
         for watch in self.open():
             self.end(watch)
 
     def end(self, watch: V2Watch) -> None:
-        """End a watch without an event, unless it has ended."""
+        """Close a watch by delivering None, unless it is already closed."""
         if not watch.ended:
             self.remove(watch)
             watch.deliver(None)
@@ -161,10 +168,10 @@ class V2Watchers:
             self.remove(watch)
         watch.deliver(event)
 
-    # -- as changes come ----------------------------------------------------------------------
+    # -- live events -------------------------------------------------------------------------------
 
     def notify(self, changes: list[Change]) -> None:
-        """Hand out changes that were just applied: whole revisions, in order."""
+        """Deliver newly applied changes, which must be complete revisions in order."""
         self._notified = changes[-1].revision
         if not self._live:
             return
@@ -182,9 +189,9 @@ class V2Watchers:
                             self._deliver(watch, event)
 
     def skip_to(self, revision: int) -> None:
-        """The store went to this revision without handing over changes: a snapshot was installed.
+        """Handle a snapshot installation, which moved the store to `revision` without notifying.
 
-        Everybody reads what was missed from history; who cannot, because it was compacted, ends.
+        All watchers catch up from history. A watcher whose revisions were compacted is closed.
         """
         for there in self._live.values():
             for watch in there:
@@ -198,7 +205,7 @@ class V2Watchers:
             self._signal()
 
     def _watching(self, path: bytes, directory_gone: bool) -> list[V2Watch]:
-        """The live watches that want an event on a path."""
+        """Return the live watches that should receive an event on `path`."""
         live = self._live
         found = [
             watch
@@ -215,10 +222,10 @@ class V2Watchers:
             ]
         return found
 
-    # -- from the history ---------------------------------------------------------------------
+    # -- catching up from history ------------------------------------------------------------------
 
     def catch_up_step(self) -> bool:
-        """Read a slice of history for one watcher, in turns; whether there is more to do."""
+        """Read a slice of history for one watcher, round-robin. Return whether work remains."""
         if self._behind:
             watch = next(iter(self._behind))
             del self._behind[watch]
@@ -247,7 +254,8 @@ class V2Watchers:
             if count >= SLICE_CHANGES or size >= SLICE_BYTES:
                 return
         watch.history = None
-        watch.next_revision = max(watch.next_revision, watch.history_end)  # it may be in the future
+        # The watch may start at a future revision.
+        watch.next_revision = max(watch.next_revision, watch.history_end)
         if watch.next_revision > self._notified:
             del self._behind[watch]
             self._live.setdefault(watch.path, {})[watch] = None
@@ -269,7 +277,7 @@ class V2Watchers:
     def _happenings(
         self, revision: int, changes: list[Change]
     ) -> Iterator[tuple[bytes, Change | None, Note | None]]:
-        """(path, change of its key, note) for each event of one revision."""
+        """Yield (path, change of its key, note) for each event of one revision."""
         note = self._view.notes.get(revision)
         if note is not None:
             if not note.refresh:
@@ -312,7 +320,7 @@ class V2Watchers:
         return Event(note.action, node, prev, revision)
 
     def _before(self, change: Change) -> Node | None:
-        """The node of a change's key before it; None when there was none."""
+        """Return the node at a change's key before the change, or None if there was none."""
         row = change.prev_revision or self._store.prev_revision(change)
         kv = None if row is None else self._store.kv_at(*row)
         return None if kv is None else self._view.node_of(kv)

@@ -24,7 +24,7 @@ from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key, unpack_row
 from petcd.storage.snapshot_file import Bucket
 
 REVISION_MAX = (1 << 63) - 1
-# Leaves room to grow before the revision overflows. No cluster reaches this in normal use.
+# Leaves headroom before the revision overflows. No cluster reaches this in normal use.
 BUMPED_MAX = REVISION_MAX >> 1
 
 
