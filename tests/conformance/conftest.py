@@ -5,6 +5,7 @@ import contextlib
 from collections.abc import Iterator
 
 import pytest
+from etcd_versions import accepted_flags
 from etcdctl_runs import StartServer
 
 from bench.servers import Server
@@ -19,7 +20,7 @@ def start_server() -> Iterator[StartServer]:
     with contextlib.ExitStack() as stack:
 
         def start(kind: str, *flags: str) -> Server:
-            server = Server(kind, *flags)
+            server = Server(kind, *accepted_flags(kind, *flags))
             stack.callback(server.close)
             asyncio.run(server.start())
             return server

@@ -117,7 +117,7 @@ def test_an_old_one_is_removed_again_while_users_are_on(program, cluster, tmp_pa
         with socket.create_connection(cluster.servers["a"].client_addresses[0]) as sock:
             sock.setblocking(False)
             connection = Connection(sock=sock, authority="test")
-            body, metadata = request.encode(), [(b"token", token.encode())] * bool(token)
+            body, metadata = request.encode(), ((b"token", token.encode()),) * bool(token)
             return connection.unary(b"/etcdserverpb." + method, body, 10.0, metadata)
 
     call(b"Auth/UserAdd", a.AuthUserAddRequest(name="root", password="p"))

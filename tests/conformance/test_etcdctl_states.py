@@ -64,7 +64,7 @@ def test_an_alarm_is_shown_and_cleared_alike(
 ) -> None:
     wanted = with_an_alarm(start_server, "etcd", "etcd")
     seen = with_an_alarm(start_server, ctl, server)
-    assert "\n".join(map(str, seen)) == "\n".join(map(str, wanted))
+    assert_same(wanted, seen)
 
 
 # -- users ----------------------------------------------------------------------------------------

@@ -2,6 +2,7 @@
 
 import contextlib
 import http.client
+import itertools
 import json
 import re
 import subprocess
@@ -10,7 +11,7 @@ from collections.abc import Iterator
 import pytest
 from etcdctl_runs import program
 from peers import start
-from v2_calls import DIFFERENCES, NEW_MEMBER, SCRIPT, Player, delete, get, put
+from v2_calls import DIFFERENCES, NEW_MEMBER, SCRIPT, Call, Player, delete, get, put
 
 pytestmark = pytest.mark.real_etcd
 
@@ -26,10 +27,24 @@ def players() -> Iterator[dict[str, Player]]:
         yield found
 
 
+def is_redirected(call: Call) -> bool:
+    """Returns whether Go's HTTP router redirects the call to a cleaned path."""
+    return re.search(r"//|/\.\.?/|%2e%2e", call.target.partition("?")[0]) is not None
+
+
+def test_unclean_paths_are_redirected_as_by_etcd():
+    calls = [call for group in SCRIPT.values() for call in group if is_redirected(call)]
+    replies = []
+    for kind in ("petcd", "etcd"):
+        with contextlib.closing(start(kind, "--enable-v2=true")) as peer:
+            replies.append(list(map(Player(peer.server.port).play, calls)))
+    assert replies[0] == replies[1] and 301 in {reply.status for reply in replies[0]}
+
+
 @pytest.mark.parametrize("group", SCRIPT)
 def test_every_call_is_answered_as_by_etcd(players, group):
     differences = []
-    for call in SCRIPT[group]:
+    for call in itertools.filterfalse(is_redirected, SCRIPT[group]):
         petcd, etcd = players["petcd"].play(call), players["etcd"].play(call)
         for what in petcd._fields:
             ours, theirs = getattr(petcd, what), getattr(etcd, what)

@@ -11,7 +11,7 @@ import time
 from collections.abc import Sequence
 from dataclasses import replace
 
-from etcdctl_runs import Run, Seen, Step
+from etcdctl_runs import Run, Seen, Step, is_same
 
 from bench.clusters import Cluster, fresh_members
 from bench.servers import Server
@@ -141,6 +141,8 @@ def in_set(words: str) -> str:
 
 def once_each(log: str) -> str:
     """How often a call was tried again, and who noticed first that it is late, depends on time."""
+    reset = "stream terminated by RST_STREAM with error code: CANCEL"  # if the server was first
+    log = log.replace(reset, "context deadline exceeded")
     log = re.sub(r"rpc error: code = \w+ desc = (?=context deadline exceeded)", "", log)
     lines = dict.fromkeys(re.sub(r'"attempt": \d+', '"attempt"', line) for line in log.split("\n"))
     return "\n".join(lines)
@@ -155,5 +157,5 @@ def differences(wanted: Sequence[Seen], got: Sequence[Seen]) -> list[str]:
     return [
         f"expected:\n{one}\nseen:\n{other}\n"
         for one, other in zip(wanted, got, strict=True)
-        if one != other
+        if not is_same(one, other)
     ]

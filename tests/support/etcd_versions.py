@@ -36,6 +36,7 @@ NEEDS_OLD = {
     "test_snapshots.py::test_a_file_of_one_restores_into_the_other[etcd]": (
         "compares two snapshots byte for byte, but no two snapshots of a current etcd are equal"
     ),
+    "test_v2_http.py::test_unclean_paths": "current Go redirects with 307; petcd keeps 301",
 }
 
 NO_V2 = "the v2 API, --enable-v2 and --proxy were removed in 3.6"
@@ -43,15 +44,27 @@ NO_JOINING = "petcd cannot join a cluster whose version is above 3.5"
 NO_DATA = "petcd rejects data directories and snapshots whose storage version is above 3.5"
 # Tests that are skipped with etcd 3.6 and 3.7.
 NEWER_ETCD_DIFFERS = {
+    "test_config_render.py::test_documented_files_are_the_same_from_etcd_and_petcd_and_follow_"
+    "their_keys[2]": NO_V2,
+    "test_discovery.py::test_real_members_and_ours": "3.7 removed v2 discovery; " + NO_V2,
+    "test_discovery.py::test_three_members_find_each_other_and_the_fourth_becomes_a_proxy"
+    "[etcd-v2_token]": NO_V2,
+    "test_etcd_joins.py::test_it_gets_the_keys": NO_V2,
     "test_etcdctl_v3.py::test_our_etcdctl_at_petcd": "involves no newer etcd",
     "test_etcdctl_v3.py::test_etcdctl_through_a_proxy": NO_V2,
+    "test_founding.py::test_a_start_that_cannot_be_ends_as_that_of_etcd"
+    "[it joins and asks for discovery]": "3.7 removed --discovery",
     "test_json_gateway.py": "3.6 changed the gateway's JSON parser and the format of its errors",
+    "test_key_commands.py::test_keys_go_to_the_real_etcd": NO_V2,
     "test_mixed_cluster.py": NO_JOINING,
     "test_mixed_users.py": NO_JOINING,
+    "test_monitoring.py::test_what_etcd_tells_of": "3.6 and 3.7 added metrics that petcd lacks",
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
+    "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
     "test_snapshots.py": NO_DATA,
     "test_take_over.py": NO_DATA,
+    "test_tls_matrix.py": "its revocation list is PEM, and 3.7 reads only DER",
     "test_v2_auth.py": NO_V2,
     "test_v2_etcdctl.py": NO_V2,
     "test_v2_http.py": NO_V2,
@@ -61,9 +74,14 @@ NEWER_ETCD_DIFFERS = {
 # exit codes are still compared.
 NEWER_OUTPUT_DIFFERS = {
     r"endpoint .*status": "prints the server's version and storage version",
+    r"(get|put) .*--endpoints \{m4\}$": "a learner returns FailedPrecondition, not Unavailable",
+    r"(role get root|user get root --detail)$": "3.7 lists a permission for the root role",
     r"member list -w table": "the box that etcdctl 3.7 draws depends on the random member ID",
     r"lease revoke .*-w protobuf": "etcdctl 3.7 prints a memory address",
 }
+
+# Command lines of etcdctl's v2 mode, recognized by its flags. They fail with etcd 3.6 and 3.7.
+V2_COMMAND_LINE = r"--ca-file "
 
 # If a write is invalid in several of these ways, 3.6 and 3.7 may report another error than 3.5
 # does: they check a transaction's operations in order, and 3.7 checks a put's lease before its key.
@@ -85,8 +103,19 @@ def is_newer() -> bool:
     return selected() in NEWER
 
 
+def accepted_flags(kind: str, *flags: str) -> tuple[str, ...]:
+    """Returns `flags` without `--enable-v2` if the server of `kind` would reject that flag."""
+    lacks_v2 = kind == "etcd" and is_newer()
+    return tuple(flag for flag in flags if not (lacks_v2 and flag == "--enable-v2"))
+
+
 def keys_only_omits_leases() -> bool:
     """etcd 3.7 serves a `keys_only` range from its index, which has no lease IDs."""
+    return selected() == "3.7"
+
+
+def auth_status_is_public() -> bool:
+    """etcd 3.7 serves AuthStatus to everyone. petcd and earlier versions require root."""
     return selected() == "3.7"
 
 

@@ -76,9 +76,11 @@ class Seen:
 
 def is_same(wanted: Seen, seen: Seen) -> bool:
     """Compares two results of one command line, except for the known differences of newer etcd."""
-    patterns = etcd_versions.NEWER_OUTPUT_DIFFERS if etcd_versions.is_newer() else ()
-    if any(re.match(pattern, wanted.line) for pattern in patterns):
-        return wanted.code == seen.code
+    if etcd_versions.is_newer():
+        if re.match(etcd_versions.V2_COMMAND_LINE, wanted.line):
+            return True
+        if any(re.match(pattern, wanted.line) for pattern in etcd_versions.NEWER_OUTPUT_DIFFERS):
+            return wanted.code == seen.code
     return wanted == seen
 
 

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 from certificates import Authority
+from etcd_versions import accepted_flags
 
 from bench.ports import free_ports
 from bench.servers import Server
@@ -19,7 +20,8 @@ class SecureServer:
         self.secure = f"127.0.0.1:{port}"
         self.server = server = Server(kind)
         plain = f"http://127.0.0.1:{server.port}"
-        server.flags = (
+        server.flags = accepted_flags(
+            kind,
             *("--listen-client-urls", f"{plain},https://{self.secure}", "--client-cert-auth"),
             *("--advertise-client-urls", f"https://{self.secure}", "--log-level", "warn"),
             *("--cert-file", pair.cert, "--key-file", pair.key, "--enable-v2"),

@@ -1,7 +1,7 @@
-"""Runs of the simulator in a process of its own, behind everything else that the machine does.
+"""Runs the simulator as a low-priority process, on the petcd that the tests use.
 
-They need no clock, so they take only the processor time that is left over: a test of real processes
-beside them sees a quiet machine, also on a slow one.
+A simulation does not depend on the real clock, so it can use whatever CPU time is left over. Tests
+with real processes that run at the same time are not slowed down.
 """
 
 import os
@@ -18,10 +18,9 @@ TIMEOUT_S = 4_500
 def simulated(*words: str) -> str:
     """What `./dev sim` says on these options; an AssertionError with all of it if it complains."""
     command = ["nice", "-n", "19", sys.executable, "-m", "sim", *words, "--jobs", str(JOBS)]
-    path = os.pathsep.join((str(ROOT / "src"), str(ROOT)))
     ended = subprocess.run(
         command,
-        env={**os.environ, "PYTHONPATH": path},
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
         capture_output=True,
         text=True,
         timeout=TIMEOUT_S,

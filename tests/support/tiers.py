@@ -17,7 +17,7 @@ where tests cannot patch or subclass what a compiled module defines.
 
 FAST, SLOW, WHEEL, ETCD_3_7 = PHASES = ("fast", "slow", "wheel", "etcd-3.7")
 
-# Unit tests of the commands, the console and the client. They run on the wheel, too.
+# Unit tests of the commands, the console, the client and the docs. They also run on the wheel.
 PUBLIC_API = (
     "unit/cli/",
     "unit/client/",
@@ -26,15 +26,23 @@ PUBLIC_API = (
     "unit/console/",
     "unit/dns_server/",
     "unit/embedded/",
+    "unit/server/test_curl_page.py",
 )
 
 # Unit tests that start petcd as a process. They run only on the wheel.
 STARTS_PROCESSES = (
+    "unit/embedded/test_pytest_plugin.py",
+    "unit/server/start/test_backup.py",
+    "unit/server/test_tracing.py",
 )
 
 # Tests that never run on the wheel.
 NEEDS_SOURCE = (
+    "conformance/test_package.py",  # builds packages from the checkout
+    "conformance/test_wheel.py",  # builds the pure-Python wheel from the checkout
     "simulation/test_museum.py",  # patches bugs into compiled modules
+    "unit/cli/test_compile.py",  # needs a petcd that is not compiled yet
+    "unit/cli/test_startup.py",  # lists the modules that pure Python imports
 )
 
 # Unit tests that would take the fast tier over its 5 minutes.
@@ -42,8 +50,18 @@ LONG_UNIT_TESTS = (
     "unit/bench/",
     "unit/bugs/",
     "unit/check/",
+    "unit/json_gateway/test_messages.py",
+    "unit/lease/test_lessor_scale.py",
+    "unit/mvcc/test_store_against_model.py",
+    "unit/mvcc/watch/test_watch_model.py",
+    "unit/peer/test_cut_connections.py",
+    "unit/raft/test_lossy_network.py",
+    "unit/server/snapshots/test_snapshots_between_members.py",
+    "unit/server/test_cluster_of_servers.py",
     "unit/sim_world/",
+    "unit/storage/test_wal_crash.py",
     "unit/test_compiling.py",
+    "unit/wire/test_messages.py",
 )
 
 # These files start first, so that no long file is left over at the end of a phase. The simulations
