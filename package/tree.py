@@ -23,7 +23,7 @@ from package.man_pages import pages
 from petcd.cli.completion import SHELLS
 from petcd.cli.ctl.table import ROOT as ETCDCTL
 from petcd.cli.utl.table import ROOT as ETCDUTL
-from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.addresses import MemberAddress
 from petcd.cluster_files.systemd_files import CONFIG_FILE, STATE_DIR, environment_file, unit
 
 SETTINGS = CONFIG_FILE
@@ -62,7 +62,7 @@ def make(root: Path, wheel: Path, *, bytecode: bool = True) -> Contents:
         if command.name != "python":
             (programs / command.name).symlink_to(f"../lib/petcd/bin/{command.name}")
     _write(root / "usr/lib/systemd/system/etcd.service", unit("/usr/bin/etcd"))
-    alone = Place("default", "localhost")
+    alone = MemberAddress("default", "localhost")
     settings = environment_file(alone, [alone], f"{STATE_DIR}default.etcd", "etcd-cluster")
     _write(root / SETTINGS.lstrip("/"), settings)
     _write_for_people(root)

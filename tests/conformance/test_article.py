@@ -35,7 +35,7 @@ from v2_calls import Call, Player
 
 from bench.clusters import Cluster
 from bench.servers import Server, command_of
-from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.addresses import MemberAddress
 from petcd.cluster_files.systemd_files import environment_file
 
 pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(240)]
@@ -175,8 +175,8 @@ class FromFile(Server):
         members = []
         for member in self.initial_cluster.split(","):
             name, _, url = member.partition("=")
-            members.append(Place(name, "127.0.0.1", peer_port=int(url.rpartition(":")[2])))
-        place = Place(self.name, "127.0.0.1", self.port, self.peer_port)
+            members.append(MemberAddress(name, "127.0.0.1", peer_port=int(url.rpartition(":")[2])))
+        place = MemberAddress(self.name, "127.0.0.1", self.port, self.peer_port)
         text = environment_file(place, members, str(self.folder / "data"), "etcd-cluster")
         settings = [shlex.split(line)[0] for line in text.splitlines() if line.startswith("ETCD_")]
         return ["env", *settings, "ETCD_LOG_LEVEL=error", *command_of(self.kind)]

@@ -5,7 +5,7 @@ from commands import run
 from etcdctl_runs import StartServer
 
 import petcd
-from petcd.cli.keys import program
+from petcd.cli import petcd_runner as program
 
 pytestmark = pytest.mark.real_etcd
 

@@ -13,7 +13,7 @@ import urllib.request
 import pytest
 
 from bench.ports import free_ports
-from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.addresses import MemberAddress
 from petcd.cluster_files.systemd_files import environment_file
 
 COMMAND = [sys.executable, "-m", "petcd.cli.etcd"]
@@ -59,7 +59,7 @@ def start(tmp_path):
 
 def test_a_member_is_ready_when_it_serves_and_says_when_it_stops(start, tmp_path):
     client, peer = free_ports(2)
-    place = Place("solo", "127.0.0.1", client, peer)
+    place = MemberAddress("solo", "127.0.0.1", client, peer)
     unit = start(environment_file(place, [place], str(tmp_path / "data"), "t"))
     assert unit.report() == "READY=1"
     with urllib.request.urlopen(f"http://127.0.0.1:{client}/health", timeout=5) as answer:
@@ -71,7 +71,7 @@ def test_a_member_is_ready_when_it_serves_and_says_when_it_stops(start, tmp_path
 
 def test_a_watchdog_gets_its_signs_of_life(start, tmp_path):
     client, peer = free_ports(2)
-    place = Place("solo", "127.0.0.1", client, peer)
+    place = MemberAddress("solo", "127.0.0.1", client, peer)
     text = environment_file(place, [place], str(tmp_path / "data"), "t")
     unit = start(text, WATCHDOG_USEC="100000")
     assert [unit.report() for _ in range(4)] == ["READY=1", *["WATCHDOG=1"] * 3]
@@ -79,7 +79,7 @@ def test_a_watchdog_gets_its_signs_of_life(start, tmp_path):
 
 def test_a_supervisor_that_went_away_does_not_stop_the_member(start, tmp_path):
     client, peer = free_ports(2)
-    place = Place("solo", "127.0.0.1", client, peer)
+    place = MemberAddress("solo", "127.0.0.1", client, peer)
     text = environment_file(place, [place], str(tmp_path / "data"), "t")
     unit = start(text, WATCHDOG_USEC="50000")
     assert unit.report() == "READY=1"
@@ -94,7 +94,7 @@ def test_three_environment_files_start_three_members_the_first_ready_with_the_se
 ):
     ports = free_ports(6)
     places = [
-        Place(f"etcd-0-{n}", "127.0.0.1", ports[2 * k], ports[2 * k + 1])
+        MemberAddress(f"etcd-0-{n}", "127.0.0.1", ports[2 * k], ports[2 * k + 1])
         for k, n in enumerate((8, 14, 17))
     ]
     texts = [
@@ -117,7 +117,7 @@ def test_three_environment_files_start_three_members_the_first_ready_with_the_se
 
 def test_the_audit_log_goes_on_in_a_new_file_after_sighup(start, tmp_path):
     client, peer = free_ports(2)
-    place = Place("solo", "127.0.0.1", client, peer)
+    place = MemberAddress("solo", "127.0.0.1", client, peer)
     log = tmp_path / "audit.log"
     text = environment_file(place, [place], str(tmp_path / "data"), "t")
     unit = start(text, ETCD_AUDIT_LOG=str(log))

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from commands import run
 
-from petcd.cli.keys import program
+from petcd.cli import petcd_runner as program
 
 TEMPLATE = """worker_processes {{getv "/workers"}};
 {{- range getvs "/upstream/*"}}

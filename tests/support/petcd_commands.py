@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from unittest import mock
 
 from petcd.cli import init
+from petcd.cli import petcd_runner as program
 from petcd.cli.ctl.console import Console
-from petcd.cli.keys import program
 
 
 def run_petcd(words: Sequence[str]) -> int:

@@ -63,7 +63,7 @@ POSITIONAL_ROWS = {
     "cli/ctl/console.py": "Console",
     "cli/ctl/printers.py": "Health",
     "cli/flags.py": "Flag",
-    "cli/help_text.py": "Edition",
+    "cli/help_text.py": "Versions",
 }
 
 

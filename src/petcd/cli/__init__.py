@@ -5,6 +5,7 @@ etcd  etcd_gateway  etcd_grpc_proxy     servers; `serving` runs them until a sig
 etcdctl                                 ctl/ has the v3 commands, ctl2/ the v2 commands
 etcdutl                                 utl/ has its commands
 petcd                                   aliases for the three programs above, plus:
+  petcd_commands  petcd_runner          the command table; looks up and runs a subcommand
   keys/  recipes/                       tree, dump, load, diff; queue, topic, register
   init  init_actions  init_output       TLS certificates and member configuration
   render  config_render                 systemd files; confd templates
@@ -13,6 +14,6 @@ commands  flags  help_text  completion  command lookup, flag parsing, help, shel
 ```
 """
 
-DOOR = "PETCD_DOOR"
+COMMAND_PREFIX_VARIABLE = "PETCD_DOOR"
 """Environment variable that holds the prefix for running petcd's commands when they are not on the
 PATH. `./dev` sets it."""

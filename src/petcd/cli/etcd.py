@@ -14,7 +14,7 @@ from dataclasses import replace
 
 import google_crc32c
 
-from petcd.cli import DOOR, etcd_gateway, etcd_grpc_proxy
+from petcd.cli import COMMAND_PREFIX_VARIABLE, etcd_gateway, etcd_grpc_proxy
 from petcd.cli.compiling.hot_modules import are_compiled
 from petcd.cli.etcd_help import USAGE, flag_help
 from petcd.cli.serving import serve
@@ -58,7 +58,7 @@ def modules_text() -> str:
     """Describe whether the modules are compiled and, if not, how to compile them."""
     if are_compiled():
         return "compiled"
-    command = "./dev compile" if DOOR in os.environ else "petcd compile"
+    command = "./dev compile" if COMMAND_PREFIX_VARIABLE in os.environ else "petcd compile"
     return f"plain Python; faster after `{command}`"
 
 
@@ -70,7 +70,7 @@ def banner(config: ServerConfig, kind: str) -> str:
     """
     urls = ", ".join(config.listen_client_urls)
     address = config.listen_client_urls[0].removeprefix("http://")
-    prefix, tls = os.environ.get(DOOR, ""), example_tls_flags(config)
+    prefix, tls = os.environ.get(COMMAND_PREFIX_VARIABLE, ""), example_tls_flags(config)
     return (
         f"\n  petcd {PETCD_VERSION} (etcd {ETCD_VERSION}) is ready\n"
         f"    {kind:<10}{config.name}\n"
@@ -104,7 +104,7 @@ def is_interactive() -> bool:
     """
     marked = any(os.path.exists(mark) for mark in ("/.dockerenv", "/run/.containerenv"))
     contained = os.getpid() == 1 or marked or "KUBERNETES_SERVICE_HOST" in os.environ
-    return sys.stderr.isatty() and (DOOR in os.environ or not contained)
+    return sys.stderr.isatty() and (COMMAND_PREFIX_VARIABLE in os.environ or not contained)
 
 
 def loading_progress(show: bool) -> Callable[[int], None]:

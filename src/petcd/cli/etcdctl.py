@@ -181,11 +181,13 @@ def _help(root: Group, topic: Sequence[str], console: Console) -> int:
 
 
 def _show_help(found: Found, command: Command | None, console: Console) -> None:
-    from petcd.cli.help_text import Edition, help_of
+    from petcd.cli.help_text import Versions, help_of
     from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
-    edition = Edition(f"{ETCD_VERSION} (petcd {PETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0])
-    console.write(help_of(found, command, edition).encode() + b"\n")
+    versions = Versions(
+        f"{ETCD_VERSION} (petcd {PETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0]
+    )
+    console.write(help_of(found, command, versions).encode() + b"\n")
 
 
 def _die_of_broken_pipe() -> None:

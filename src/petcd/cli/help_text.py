@@ -15,7 +15,7 @@ from petcd.go_text.quoting import quote
 INDENT = "    "
 
 
-class Edition:
+class Versions:
     """The program version and API version that the help shows."""
 
     __slots__ = ("api", "program")
@@ -25,7 +25,7 @@ class Edition:
         self.api = api
 
 
-def help_of(found: Found, command: Command | None, edition: Edition) -> str:
+def help_of(found: Found, command: Command | None, versions: Versions) -> str:
     """Return the help for `found`. `command` is its declaration, or None for a group."""
     target = found.target
     program = found.path[0].name
@@ -36,9 +36,9 @@ def help_of(found: Found, command: Command | None, edition: Edition) -> str:
         words = [program, *[node.name for node in found.path[1:]], "<command> [flags]"]
     sections.append(("USAGE", [" ".join(words)]))
     if len(found.path) == 1:
-        sections.append(("VERSION", [edition.program]))
+        sections.append(("VERSION", [versions.program]))
     if isinstance(target, Group):
-        sections.append(("API VERSION", [edition.api]))
+        sections.append(("API VERSION", [versions.api]))
         sections.append(("COMMANDS", _columns(_commands(target))))
         if target.description:
             sections.append(("DESCRIPTION", target.description.strip("\n").split("\n")))

@@ -7,7 +7,7 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
-from petcd.cli import DOOR
+from petcd.cli import COMMAND_PREFIX_VARIABLE
 from petcd.cluster_files.folder import CONFIGURATION, Entry, Folder
 from petcd.cluster_files.members import member_of
 
@@ -67,8 +67,8 @@ def table(entries: Sequence[Entry], folder: Folder) -> str:
 
 def program_called(name: str) -> str:
     """Return how the user's shell can invoke the command `name` of this installation."""
-    if DOOR in os.environ:
-        return os.environ[DOOR] + name
+    if COMMAND_PREFIX_VARIABLE in os.environ:
+        return os.environ[COMMAND_PREFIX_VARIABLE] + name
     beside, found = os.path.join(os.path.dirname(sys.executable), name), shutil.which(name)
     if not os.path.exists(beside) or (found and os.path.samefile(found, beside)):
         return name

@@ -1,6 +1,6 @@
 """`petcd version`, and the help texts of the subcommands that are dispatched elsewhere.
 
-`keys.program` implements `petcd help`, and `petcd.main` starts the three aliases.
+`petcd_runner` implements `petcd help`, and `petcd.main` starts the three aliases.
 """
 
 from __future__ import annotations

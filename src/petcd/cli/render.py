@@ -9,11 +9,11 @@ from petcd.cli.commands import Command, UsageError
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import STRING, Flag
-from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.addresses import MemberAddress
 from petcd.cluster_files.systemd_files import STATE_DIR, render
 
 
-def places(words: Sequence[str]) -> list[Place]:
+def parse_members(words: Sequence[str]) -> list[MemberAddress]:
     """Parse NAME=HOST arguments. Without any, return one member on localhost.
 
     Raises ValueError for an invalid argument.
@@ -25,10 +25,10 @@ def places(words: Sequence[str]) -> list[Place]:
             raise ValueError(f"expected NAME=HOST, got {word!r}")
         if host.count(":") == 1:
             raise ValueError(f"expected a host without a port, got {host!r}")
-        found.append(Place(name, host.strip("[]")))
+        found.append(MemberAddress(name, host.strip("[]")))
     if len({place.name for place in found}) < len(found):
         raise ValueError("member names must be unique")
-    return found or [Place("default", "localhost")]
+    return found or [MemberAddress("default", "localhost")]
 
 
 def run(session: Session) -> None:
@@ -36,7 +36,7 @@ def run(session: Session) -> None:
     if not session.args:
         raise UsageError("the output directory is missing")
     try:
-        members = places(session.args[1:])
+        members = parse_members(session.args[1:])
     except ValueError as error:
         raise UsageError(str(error)) from None
     flags = session.flags

@@ -7,7 +7,7 @@ EVERYWHERE = "0.0.0.0"
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class MemberAddress:
     """A member's name, host, ports and URL scheme."""
 
     name: str

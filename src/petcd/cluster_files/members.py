@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.addresses import MemberAddress
 
 CLIENT_PORT = 2379
 PORT_MAX = 65534
@@ -30,7 +30,7 @@ _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_.-]{0,249}[A-Za-z0-9_])
 class Member:
     """A member's address, and all hosts that its certificates are valid for."""
 
-    place: Place
+    place: MemberAddress
     hosts: tuple[str, ...]
 
     @property
@@ -87,7 +87,7 @@ def _member(name: str, hosts: Sequence[str], others: Sequence[Member]) -> Member
         port = max(used) + 2 if used else CLIENT_PORT
     elif any(abs(port - each) < 2 for each in used):
         raise ValueError(f"{name}: another member uses {first}:{port}, or the port next to it")
-    place = Place(name, first, client_port=port, peer_port=port + 1, scheme="https")
+    place = MemberAddress(name, first, client_port=port, peer_port=port + 1, scheme="https")
     return Member(place, tuple(dict.fromkeys((first, *hosts[1:]))))
 
 

@@ -12,7 +12,7 @@ from the server's flag table. Nothing outside DIR is changed.
 import os
 from collections.abc import Sequence
 
-from petcd.cluster_files.addresses import Place
+from petcd.cluster_files.addresses import MemberAddress
 from petcd.server.config.flag import Flag as ServerFlag
 from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import SECTIONS
@@ -53,7 +53,9 @@ def sysusers() -> str:
     return f'u etcd - "etcd member" {STATE_DIR.rstrip("/")}\n'
 
 
-def environment_file(place: Place, members: Sequence[Place], data_dir: str, token: str) -> str:
+def environment_file(
+    place: MemberAddress, members: Sequence[MemberAddress], data_dir: str, token: str
+) -> str:
     """Return the environment file for the member at `place` in a new cluster of `members`."""
     values = {
         "name": place.name,
@@ -87,7 +89,7 @@ def _line(flag: ServerFlag, values: dict[str, str]) -> str:
 
 
 def render(
-    directory: str, members: Sequence[Place], program: str, data_dir: str, token: str
+    directory: str, members: Sequence[MemberAddress], program: str, data_dir: str, token: str
 ) -> list[str]:
     """Write the files; returns their paths. Raises OSError."""
     texts = {"etcd.service": unit(program), "etcd.sysusers": sysusers()}

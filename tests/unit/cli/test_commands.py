@@ -11,7 +11,7 @@ from etcdctl_script import SCRIPT
 from petcd.cli.commands import Command, Entry, Group, UnknownCommand, find
 from petcd.cli.ctl.table import ROOT
 from petcd.cli.flags import BOOL, STRING, Flag, FlagSet
-from petcd.cli.help_text import Edition, help_of
+from petcd.cli.help_text import Versions, help_of
 
 TREE = Group(
     "prog",
@@ -93,7 +93,7 @@ def test_every_command_loads_and_its_help_teaches(path: tuple[str, ...]) -> None
     found = find(ROOT, path)
     assert isinstance(found.target, Entry)
     command = found.target.load()
-    text = help_of(found, command, Edition("1", "2"))
+    text = help_of(found, command, Versions("1", "2"))
     assert isinstance(command, Command) and found.target.summary
     for section in ("NAME", "USAGE", "OPTIONS", "GLOBAL OPTIONS"):
         assert f"{section}:\n" in text
@@ -108,7 +108,7 @@ def test_every_command_loads_and_its_help_teaches(path: tuple[str, ...]) -> None
 
 
 def test_the_help_of_the_program_names_every_command() -> None:
-    text = help_of(find(ROOT, []), None, Edition("1", "2"))
+    text = help_of(find(ROOT, []), None, Versions("1", "2"))
     for path in leaves(ROOT):
         assert f"    {' '.join(path)} " in text
 

@@ -11,12 +11,13 @@ import pytest
 from commands import run
 
 import petcd
+from petcd.cli import petcd_runner as program
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import FlagSet
-from petcd.cli.keys import load, nodes, program
+from petcd.cli.keys import load, nodes
 from petcd.cli.keys.cluster import Cluster
-from petcd.cli.keys.table import ROOT
+from petcd.cli.petcd_commands import ROOT
 from petcd.client.v2.keys import Keys
 
 Run = Callable[..., tuple[int, str, str]]

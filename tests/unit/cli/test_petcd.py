@@ -15,10 +15,10 @@ import pytest
 from commands import run
 
 import petcd
+from petcd.cli import petcd_runner as program
 from petcd.cli.commands import Entry, Group, find
 from petcd.cli.flags import FlagSet
-from petcd.cli.keys import program
-from petcd.cli.keys.table import ALIASES, ROOT
+from petcd.cli.petcd_commands import ALIASES, ROOT
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 PETCD = [sys.executable, "-m", "petcd.cli.petcd"]

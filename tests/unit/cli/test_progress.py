@@ -9,10 +9,11 @@ import pytest
 from commands import run
 
 import petcd
+from petcd.cli import petcd_runner as program
 from petcd.cli.ctl import snapshot
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.progress import BYTES, KEYS, Progress
-from petcd.cli.keys import bar, program
+from petcd.cli.keys import bar
 from petcd.wire.maintenance import SnapshotResponse
 
 

@@ -10,7 +10,7 @@ import petcd
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import FlagSet
-from petcd.cli.keys.program import run
+from petcd.cli.petcd_runner import run
 from petcd.cli.recipes.worker import FLAGS, work
 
 Run = Callable[..., tuple[int, str, str]]

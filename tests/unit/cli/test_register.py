@@ -13,7 +13,7 @@ import pytest
 
 import petcd
 from petcd.cli.ctl.console import Console
-from petcd.cli.keys.program import run
+from petcd.cli.petcd_runner import run
 from petcd.cli.recipes.checks import command_check, http_check, tcp_check, with_timeout
 from petcd.cli.recipes.register import parse_service, reporting, weight_problem
 from petcd.cli.recipes.service_file import read_services

@@ -6,8 +6,8 @@ import subprocess
 import pytest
 from petcd_commands import run_petcd
 
-from petcd.cli.render import places
-from petcd.cluster_files.addresses import Place
+from petcd.cli.render import parse_members
+from petcd.cluster_files.addresses import MemberAddress
 from petcd.cluster_files.systemd_files import environment_file, unit
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.settings import load_config
@@ -23,7 +23,7 @@ ARTICLE = ["etcd-0-8=172.16.0.8", "etcd-0-14=172.16.0.14", "etcd-0-17=172.16.0.1
 
 
 def test_the_articles_cluster_gets_its_keys():
-    members = places(ARTICLE)
+    members = parse_members(ARTICLE)
     text = environment_file(members[0], members, "/data/app/etcd/", "etcd-token")
     assert variables(text) == {
         "ETCD_NAME": "etcd-0-8",
@@ -40,7 +40,7 @@ def test_the_articles_cluster_gets_its_keys():
 
 
 def test_etcd_reads_the_file_and_what_is_a_comment_is_the_default():
-    members = places([])
+    members = parse_members([])
     text = environment_file(members[0], members, "/var/lib/etcd/default.etcd", "etcd-cluster")
     config = load_config([], variables(text))
     assert config.data_dir == "/var/lib/etcd/default.etcd"
@@ -52,13 +52,13 @@ def test_etcd_reads_the_file_and_what_is_a_comment_is_the_default():
 
 
 def test_a_member_with_a_host_name_listens_everywhere():
-    place = Place("a", "a.example.com")
+    place = MemberAddress("a", "a.example.com")
     assert place.peer_url == "http://a.example.com:2380"
     assert place.listen_client_urls == "http://0.0.0.0:2379"
 
 
 def test_an_ipv6_address_gets_its_brackets():
-    (place,) = places(["a=fd00::7"])
+    (place,) = parse_members(["a=fd00::7"])
     assert place.listen_client_urls == "http://127.0.0.1:2379,http://[fd00::7]:2379"
 
 

@@ -7,7 +7,7 @@ from commands import run
 from confd_site import WANTED, Site
 
 from petcd.cli import config_render
-from petcd.cli.keys import program
+from petcd.cli import petcd_runner as program
 from petcd.client.srv import Target
 from petcd.config_render import settings
 from petcd.config_render.resources import BadResource

@@ -18,7 +18,7 @@ from petcd import config_render
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import FlagSet
-from petcd.cli.keys.table import ROOT
+from petcd.cli.petcd_commands import ROOT
 from petcd.client.blocking.watcher import Watcher
 from petcd.client.requests.scan import Scan
 from petcd.client.requests.view import View

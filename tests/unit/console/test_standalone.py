@@ -13,8 +13,8 @@ import petcd
 from petcd.cli import console
 from petcd.cli.ctl.console import Console
 from petcd.cli.flags import FlagSet
-from petcd.cli.keys.program import PetcdSession
-from petcd.cli.keys.table import ROOT
+from petcd.cli.petcd_commands import ROOT
+from petcd.cli.petcd_runner import PetcdSession
 from petcd.console import forwarding
 
 WHOLE = {"range_end": "AA==", "separator": "Lw==", "text": "YQ=="}

@@ -14,7 +14,7 @@ import pytest
 from commands import run
 from dns_keys import SERVICES, answers_of, registered
 
-from petcd.cli.keys import program
+from petcd.cli import petcd_runner as program
 from petcd.client.errors import ClientClosed
 from petcd.dns_server.listeners import Listeners
 from petcd.dns_server.mirror import Mirror, OutageTracker

@@ -16,18 +16,18 @@ def alarm_list(session: Session, channel: Channel | None = None) -> AlarmRespons
     return session.call(methods.ALARM, request, AlarmResponse, repeatable=True, channel=channel)
 
 
-def _refuse_arguments(session: Session, command: str) -> None:
+def _reject_arguments(session: Session, command: str) -> None:
     if session.args:
         raise CommandError(BAD_ARGUMENTS, f"alarm {command} command accepts no arguments")
 
 
 def run_list(session: Session) -> None:
-    _refuse_arguments(session, "list")
+    _reject_arguments(session, "list")
     session.printer.alarms(alarm_list(session))
 
 
 def run_disarm(session: Session) -> None:
-    _refuse_arguments(session, "disarm")
+    _reject_arguments(session, "disarm")
     cleared = AlarmResponse()
     for alarm in alarm_list(session).alarms:
         request = AlarmRequest(

@@ -24,14 +24,14 @@ ROOT = "root"
 """The name of the user, and of the role, that has all permissions."""
 
 
-def _refuse_arguments(session: Session, name: str) -> None:
+def _reject_arguments(session: Session, name: str) -> None:
     if session.args:
         text = f"auth {name} command does not accept any arguments"
         raise CommandError(BAD_ARGUMENTS, text)
 
 
 def run_enable(session: Session) -> None:
-    _refuse_arguments(session, "enable")
+    _reject_arguments(session, "enable")
     try:
         _enable(session)
     except ClientError as error:
@@ -54,17 +54,17 @@ def _grant_root(session: Session) -> None:
 
 
 def run_disable(session: Session) -> None:
-    _refuse_arguments(session, "disable")
+    _reject_arguments(session, "disable")
     session.call(methods.AUTH_DISABLE, AuthDisableRequest(), AuthDisableResponse)
     session.console.line("Authentication Disabled")
 
 
 def run_status(session: Session) -> None:
-    _refuse_arguments(session, "status")
-    answer = session.call(
+    _reject_arguments(session, "status")
+    response = session.call(
         methods.AUTH_STATUS, AuthStatusRequest(), AuthStatusResponse, repeatable=True
     )
-    session.printer.auth_status(answer)
+    session.printer.auth_status(response)
 
 
 ENABLE = Command(

@@ -82,7 +82,7 @@ class Check:
             raise CommandError(BAD_FEATURE, f"unknown load option {name}")
         return _MODELS[name]
 
-    def refuse_existing_keys(self, advice: str) -> None:
+    def require_empty_prefix(self, advice: str) -> None:
         """Raise CommandError if keys exist under the prefix, because cleanup would delete them."""
         request = RangeRequest(key=self.prefix, range_end=prefix_end(self.prefix), limit=1)
         body = self.session.channel.unary(methods.RANGE, request.encode(), repeatable=True)
@@ -185,7 +185,7 @@ def run_perf(session: Session) -> None:
     check = Check(session)
     rate, clients = PERF_LOADS[check.model()]
     session.prepare()
-    check.refuse_existing_keys("'etcdctl del --prefix %'")
+    check.require_empty_prefix("'etcdctl del --prefix %'")
     outcome = check.drive(
         Load(clients=clients, rate=rate, seconds=PERF_S),
         PERF_KEY_BYTES,
@@ -240,7 +240,7 @@ def run_datascale(session: Session) -> None:
     check = Check(session)
     pairs, clients = SCALE_LOADS[check.model()]
     session.prepare()
-    check.refuse_existing_keys("etcdctl del --prefix %")
+    check.require_empty_prefix("etcdctl del --prefix %")
     console = session.console
     before = _memory_or_fail(session, "before")
     size = SCALE_KEY_BYTES + SCALE_VALUE_BYTES

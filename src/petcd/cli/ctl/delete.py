@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
-from petcd.cli.ctl.get import key_range, refuse_both
+from petcd.cli.ctl.get import key_range, reject_both
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, Flag, FlagSet
 from petcd.client import methods
@@ -25,15 +25,15 @@ def delete_request(flags: FlagSet, args: list[str]) -> DeleteRangeRequest:
             BAD_ARGUMENTS,
             "del command needs one argument as key and an optional argument as range_end",
         )
-    refuse_both(flags, "prefix", "from-key")
+    reject_both(flags, "prefix", "from-key")
     key, end = key_range(flags, args)
     return DeleteRangeRequest(key=key, range_end=end, prev_kv=flags.boolean("prev-kv"))
 
 
 def run(session: Session) -> None:
     request = delete_request(session.flags, session.args)
-    answer = session.call(methods.DELETE_RANGE, request, DeleteRangeResponse)
-    session.printer.delete(answer)
+    response = session.call(methods.DELETE_RANGE, request, DeleteRangeResponse)
+    session.printer.delete(response)
 
 
 DELETE = Command(

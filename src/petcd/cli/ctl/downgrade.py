@@ -20,23 +20,23 @@ def _target(session: Session) -> str:
     return session.args[0]
 
 
-def _ask(session: Session, name: str, action: int, version: str) -> None:
+def _send(session: Session, name: str, action: int, version: str) -> None:
     request = DowngradeRequest(action=action, version=version)
-    answer = session.call(methods.DOWNGRADE, request, DowngradeResponse)
-    done = f"Downgrade {name} success, cluster version {answer.version}"
-    session.printer.downgraded(done, answer)
+    response = session.call(methods.DOWNGRADE, request, DowngradeResponse)
+    done = f"Downgrade {name} success, cluster version {response.version}"
+    session.printer.downgraded(done, response)
 
 
 def run_validate(session: Session) -> None:
-    _ask(session, "validate", DowngradeAction.VALIDATE, _target(session))
+    _send(session, "validate", DowngradeAction.VALIDATE, _target(session))
 
 
 def run_enable(session: Session) -> None:
-    _ask(session, "enable", DowngradeAction.ENABLE, _target(session))
+    _send(session, "enable", DowngradeAction.ENABLE, _target(session))
 
 
 def run_cancel(session: Session) -> None:
-    _ask(session, "cancel", DowngradeAction.CANCEL, "")
+    _send(session, "cancel", DowngradeAction.CANCEL, "")
 
 
 VALIDATE = Command(

@@ -109,7 +109,7 @@ def run_status(session: Session) -> None:
     for endpoint in endpoints_of(session):
         try:
             channel = session.open_channel([endpoint])
-            answer = session.call(
+            response = session.call(
                 methods.STATUS, StatusRequest(), StatusResponse, repeatable=True, channel=channel
             )
         except ClientError as error:
@@ -117,7 +117,7 @@ def run_status(session: Session) -> None:
             session.console.error_line(f"Failed to get the status of endpoint {endpoint} ({error})")
             continue
         channel.close()
-        found.append((endpoint, answer))
+        found.append((endpoint, response))
     session.printer.endpoint_status(found)
     if failed:
         raise Ended(ERROR)
@@ -131,7 +131,7 @@ def run_hashkv(session: Session) -> None:
     for endpoint in endpoints_of(session):
         try:
             channel = session.open_channel([endpoint])
-            answer = session.call(
+            response = session.call(
                 methods.HASH_KV, request, HashKVResponse, repeatable=True, channel=channel
             )
         except ClientError as error:
@@ -139,7 +139,7 @@ def run_hashkv(session: Session) -> None:
             session.console.error_line(f"Failed to get the hash of endpoint {endpoint} ({error})")
             continue
         channel.close()
-        found.append((endpoint, answer))
+        found.append((endpoint, response))
     session.printer.endpoint_hashkv(found)
     if last is not None:
         raise CommandError(ERROR, str(last))

@@ -83,7 +83,7 @@ def key_range(flags: FlagSet, args: list[str]) -> tuple[bytes, bytes]:
     return key, b""
 
 
-def refuse_both(flags: FlagSet, one: str, other: str) -> None:
+def reject_both(flags: FlagSet, one: str, other: str) -> None:
     """Raise CommandError if two mutually exclusive flags are both set."""
     if flags.boolean(one) and flags.boolean(other):
         raise CommandError(
@@ -108,8 +108,8 @@ def range_request(flags: FlagSet, args: list[str]) -> RangeRequest:
             BAD_ARGUMENTS,
             "get command needs one argument as key and an optional argument as range_end",
         )
-    refuse_both(flags, "prefix", "from-key")
-    refuse_both(flags, "keys-only", "count-only")
+    reject_both(flags, "prefix", "from-key")
+    reject_both(flags, "keys-only", "count-only")
     consistency = flags.string("consistency")
     if consistency not in ("l", "s"):
         raise CommandError(BAD_FEATURE, f"unknown consistency flag {quote(consistency)}")
@@ -149,29 +149,29 @@ def streamed(session: Session, request: RangeRequest) -> Iterator[RangeResponse]
     stream = session.channel.stream(methods.RANGE_STREAM, until=until)
     stream.send(request.encode(), last=True)
     while (message := stream.receive(session.timeout_s)) is not None:
-        piece = decode(RangeStreamResponse, message).range_response
-        if piece is not None:
-            yield piece
+        chunk = decode(RangeStreamResponse, message).range_response
+        if chunk is not None:
+            yield chunk
 
 
-def joined(pieces: Iterator[RangeResponse]) -> RangeResponse:
+def joined(chunks: Iterator[RangeResponse]) -> RangeResponse:
     """Merge the chunks into one response."""
     kvs: list[KeyValue] = []
-    answer = RangeResponse()
-    for answer in pieces:
-        kvs += answer.kvs
-    answer.kvs = kvs
-    return answer
+    response = RangeResponse()
+    for response in chunks:
+        kvs += response.kvs
+    response.kvs = kvs
+    return response
 
 
 def run(session: Session) -> None:
     flags = session.flags
     request = range_request(flags, session.args)
-    pieces: Iterator[RangeResponse]
+    chunks: Iterator[RangeResponse]
     if flags.boolean("stream"):
-        pieces = streamed(session, request)
+        chunks = streamed(session, request)
     else:
-        pieces = iter([session.call(methods.RANGE, request, RangeResponse, repeatable=True)])
+        chunks = iter([session.call(methods.RANGE, request, RangeResponse, repeatable=True)])
     printer = session.printer
     if request.count_only and printer.name != "fields":
         raise CommandError(BAD_ARGUMENTS, "--count-only is only for `--write-out=fields`")
@@ -180,10 +180,10 @@ def run(session: Session) -> None:
             raise CommandError(BAD_ARGUMENTS, "print-value-only is only for `--write-out=simple`")
         printer.value_only = True
     if isinstance(printer, SimplePrinter):
-        for piece in pieces:
-            printer.get(piece)
+        for chunk in chunks:
+            printer.get(chunk)
     else:
-        printer.get(joined(pieces))
+        printer.get(joined(chunks))
 
 
 GET = Command(

@@ -22,9 +22,9 @@ from petcd.wire.lease import (
 )
 
 
-def _only_argument(session: Session, complaint: str) -> str:
+def _only_argument(session: Session, problem: str) -> str:
     if len(session.args) != 1:
-        raise CommandError(BAD_ARGUMENTS, complaint)
+        raise CommandError(BAD_ARGUMENTS, problem)
     return session.args[0]
 
 
@@ -45,20 +45,20 @@ def run_grant(session: Session) -> None:
         raise CommandError(BAD_ARGUMENTS, f"bad TTL ({error})") from None
     session.prepare()
     try:
-        answer = session.call(methods.LEASE_GRANT, LeaseGrantRequest(TTL=ttl), LeaseGrantResponse)
+        response = session.call(methods.LEASE_GRANT, LeaseGrantRequest(TTL=ttl), LeaseGrantResponse)
     except ClientError as error:
         raise CommandError(ERROR, f"failed to grant lease ({error})") from None
-    session.printer.grant(answer)
+    session.printer.grant(response)
 
 
 def run_revoke(session: Session) -> None:
     lease_id = _lease_id(_only_argument(session, "lease revoke command needs 1 argument"))
     request = LeaseRevokeRequest(ID=lease_id)
     try:
-        answer = session.call(methods.LEASE_REVOKE, request, LeaseRevokeResponse)
+        response = session.call(methods.LEASE_REVOKE, request, LeaseRevokeResponse)
     except ClientError as error:
         raise CommandError(ERROR, f"failed to revoke lease ({error})") from None
-    session.printer.revoke(lease_id, answer)
+    session.printer.revoke(lease_id, response)
 
 
 def run_time_to_live(session: Session) -> None:
@@ -67,7 +67,7 @@ def run_time_to_live(session: Session) -> None:
     session.prepare()
     request = LeaseTimeToLiveRequest(ID=_lease_id(text), keys=with_keys)
     try:
-        answer = session.call(
+        response = session.call(
             methods.LEASE_TIME_TO_LIVE,
             request,
             LeaseTimeToLiveResponse,
@@ -76,12 +76,12 @@ def run_time_to_live(session: Session) -> None:
         )
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None
-    session.printer.time_to_live(answer, with_keys)
+    session.printer.time_to_live(response, with_keys)
 
 
 def run_list(session: Session) -> None:
     try:
-        answer = session.call(
+        response = session.call(
             methods.LEASE_LEASES,
             LeaseLeasesRequest(),
             LeaseLeasesResponse,
@@ -90,7 +90,7 @@ def run_list(session: Session) -> None:
         )
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None
-    session.printer.leases(answer)
+    session.printer.leases(response)
 
 
 def run_keep_alive(session: Session) -> None:
@@ -102,13 +102,13 @@ def run_keep_alive(session: Session) -> None:
     printer = session.printer
     if session.flags.boolean("once"):
         try:
-            answer = renew_once(session.channel, lease_id)
+            response = renew_once(session.channel, lease_id)
         except ClientError as error:
             raise CommandError(BAD_CONNECTION, str(error)) from None
-        printer.keep_alive(answer)
+        printer.keep_alive(response)
         return
-    for answer in renew(session.channel, lease_id):
-        printer.keep_alive(answer)
+    for response in renew(session.channel, lease_id):
+        printer.keep_alive(response)
         session.console.flush()
     if printer.name == "simple":
         session.console.line(f"lease {lease_text(lease_id)} expired or revoked.")

@@ -135,7 +135,7 @@ class LoadDriver:
         self._waiting = 0
         self._made = 0
         self._due = 0.0
-        self._turn = 0
+        self._next_endpoint = 0
 
     # -- the run -----------------------------------------------------------------------------------
 
@@ -164,7 +164,7 @@ class LoadDriver:
                 self._plan(now)
             self._hand_out(now)
             self._redial(now)
-            for key, _ in self.selector.select(self._patience_s(now, next_tick)):
+            for key, _ in self.selector.select(self._poll_timeout_s(now, next_tick)):
                 self._advance(key.data)
         self.outcome.total_s = self.clock() - started
         if self.busy:
@@ -185,15 +185,15 @@ class LoadDriver:
 
     def _plan(self, now: float) -> None:
         """Queue the requests that are due at `now`."""
-        room = self.load.clients - self._waiting
+        capacity = self.load.clients - self._waiting
         if not self.load.rate:
-            left = self.load.calls - self._made - self._waiting if self.load.calls else room
-            self._waiting += max(min(room, left), 0)
+            left = self.load.calls - self._made - self._waiting if self.load.calls else capacity
+            self._waiting += max(min(capacity, left), 0)
             return
         interval = 1.0 / self.load.rate
         self._due = max(self._due, now - CATCH_UP_S)
         due = int((now - self._due) * self.load.rate) + 1 if now >= self._due else 0
-        self._waiting += min(due, room)
+        self._waiting += min(due, capacity)
         self._due += due * interval
 
     def _hand_out(self, now: float) -> None:
@@ -206,7 +206,7 @@ class LoadDriver:
             client.call = client.engine.unary(self.path, self.next_body(), self.metadata)
             self._send(client)
 
-    def _patience_s(self, now: float, next_tick: float) -> float:
+    def _poll_timeout_s(self, now: float, next_tick: float) -> float:
         wake = next_tick
         if self.load.rate and self.idle:
             wake = min(wake, self._due)
@@ -217,9 +217,9 @@ class LoadDriver:
     # -- one client --------------------------------------------------------------------------------
 
     def _open(self) -> None:
-        turn = self._turn % len(self.endpoints)
-        self._turn += 1
-        order = self.endpoints[turn:] + self.endpoints[:turn]
+        first = self._next_endpoint % len(self.endpoints)
+        self._next_endpoint += 1
+        order = self.endpoints[first:] + self.endpoints[:first]
         endpoint, sock = connect_any(order, time.monotonic() + CONNECT_S, time.monotonic, self.tls)
         client = _Client(endpoint, sock)
         self.selector.register(sock, selectors.EVENT_READ, client)

@@ -38,7 +38,7 @@ from petcd.wire.kv import (
 from petcd.wire.watch import WatchCreateRequest
 
 PROGRESS_S = 30.0
-PAIRS_A_READ = 1_000
+PAGE_KEYS = 1_000
 BATCH_BYTES = 1 << 20
 """The maximum size of the values in one transaction. Servers accept 1.5 MiB by default."""
 # The global flags that have a `--dest-` counterpart.
@@ -140,7 +140,7 @@ def _copy_all(channel: Channel, names: Names, mirror: Mirror) -> int:
     key, end = names.range()
     revision = 0
     while True:
-        request = RangeRequest(key=key, range_end=end, limit=PAIRS_A_READ, revision=revision)
+        request = RangeRequest(key=key, range_end=end, limit=PAGE_KEYS, revision=revision)
         found = RangeResponse.decode(
             channel.unary(methods.RANGE, request.encode(), repeatable=True)
         )

@@ -49,13 +49,13 @@ def run_add(session: Session) -> None:
     name = _new_name(session)
     urls = _peer_urls(session)
     request = MemberAddRequest(peerURLs=urls, isLearner=session.flags.boolean("learner"))
-    answer = session.call(methods.MEMBER_ADD, request, MemberAddResponse)
-    if answer.member is None:
+    response = session.call(methods.MEMBER_ADD, request, MemberAddResponse)
+    if response.member is None:
         raise CommandError(ERROR, "malformed response from the server: the new member is missing")
-    session.printer.member_changed("added to", answer.member.ID, answer)
+    session.printer.member_changed("added to", response.member.ID, response)
     if session.printer.name == "simple":
-        tell_environment(
-            session, name, answer.member.ID, answer.members, session.flags.string("peer-urls")
+        print_environment(
+            session, name, response.member.ID, response.members, session.flags.string("peer-urls")
         )
 
 
@@ -69,7 +69,7 @@ def _new_name(session: Session) -> str:
     return session.args[0]
 
 
-def tell_environment(
+def print_environment(
     session: Session, name: str, member_id: int, members: Sequence[Member], peer_urls: str
 ) -> None:
     """Print the environment variables with which the new member must be started."""
@@ -88,22 +88,22 @@ def tell_environment(
 def run_remove(session: Session) -> None:
     member_id = id_argument(session)
     request = MemberRemoveRequest(ID=member_id)
-    answer = session.call(methods.MEMBER_REMOVE, request, MemberRemoveResponse)
-    session.printer.member_changed("removed from", member_id, answer)
+    response = session.call(methods.MEMBER_REMOVE, request, MemberRemoveResponse)
+    session.printer.member_changed("removed from", member_id, response)
 
 
 def run_update(session: Session) -> None:
     member_id = id_argument(session)
     request = MemberUpdateRequest(ID=member_id, peerURLs=_peer_urls(session))
-    answer = session.call(methods.MEMBER_UPDATE, request, MemberUpdateResponse)
-    session.printer.member_changed("updated in", member_id, answer)
+    response = session.call(methods.MEMBER_UPDATE, request, MemberUpdateResponse)
+    session.printer.member_changed("updated in", member_id, response)
 
 
 def run_promote(session: Session) -> None:
     member_id = id_argument(session)
     request = MemberPromoteRequest(ID=member_id)
-    answer = session.call(methods.MEMBER_PROMOTE, request, MemberPromoteResponse)
-    session.printer.member_changed("promoted in", member_id, answer)
+    response = session.call(methods.MEMBER_PROMOTE, request, MemberPromoteResponse)
+    session.printer.member_changed("promoted in", member_id, response)
 
 
 def id_argument(session: Session) -> int:

@@ -18,7 +18,7 @@ import time
 from petcd.cli.commands import Command
 from petcd.cli.ctl.endpoint import probe_all
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, ERROR, CommandError
-from petcd.cli.ctl.member import id_argument, member_list, tell_environment
+from petcd.cli.ctl.member import id_argument, member_list, print_environment
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.client import methods
@@ -44,10 +44,10 @@ if TYPE_CHECKING:
 
     from petcd.wire.codec import Message
 
-    _Answer = TypeVar("_Answer", bound=Message)
+    _Response = TypeVar("_Response", bound=Message)
 
 # A cluster rejects membership changes for the first few seconds after its members connect.
-PATIENCE_S = 15.0
+RETRY_TIMEOUT_S = 15.0
 PAUSE_S = 0.5
 
 
@@ -66,20 +66,22 @@ def run_replace(session: Session) -> None:
     moves = _moves(data_dir, session.flags.string("wal-dir"), member_id)
     _check_others(session, [member for member in members if member is not old], old)
     _check_stopped(session, old)
-    say = session.console.line
+    write_line = session.console.line
     if session.flags.boolean("dry-run"):
-        say(f"would remove member {member_id:x} and re-add {old.name} {','.join(old.peerURLs)}")
+        write_line(
+            f"would remove member {member_id:x} and re-add {old.name} {','.join(old.peerURLs)}"
+        )
         for source, target in moves:
-            say(f"would move {source} to {target}")
+            write_line(f"would move {source} to {target}")
         return
     _change(session, methods.MEMBER_REMOVE, MemberRemoveRequest(ID=member_id), MemberRemoveResponse)
-    say(f"Member {member_id:x} removed")
+    write_line(f"Member {member_id:x} removed")
     request = MemberAddRequest(peerURLs=old.peerURLs, isLearner=old.isLearner)
     try:
         for source, target in moves:
             os.rename(source, target)
-            say(f"Moved {source} to {target}")
-        answer = _change(session, methods.MEMBER_ADD, request, MemberAddResponse)
+            write_line(f"Moved {source} to {target}")
+        response = _change(session, methods.MEMBER_ADD, request, MemberAddResponse)
     except (ClientError, OSError) as error:
         rest = f"etcdctl member add {old.name} --peer-urls={','.join(old.peerURLs)}"
         text = (
@@ -87,9 +89,13 @@ def run_replace(session: Session) -> None:
             f"data directory, move the data away. Then run: {rest}"
         )
         raise CommandError(ERROR, text) from None
-    assert answer.member is not None
-    say(f"Member {answer.member.ID:x} added; start it with its usual flags and these variables:")
-    tell_environment(session, old.name, answer.member.ID, answer.members, ",".join(old.peerURLs))
+    assert response.member is not None
+    write_line(
+        f"Member {response.member.ID:x} added; start it with its usual flags and these variables:"
+    )
+    print_environment(
+        session, old.name, response.member.ID, response.members, ",".join(old.peerURLs)
+    )
 
 
 def _check_others(session: Session, others: list[Member], old: Member) -> None:
@@ -98,7 +104,7 @@ def _check_others(session: Session, others: list[Member], old: Member) -> None:
     needed = (len(voters) + (not old.isLearner)) // 2 + 1
     urls = {url: member.ID for member in voters for url in member.clientURLs}
     found = probe_all(session, list(urls)) if urls else []
-    healthy = {urls[health.endpoint] for health in found if _answers(health.error)}
+    healthy = {urls[health.endpoint] for health in found if _is_responsive(health.error)}
     if len(healthy) < needed:
         raise CommandError(
             ERROR,
@@ -113,18 +119,18 @@ def _check_stopped(session: Session, old: Member) -> None:
         try:
             channel = session.open_channel([url], logger="")
             try:
-                answer = session.call(
+                response = session.call(
                     methods.STATUS, StatusRequest(), StatusResponse, channel=channel
                 )
             finally:
                 channel.close()
         except ClientError:
             continue
-        if answer.header is not None and answer.header.member_id == old.ID:
+        if response.header is not None and response.header.member_id == old.ID:
             raise CommandError(ERROR, f"member {old.ID:x} is running at {url}: stop it first")
 
 
-def _answers(error: str) -> bool:
+def _is_responsive(error: str) -> bool:
     """Return True if a health check passed, or failed only because of alarms.
 
     Alarms do not block membership changes, and an alarm may be the reason for the replacement.
@@ -146,8 +152,8 @@ def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]
     for moved in filter(None, (member, wal_dir)):
         if os.path.ismount(moved):
             text = f"{moved} cannot be moved aside: it is a mount point"
-            way_out = "Run `member remove`, empty the directory, then run `member add`"
-            raise CommandError(ERROR, f"{text}. {way_out}")
+            advice = "Run `member remove`, empty the directory, then run `member add`"
+            raise CommandError(ERROR, f"{text}. {advice}")
         parent = os.path.dirname(os.path.abspath(moved))
         if not os.access(parent, os.W_OK | os.X_OK):
             text = f"{moved} cannot be moved aside: {parent} is not writable"
@@ -176,12 +182,14 @@ def _check_owner(wal_path: str, member_id: int) -> None:
         raise CommandError(ERROR, f"the data belongs to member {owner:x}, not {member_id:x}")
 
 
-def _change(session: Session, path: bytes, request: Message, answer: type[_Answer]) -> _Answer:
+def _change(
+    session: Session, path: bytes, request: Message, response: type[_Response]
+) -> _Response:
     """Send a membership change, retrying for a limited time on "unhealthy cluster" errors."""
-    until_s = time.monotonic() + PATIENCE_S
+    until_s = time.monotonic() + RETRY_TIMEOUT_S
     while True:
         try:
-            return session.call(path, request, answer)
+            return session.call(path, request, response)
         except ClientError as error:
             if "unhealthy cluster" not in str(error) or time.monotonic() > until_s:
                 raise

@@ -31,10 +31,10 @@ def run(session: Session) -> None:
     leader, channel = found
     request = MoveLeaderRequest(targetID=target)
     try:
-        answer = session.call(methods.MOVE_LEADER, request, MoveLeaderResponse, channel=channel)
+        response = session.call(methods.MOVE_LEADER, request, MoveLeaderResponse, channel=channel)
     finally:
         channel.close()
-    session.printer.leader_moved(leader, target, answer)
+    session.printer.leader_moved(leader, target, response)
 
 
 def _find_leader(session: Session) -> tuple[int, Channel] | None:

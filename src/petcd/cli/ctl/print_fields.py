@@ -54,28 +54,28 @@ class FieldsPrinter(Printer):
         self._field(f"{before}Value", quote(pair.value))
         self._field(f"{before}Lease", pair.lease)
 
-    def get(self, answer: RangeResponse) -> None:
-        self._header(answer.header)
-        for pair in answer.kvs:
+    def get(self, response: RangeResponse) -> None:
+        self._header(response.header)
+        for pair in response.kvs:
             self._pair(pair)
-        self._field("More", answer.more)
-        self._field("Count", answer.count)
+        self._field("More", response.more)
+        self._field("Count", response.count)
 
-    def put(self, answer: PutResponse) -> None:
-        self._header(answer.header)
-        if answer.prev_kv is not None:
-            self._pair(answer.prev_kv, "Prev")
+    def put(self, response: PutResponse) -> None:
+        self._header(response.header)
+        if response.prev_kv is not None:
+            self._pair(response.prev_kv, "Prev")
 
-    def delete(self, answer: DeleteRangeResponse) -> None:
-        self._header(answer.header)
-        self._field("Deleted", answer.deleted)
-        for pair in answer.prev_kvs:
+    def delete(self, response: DeleteRangeResponse) -> None:
+        self._header(response.header)
+        self._field("Deleted", response.deleted)
+        for pair in response.prev_kvs:
             self._pair(pair, "Prev")
 
-    def txn(self, answer: TxnResponse) -> None:
-        self._header(answer.header)
-        self._field("Succeeded", answer.succeeded)
-        for item in answer.responses:
+    def txn(self, response: TxnResponse) -> None:
+        self._header(response.header)
+        self._field("Succeeded", response.succeeded)
+        for item in response.responses:
             if item.response_put is not None:
                 self.put(item.response_put)
             elif item.response_range is not None:
@@ -91,35 +91,35 @@ class FieldsPrinter(Printer):
                 self._pair(event.prev_kv, "Prev")
             self._pair(event.kv or KeyValue())
 
-    def grant(self, answer: LeaseGrantResponse) -> None:
-        self._header(answer.header)
-        self._field("ID", answer.ID)
-        self._field("TTL", answer.TTL)
+    def grant(self, response: LeaseGrantResponse) -> None:
+        self._header(response.header)
+        self._field("ID", response.ID)
+        self._field("TTL", response.TTL)
 
-    def revoke(self, lease_id: int, answer: LeaseRevokeResponse) -> None:
-        self._header(answer.header)
+    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
+        self._header(response.header)
 
-    def keep_alive(self, answer: LeaseKeepAliveResponse) -> None:
-        self._header(answer.header)
-        self._field("ID", answer.ID)
-        self._field("TTL", answer.TTL)
+    def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
+        self._header(response.header)
+        self._field("ID", response.ID)
+        self._field("TTL", response.TTL)
 
-    def time_to_live(self, answer: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        self._header(answer.header)
-        self._field("ID", answer.ID)
-        self._field("TTL", answer.TTL)
-        self._field("GrantedTTL", answer.grantedTTL)
-        for key in answer.keys:
+    def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
+        self._header(response.header)
+        self._field("ID", response.ID)
+        self._field("TTL", response.TTL)
+        self._field("GrantedTTL", response.grantedTTL)
+        for key in response.keys:
             self._field("Key", quote(key))
 
-    def leases(self, answer: LeaseLeasesResponse) -> None:
-        self._header(answer.header)
-        for lease in answer.leases:
+    def leases(self, response: LeaseLeasesResponse) -> None:
+        self._header(response.header)
+        for lease in response.leases:
             self._field("ID", lease.ID)
 
-    def member_list(self, answer: MemberListResponse) -> None:
-        self._header(answer.header)
-        for member in answer.members:
+    def member_list(self, response: MemberListResponse) -> None:
+        self._header(response.header)
+        for member in response.members:
             self._field("ID", member.ID)
             self._field("Name", quote(member.name))
             for url in member.peerURLs:
@@ -129,9 +129,9 @@ class FieldsPrinter(Printer):
             self._field("IsLearner", member.isLearner)
             self.console.line()
 
-    def alarms(self, answer: AlarmResponse) -> None:
-        self._header(answer.header)
-        for alarm in answer.alarms:
+    def alarms(self, response: AlarmResponse) -> None:
+        self._header(response.header)
+        for alarm in response.alarms:
             self._field("MemberID", alarm.memberID)
             self._field("AlarmType", alarm_name(alarm.alarm))
             self.console.line()
@@ -159,10 +159,10 @@ class FieldsPrinter(Printer):
             self.console.line()
 
     def endpoint_hashkv(self, found: Sequence[tuple[str, HashKVResponse]]) -> None:
-        for endpoint, answer in found:
-            self._header(answer.header)
+        for endpoint, response in found:
+            self._header(response.header)
             self._field("Endpoint", quote(endpoint))
-            self._field("Hash", answer.hash)
+            self._field("Hash", response.hash)
             self.console.line()
 
     def snapshot_hash(self, hash: int, revision: int, compact_revision: int) -> None:
@@ -176,17 +176,17 @@ class FieldsPrinter(Printer):
         self._field("Keys", status.total_keys)
         self._field("Size", status.size)
 
-    def access_changed(self, what: str, answer: AccessChange) -> None:
-        self._header(answer.header)
+    def access_changed(self, what: str, response: AccessChange) -> None:
+        self._header(response.header)
 
-    def role_get(self, name: str, answer: AuthRoleGetResponse) -> None:
-        self._header(answer.header)
-        for permission in answer.perm:
+    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
+        self._header(response.header)
+        for permission in response.perm:
             kind = PermissionType.names().get(permission.permType, str(permission.permType))
             self._field("PermType", f" {kind}")  # two spaces, as in etcd's output
             self._field("Key", quote(permission.key))
             self._field("RangeEnd", quote(permission.range_end))
 
-    def role_list(self, answer: AuthRoleListResponse) -> None:
-        self._header(answer.header)
-        self.console.line('"Roles" :', *[quote(name) for name in answer.roles])
+    def role_list(self, response: AuthRoleListResponse) -> None:
+        self._header(response.header)
+        self.console.line('"Roles" :', *[quote(name) for name in response.roles])

@@ -58,17 +58,17 @@ class JsonPrinter(Printer):
     def _message(self, message: Message) -> None:
         self.console.line(message_json(message))
 
-    def get(self, answer: RangeResponse) -> None:
-        self._message(answer)
+    def get(self, response: RangeResponse) -> None:
+        self._message(response)
 
-    def put(self, answer: PutResponse) -> None:
-        self._message(answer)
+    def put(self, response: PutResponse) -> None:
+        self._message(response)
 
-    def delete(self, answer: DeleteRangeResponse) -> None:
-        self._message(answer)
+    def delete(self, response: DeleteRangeResponse) -> None:
+        self._message(response)
 
-    def txn(self, answer: TxnResponse) -> None:
-        self._message(answer)
+    def txn(self, response: TxnResponse) -> None:
+        self._message(response)
 
     def watch(self, update: WatchUpdate) -> None:
         events = "null"
@@ -80,61 +80,61 @@ class JsonPrinter(Printer):
             f'"Canceled":{truth(update.canceled)},"Created":false}}'
         )
 
-    def grant(self, answer: LeaseGrantResponse) -> None:
-        error = json_string(answer.error)
+    def grant(self, response: LeaseGrantResponse) -> None:
+        error = json_string(response.error)
         self.console.line(
-            _flat(answer.header, f'"ID":{answer.ID},"TTL":{answer.TTL},"Error":{error}')
+            _flat(response.header, f'"ID":{response.ID},"TTL":{response.TTL},"Error":{error}')
         )
 
-    def revoke(self, lease_id: int, answer: LeaseRevokeResponse) -> None:
-        self._message(answer)
+    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
+        self._message(response)
 
-    def keep_alive(self, answer: LeaseKeepAliveResponse) -> None:
-        self.console.line(_flat(answer.header, f'"ID":{answer.ID},"TTL":{answer.TTL}'))
+    def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
+        self.console.line(_flat(response.header, f'"ID":{response.ID},"TTL":{response.TTL}'))
 
-    def time_to_live(self, answer: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        keys = _array([bytes_json(key) for key in answer.keys]) if answer.keys else "null"
+    def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
+        keys = _array([bytes_json(key) for key in response.keys]) if response.keys else "null"
         self.console.line(
             _flat(
-                answer.header,
-                f'"id":{answer.ID},"ttl":{answer.TTL},"granted-ttl":{answer.grantedTTL}',
+                response.header,
+                f'"id":{response.ID},"ttl":{response.TTL},"granted-ttl":{response.grantedTTL}',
                 f'"keys":{keys}',
             )
         )
 
-    def leases(self, answer: LeaseLeasesResponse) -> None:
-        leases = _array([f'{{"id":{lease.ID}}}' for lease in answer.leases])
-        self.console.line(_flat(answer.header, f'"leases":{leases}'))
+    def leases(self, response: LeaseLeasesResponse) -> None:
+        leases = _array([f'{{"id":{lease.ID}}}' for lease in response.leases])
+        self.console.line(_flat(response.header, f'"leases":{leases}'))
 
-    def member_list(self, answer: MemberListResponse) -> None:
+    def member_list(self, response: MemberListResponse) -> None:
         if not self.hex_bytes:
-            self._message(answer)
+            self._message(response)
             return
-        header = answer.header
+        header = response.header
         ids = (header.cluster_id, header.member_id) if header is not None else (0, 0)
         term = header.raft_term if header is not None else 0
         members = [
             f'{{"ID":"{member.ID:x}","name":{json_string(member.name)},'
             f'"peerURLs":{_array([json_string(url) for url in member.peerURLs])},'
             f'"clientURLS":{_array([json_string(url) for url in member.clientURLs])}}}'
-            for member in answer.members
+            for member in response.members
         ]
         start = (
             f'{{"header":{{"cluster_id":"{ids[0]:x}","member_id":"{ids[1]:x}","raft_term":{term}}}'
         )
         self.console.line(start + (f',"members":{_array(members)}' if members else "") + "}")
 
-    def member_changed(self, what: str, member_id: int, answer: MemberChange) -> None:
-        self._message(answer)
+    def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
+        self._message(response)
 
-    def leader_moved(self, leader: int, target: int, answer: MoveLeaderResponse) -> None:
-        self._message(answer)
+    def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
+        self._message(response)
 
-    def downgraded(self, what: str, answer: DowngradeResponse) -> None:
-        self._message(answer)
+    def downgraded(self, what: str, response: DowngradeResponse) -> None:
+        self._message(response)
 
-    def alarms(self, answer: AlarmResponse) -> None:
-        self._message(answer)
+    def alarms(self, response: AlarmResponse) -> None:
+        self._message(response)
 
     def endpoint_health(self, found: Sequence[Health]) -> None:
         items = []
@@ -163,27 +163,27 @@ class JsonPrinter(Printer):
             f'"totalKey":{status.total_keys},"totalSize":{status.size}}}'
         )
 
-    def auth_status(self, answer: AuthStatusResponse) -> None:
-        self._message(answer)
+    def auth_status(self, response: AuthStatusResponse) -> None:
+        self._message(response)
 
-    def access_changed(self, what: str, answer: AccessChange) -> None:
-        self._message(answer)
+    def access_changed(self, what: str, response: AccessChange) -> None:
+        self._message(response)
 
-    def user_get(self, name: str, answer: AuthUserGetResponse) -> None:
-        self._message(answer)
+    def user_get(self, name: str, response: AuthUserGetResponse) -> None:
+        self._message(response)
 
-    def user_list(self, answer: AuthUserListResponse) -> None:
-        self._message(answer)
+    def user_list(self, response: AuthUserListResponse) -> None:
+        self._message(response)
 
-    def role_get(self, name: str, answer: AuthRoleGetResponse) -> None:
-        self._message(answer)
+    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
+        self._message(response)
 
-    def role_list(self, answer: AuthRoleListResponse) -> None:
-        self._message(answer)
+    def role_list(self, response: AuthRoleListResponse) -> None:
+        self._message(response)
 
     def _by_endpoint(self, name: str, found: Sequence[tuple[str, Message]]) -> None:
         items = [
-            f'{{"Endpoint":{json_string(endpoint)},"{name}":{message_json(answer)}}}'
-            for endpoint, answer in found
+            f'{{"Endpoint":{json_string(endpoint)},"{name}":{message_json(response)}}}'
+            for endpoint, response in found
         ]
         self.console.line(_array(items))

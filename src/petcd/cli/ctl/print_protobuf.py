@@ -44,17 +44,17 @@ class ProtobufPrinter(Printer):
         if message is not None:
             self.console.write(message.encode())
 
-    def get(self, answer: RangeResponse) -> None:
-        self._message(answer)
+    def get(self, response: RangeResponse) -> None:
+        self._message(response)
 
-    def put(self, answer: PutResponse) -> None:
-        self._message(answer)
+    def put(self, response: PutResponse) -> None:
+        self._message(response)
 
-    def delete(self, answer: DeleteRangeResponse) -> None:
-        self._message(answer)
+    def delete(self, response: DeleteRangeResponse) -> None:
+        self._message(response)
 
-    def txn(self, answer: TxnResponse) -> None:
-        self._message(answer)
+    def txn(self, response: TxnResponse) -> None:
+        self._message(response)
 
     def watch(self, update: WatchUpdate) -> None:
         self._message(
@@ -66,11 +66,11 @@ class ProtobufPrinter(Printer):
             )
         )
 
-    def grant(self, answer: LeaseGrantResponse) -> None:
-        self._message(answer.header)
+    def grant(self, response: LeaseGrantResponse) -> None:
+        self._message(response.header)
 
-    def revoke(self, lease_id: int, answer: LeaseRevokeResponse) -> None:
-        header = answer.header or ResponseHeader()
+    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
+        header = response.header or ResponseHeader()
         values = [(row.name, getattr(header, row.name)) for row in header.FIELDS]
         shown = "".join([f"{name}:{value} " for name, value in values if value])
         raise CommandError(
@@ -78,44 +78,44 @@ class ProtobufPrinter(Printer):
             f"marshal unsupported for type clientv3.LeaseRevokeResponse ({{{shown} {{}} [] 0}})",
         )
 
-    def keep_alive(self, answer: LeaseKeepAliveResponse) -> None:
-        self._message(answer.header)
+    def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
+        self._message(response.header)
 
-    def time_to_live(self, answer: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        self._message(answer.header)
+    def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
+        self._message(response.header)
 
-    def leases(self, answer: LeaseLeasesResponse) -> None:
-        self._message(answer.header)
+    def leases(self, response: LeaseLeasesResponse) -> None:
+        self._message(response.header)
 
-    def member_list(self, answer: MemberListResponse) -> None:
-        self._message(answer)
+    def member_list(self, response: MemberListResponse) -> None:
+        self._message(response)
 
-    def member_changed(self, what: str, member_id: int, answer: MemberChange) -> None:
-        self._message(answer)
+    def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
+        self._message(response)
 
-    def leader_moved(self, leader: int, target: int, answer: MoveLeaderResponse) -> None:
-        self._message(answer)
+    def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
+        self._message(response)
 
-    def downgraded(self, what: str, answer: DowngradeResponse) -> None:
-        self._message(answer)
+    def downgraded(self, what: str, response: DowngradeResponse) -> None:
+        self._message(response)
 
-    def alarms(self, answer: AlarmResponse) -> None:
-        self._message(answer)
+    def alarms(self, response: AlarmResponse) -> None:
+        self._message(response)
 
-    def auth_status(self, answer: AuthStatusResponse) -> None:
-        self._message(answer)
+    def auth_status(self, response: AuthStatusResponse) -> None:
+        self._message(response)
 
-    def access_changed(self, what: str, answer: AccessChange) -> None:
-        self._message(answer)
+    def access_changed(self, what: str, response: AccessChange) -> None:
+        self._message(response)
 
-    def user_get(self, name: str, answer: AuthUserGetResponse) -> None:
-        self._message(answer)
+    def user_get(self, name: str, response: AuthUserGetResponse) -> None:
+        self._message(response)
 
-    def user_list(self, answer: AuthUserListResponse) -> None:
-        self._message(answer)
+    def user_list(self, response: AuthUserListResponse) -> None:
+        self._message(response)
 
-    def role_get(self, name: str, answer: AuthRoleGetResponse) -> None:
-        self._message(answer)
+    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
+        self._message(response)
 
-    def role_list(self, answer: AuthRoleListResponse) -> None:
-        self._message(answer)
+    def role_list(self, response: AuthRoleListResponse) -> None:
+        self._message(response)

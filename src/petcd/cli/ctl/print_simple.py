@@ -72,21 +72,21 @@ class SimplePrinter(Printer):
             else:
                 self.console.write(b"%b\n%b\n" % (key, value))
 
-    def get(self, answer: RangeResponse) -> None:
-        self._pairs(answer.kvs)
+    def get(self, response: RangeResponse) -> None:
+        self._pairs(response.kvs)
 
-    def put(self, answer: PutResponse) -> None:
+    def put(self, response: PutResponse) -> None:
         self.console.line("OK")
-        if answer.prev_kv is not None:
-            self._pairs([answer.prev_kv])
+        if response.prev_kv is not None:
+            self._pairs([response.prev_kv])
 
-    def delete(self, answer: DeleteRangeResponse) -> None:
-        self.console.line(answer.deleted)
-        self._pairs(answer.prev_kvs)
+    def delete(self, response: DeleteRangeResponse) -> None:
+        self.console.line(response.deleted)
+        self._pairs(response.prev_kvs)
 
-    def txn(self, answer: TxnResponse) -> None:
-        self.console.line("SUCCESS" if answer.succeeded else "FAILURE")
-        for item in answer.responses:
+    def txn(self, response: TxnResponse) -> None:
+        self.console.line("SUCCESS" if response.succeeded else "FAILURE")
+        for item in response.responses:
             self.console.line()
             if item.response_put is not None:
                 self.put(item.response_put)
@@ -102,47 +102,47 @@ class SimplePrinter(Printer):
                 self._pairs([event.prev_kv])
             self._pairs([event.kv or KeyValue()])
 
-    def grant(self, answer: LeaseGrantResponse) -> None:
-        self.console.line(f"lease {lease_text(answer.ID)} granted with TTL({answer.TTL}s)")
+    def grant(self, response: LeaseGrantResponse) -> None:
+        self.console.line(f"lease {lease_text(response.ID)} granted with TTL({response.TTL}s)")
 
-    def revoke(self, lease_id: int, answer: LeaseRevokeResponse) -> None:
+    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
         self.console.line(f"lease {lease_text(lease_id)} revoked")
 
-    def keep_alive(self, answer: LeaseKeepAliveResponse) -> None:
-        self.console.line(f"lease {lease_text(answer.ID)} keepalived with TTL({answer.TTL})")
+    def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
+        self.console.line(f"lease {lease_text(response.ID)} keepalived with TTL({response.TTL})")
 
-    def time_to_live(self, answer: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        lease = f"lease {lease_text(answer.ID)}"
-        if answer.grantedTTL == 0 and answer.TTL == EXPIRED_TTL:
+    def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
+        lease = f"lease {lease_text(response.ID)}"
+        if response.grantedTTL == 0 and response.TTL == EXPIRED_TTL:
             self.console.line(f"{lease} already expired")
             return
-        text = f"{lease} granted with TTL({answer.grantedTTL}s), remaining({answer.TTL}s)"
+        text = f"{lease} granted with TTL({response.grantedTTL}s), remaining({response.TTL}s)"
         if with_keys:
-            keys = b" ".join(answer.keys)
+            keys = b" ".join(response.keys)
             self.console.write(b"%b, attached keys([%b])\n" % (text.encode(), keys))
         else:
             self.console.line(text)
 
-    def leases(self, answer: LeaseLeasesResponse) -> None:
-        self.console.line(f"found {len(answer.leases)} leases")
-        for lease in answer.leases:
+    def leases(self, response: LeaseLeasesResponse) -> None:
+        self.console.line(f"found {len(response.leases)} leases")
+        for lease in response.leases:
             self.console.line(lease_text(lease.ID))
 
-    def member_list(self, answer: MemberListResponse) -> None:
-        self._rows(rows.member_rows(answer))
+    def member_list(self, response: MemberListResponse) -> None:
+        self._rows(rows.member_rows(response))
 
-    def member_changed(self, what: str, member_id: int, answer: MemberChange) -> None:
-        cluster_id = answer.header.cluster_id if answer.header is not None else 0
+    def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
+        cluster_id = response.header.cluster_id if response.header is not None else 0
         self.console.line(f"Member {member_id:16x} {what} cluster {cluster_id:16x}")
 
-    def leader_moved(self, leader: int, target: int, answer: MoveLeaderResponse) -> None:
+    def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
         self.console.line(f"Leadership transferred from {leader:x} to {target:x}")
 
-    def downgraded(self, what: str, answer: DowngradeResponse) -> None:
+    def downgraded(self, what: str, response: DowngradeResponse) -> None:
         self.console.line(what)
 
-    def alarms(self, answer: AlarmResponse) -> None:
-        for alarm in answer.alarms:
+    def alarms(self, response: AlarmResponse) -> None:
+        for alarm in response.alarms:
             member = f"memberID:{alarm.memberID} " if alarm.memberID else ""
             kind = f"alarm:{alarm_name(alarm.alarm)} " if alarm.alarm else ""
             self.console.line(member + kind)
@@ -168,33 +168,33 @@ class SimplePrinter(Printer):
     def snapshot_status(self, status: SnapshotStatus) -> None:
         self._rows([rows.snapshot_row(status)])
 
-    def auth_status(self, answer: AuthStatusResponse) -> None:
-        self.console.line(f"Authentication Status: {rows.truth(answer.enabled)}")
-        self.console.line(f"AuthRevision: {answer.authRevision}")
+    def auth_status(self, response: AuthStatusResponse) -> None:
+        self.console.line(f"Authentication Status: {rows.truth(response.enabled)}")
+        self.console.line(f"AuthRevision: {response.authRevision}")
 
-    def access_changed(self, what: str, answer: AccessChange) -> None:
+    def access_changed(self, what: str, response: AccessChange) -> None:
         self.console.line(what)
 
-    def user_get(self, name: str, answer: AuthUserGetResponse) -> None:
+    def user_get(self, name: str, response: AuthUserGetResponse) -> None:
         self.console.line(f"User: {name}")
-        self.console.line(" ".join(["Roles:", *answer.roles]))
+        self.console.line(" ".join(["Roles:", *response.roles]))
 
-    def user_list(self, answer: AuthUserListResponse) -> None:
-        for name in answer.users:
+    def user_list(self, response: AuthUserListResponse) -> None:
+        for name in response.users:
             self.console.line(name)
 
-    def role_get(self, name: str, answer: AuthRoleGetResponse) -> None:
+    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
         from petcd.wire.auth import PermissionType
 
         self.console.line(f"Role {name}")
         for title, kind in (("Read", PermissionType.READ), ("Write", PermissionType.WRITE)):
             self.console.line(f"KV {title}:")
-            for permission in answer.perm:
+            for permission in response.perm:
                 if permission.permType in (kind, PermissionType.READWRITE):
                     self.console.line(f"\t{_permission_text(permission)}")
 
-    def role_list(self, answer: AuthRoleListResponse) -> None:
-        for name in answer.roles:
+    def role_list(self, response: AuthRoleListResponse) -> None:
+        for name in response.roles:
             self.console.line(name)
 
     def _rows(self, lines: Sequence[Sequence[str]]) -> None:

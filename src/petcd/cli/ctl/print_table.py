@@ -22,8 +22,8 @@ class TablePrinter(Printer):
     def _table(self, columns: Sequence[str], lines: Sequence[Sequence[str]]) -> None:
         self.console.write(render(columns, lines).encode("utf-8", "surrogateescape"))
 
-    def member_list(self, answer: MemberListResponse) -> None:
-        self._table(rows.MEMBER_COLUMNS, rows.member_rows(answer))
+    def member_list(self, response: MemberListResponse) -> None:
+        self._table(rows.MEMBER_COLUMNS, rows.member_rows(response))
 
     def endpoint_health(self, found: Sequence[Health]) -> None:
         self._table(rows.HEALTH_COLUMNS, rows.health_rows(found))

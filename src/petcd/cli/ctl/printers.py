@@ -115,90 +115,90 @@ class Printer:
         self.console = console
         self.hex_bytes = hex_bytes
 
-    def refuse(self) -> NoReturn:
+    def unsupported(self) -> NoReturn:
         """Raise CommandError because this format cannot print the response."""
         raise CommandError(BAD_FEATURE, f"{self.name} not supported as output format")
 
-    def get(self, answer: RangeResponse) -> None:
-        self.refuse()
+    def get(self, response: RangeResponse) -> None:
+        self.unsupported()
 
-    def put(self, answer: PutResponse) -> None:
-        self.refuse()
+    def put(self, response: PutResponse) -> None:
+        self.unsupported()
 
-    def delete(self, answer: DeleteRangeResponse) -> None:
-        self.refuse()
+    def delete(self, response: DeleteRangeResponse) -> None:
+        self.unsupported()
 
-    def txn(self, answer: TxnResponse) -> None:
-        self.refuse()
+    def txn(self, response: TxnResponse) -> None:
+        self.unsupported()
 
     def watch(self, update: WatchUpdate) -> None:
-        self.refuse()
+        self.unsupported()
 
-    def grant(self, answer: LeaseGrantResponse) -> None:
-        self.refuse()
+    def grant(self, response: LeaseGrantResponse) -> None:
+        self.unsupported()
 
-    def revoke(self, lease_id: int, answer: LeaseRevokeResponse) -> None:
-        self.refuse()
+    def revoke(self, lease_id: int, response: LeaseRevokeResponse) -> None:
+        self.unsupported()
 
-    def keep_alive(self, answer: LeaseKeepAliveResponse) -> None:
-        self.refuse()
+    def keep_alive(self, response: LeaseKeepAliveResponse) -> None:
+        self.unsupported()
 
-    def time_to_live(self, answer: LeaseTimeToLiveResponse, with_keys: bool) -> None:
-        self.refuse()
+    def time_to_live(self, response: LeaseTimeToLiveResponse, with_keys: bool) -> None:
+        self.unsupported()
 
-    def leases(self, answer: LeaseLeasesResponse) -> None:
-        self.refuse()
+    def leases(self, response: LeaseLeasesResponse) -> None:
+        self.unsupported()
 
-    def member_list(self, answer: MemberListResponse) -> None:
-        self.refuse()
+    def member_list(self, response: MemberListResponse) -> None:
+        self.unsupported()
 
-    def member_changed(self, what: str, member_id: int, answer: MemberChange) -> None:
+    def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
         """Print a change. `what` is "added to", "removed from", "updated in" or "promoted in"."""
-        self.refuse()
+        self.unsupported()
 
-    def leader_moved(self, leader: int, target: int, answer: MoveLeaderResponse) -> None:
-        self.refuse()
+    def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:
+        self.unsupported()
 
-    def downgraded(self, what: str, answer: DowngradeResponse) -> None:
+    def downgraded(self, what: str, response: DowngradeResponse) -> None:
         """Print a downgrade response. `what` is the message for the simple format."""
-        self.refuse()
+        self.unsupported()
 
-    def alarms(self, answer: AlarmResponse) -> None:
-        self.refuse()
+    def alarms(self, response: AlarmResponse) -> None:
+        self.unsupported()
 
     def endpoint_health(self, found: Sequence[Health]) -> None:
-        self.refuse()
+        self.unsupported()
 
     def endpoint_status(self, found: Sequence[tuple[str, StatusResponse]]) -> None:
-        self.refuse()
+        self.unsupported()
 
     def endpoint_hashkv(self, found: Sequence[tuple[str, HashKVResponse]]) -> None:
-        self.refuse()
+        self.unsupported()
 
     def snapshot_status(self, status: SnapshotStatus) -> None:
-        self.refuse()
+        self.unsupported()
 
     def snapshot_hash(self, hash: int, revision: int, compact_revision: int) -> None:
-        self.refuse()
+        self.unsupported()
 
-    def auth_status(self, answer: AuthStatusResponse) -> None:
-        self.refuse()
+    def auth_status(self, response: AuthStatusResponse) -> None:
+        self.unsupported()
 
-    def access_changed(self, what: str, answer: AccessChange) -> None:
+    def access_changed(self, what: str, response: AccessChange) -> None:
         """Print a change to a user or role. `what` is the message for the simple format."""
-        self.refuse()
+        self.unsupported()
 
-    def user_get(self, name: str, answer: AuthUserGetResponse) -> None:
-        self.refuse()
+    def user_get(self, name: str, response: AuthUserGetResponse) -> None:
+        self.unsupported()
 
-    def user_list(self, answer: AuthUserListResponse) -> None:
-        self.refuse()
+    def user_list(self, response: AuthUserListResponse) -> None:
+        self.unsupported()
 
-    def role_get(self, name: str, answer: AuthRoleGetResponse) -> None:
-        self.refuse()
+    def role_get(self, name: str, response: AuthRoleGetResponse) -> None:
+        self.unsupported()
 
-    def role_list(self, answer: AuthRoleListResponse) -> None:
-        self.refuse()
+    def role_list(self, response: AuthRoleListResponse) -> None:
+        self.unsupported()
 
 
 def load_printer(name: str, console: Console, hex_bytes: bool) -> Printer:

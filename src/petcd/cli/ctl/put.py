@@ -58,8 +58,8 @@ def put_request(flags: FlagSet, args: list[str], console: Console | None) -> Put
 
 def run(session: Session) -> None:
     request = put_request(session.flags, session.args, session.console)
-    answer = session.call(methods.PUT, request, PutResponse)
-    session.printer.put(answer)
+    response = session.call(methods.PUT, request, PutResponse)
+    session.printer.put(response)
 
 
 PUT = Command(

@@ -54,15 +54,15 @@ def _name(session: Session, command: str) -> str:
 def run_add(session: Session) -> None:
     name = _name(session, "add")
     request = AuthRoleAddRequest(name=name)
-    answer = session.call(methods.ROLE_ADD, request, AuthRoleAddResponse, timed=False)
-    session.printer.access_changed(f"Role {name} created", answer)
+    response = session.call(methods.ROLE_ADD, request, AuthRoleAddResponse, timed=False)
+    session.printer.access_changed(f"Role {name} created", response)
 
 
 def run_delete(session: Session) -> None:
     name = _name(session, "delete")
     request = AuthRoleDeleteRequest(role=name)
-    answer = session.call(methods.ROLE_DELETE, request, AuthRoleDeleteResponse, timed=False)
-    session.printer.access_changed(f"Role {name} deleted", answer)
+    response = session.call(methods.ROLE_DELETE, request, AuthRoleDeleteResponse, timed=False)
+    session.printer.access_changed(f"Role {name} deleted", response)
 
 
 def role_get(session: Session, name: str) -> AuthRoleGetResponse:
@@ -75,21 +75,21 @@ def role_get(session: Session, name: str) -> AuthRoleGetResponse:
 
 def run_get(session: Session) -> None:
     name = _name(session, "get")
-    answer = role_get(session, name)
-    session.printer.role_get(name, answer)
+    response = role_get(session, name)
+    session.printer.role_get(name, response)
 
 
 def run_list(session: Session) -> None:
     if session.args:
         raise CommandError(BAD_ARGUMENTS, "role list command requires no arguments")
-    answer = session.call(
+    response = session.call(
         methods.ROLE_LIST,
         AuthRoleListRequest(),
         AuthRoleListResponse,
         repeatable=True,
         timed=False,
     )
-    session.printer.role_list(answer)
+    session.printer.role_list(response)
 
 
 # -- permissions -----------------------------------------------------------------------------------
@@ -107,13 +107,13 @@ def run_grant_permission(session: Session) -> None:
         raise CommandError(BAD_ARGUMENTS, f"invalid permission type: {kind}")
     key, end = permission_range(session.flags, words)
     permission = Permission(permType=_TYPES[kind.upper()], key=key, range_end=end)
-    answer = session.call(
+    response = session.call(
         methods.ROLE_GRANT_PERMISSION,
         AuthRoleGrantPermissionRequest(name=name, perm=permission),
         AuthRoleGrantPermissionResponse,
         timed=False,
     )
-    session.printer.access_changed(f"Role {name} updated", answer)
+    session.printer.access_changed(f"Role {name} updated", response)
 
 
 def run_revoke_permission(session: Session) -> None:
@@ -124,7 +124,7 @@ def run_revoke_permission(session: Session) -> None:
         )
     name, *words = session.args
     key, end = permission_range(session.flags, words)
-    answer = session.call(
+    response = session.call(
         methods.ROLE_REVOKE_PERMISSION,
         AuthRoleRevokePermissionRequest(role=name, key=key, range_end=end),
         AuthRoleRevokePermissionResponse,
@@ -132,7 +132,7 @@ def run_revoke_permission(session: Session) -> None:
     )
     shown = range_text(os.fsencode(words[0]), end)
     what = f"range {shown}" if end else f"key {shown}"
-    session.printer.access_changed(f"Permission of {what} is revoked from role {name}", answer)
+    session.printer.access_changed(f"Permission of {what} is revoked from role {name}", response)
 
 
 def permission_range(flags: FlagSet, words: list[str]) -> tuple[bytes, bytes]:

@@ -27,7 +27,7 @@ def truth(value: bool) -> str:
     return "true" if value else "false"
 
 
-def member_rows(answer: MemberListResponse) -> list[list[str]]:
+def member_rows(response: MemberListResponse) -> list[list[str]]:
     """Return one row per member."""
     return [
         [
@@ -38,7 +38,7 @@ def member_rows(answer: MemberListResponse) -> list[list[str]]:
             ",".join(member.clientURLs),
             truth(member.isLearner),
         ]
-        for member in answer.members
+        for member in response.members
     ]
 
 
@@ -71,7 +71,7 @@ def status_rows(found: Sequence[tuple[str, StatusResponse]]) -> list[list[str]]:
 
 def hash_rows(found: Sequence[tuple[str, HashKVResponse]]) -> list[list[str]]:
     """Return one row with the hash per endpoint."""
-    return [[endpoint, str(answer.hash)] for endpoint, answer in found]
+    return [[endpoint, str(response.hash)] for endpoint, response in found]
 
 
 def snapshot_row(status: SnapshotStatus) -> list[str]:

@@ -254,7 +254,7 @@ class Session:
         self,
         path: bytes,
         request: Message,
-        answer: type[_Response],
+        response: type[_Response],
         *,
         repeatable: bool = False,
         timed: bool = True,
@@ -267,13 +267,13 @@ class Session:
         target = self.channel if channel is None else channel
         timeout_s = self.timeout_s if timed else None
         return decode(
-            answer, target.unary(path, request.encode(), timeout_s, repeatable=repeatable)
+            response, target.unary(path, request.encode(), timeout_s, repeatable=repeatable)
         )
 
 
-def decode(answer: type[_Response], body: bytes) -> _Response:
+def decode(response: type[_Response], body: bytes) -> _Response:
     """Decode a server's response. Raises CommandError if it is malformed."""
     try:
-        return answer.decode(body)
+        return response.decode(body)
     except DecodeError as error:
         raise CommandError(ERROR, f"malformed response from the server: {error}") from None

@@ -83,20 +83,20 @@ def _save(session: Session, path: str) -> None:
         until = time.monotonic() + session.timeout_s
     log, channel = session.log(), session.channel
 
-    def tell(message: str, **fields: str | int) -> None:
+    def log_info(message: str, **fields: str | int) -> None:
         log("info", CALLER, message, fields)
 
     try:
         with open(part, "wb", opener=_private) as file:
-            tell("created temporary db file", path=part)
+            log_info("created temporary db file", path=part)
             stream = channel.stream(methods.SNAPSHOT, until=until)
             stream.send(SnapshotRequest().encode(), last=True)
-            tell("fetching snapshot", endpoint=session.endpoint_texts[0])
+            log_info("fetching snapshot", endpoint=session.endpoint_texts[0])
             size = fetch(stream, file, until, session.console)
             file.flush()
             if not straight:
                 os.fsync(file.fileno())
-        tell("fetched snapshot", size=format_size(size))
+        log_info("fetched snapshot", size=format_size(size))
         if not straight:
             os.replace(part, path)
             sync_directory(os.path.dirname(path))
@@ -105,7 +105,7 @@ def _save(session: Session, path: str) -> None:
         if not straight:
             with suppress(FileNotFoundError):
                 os.unlink(part)
-    tell("saved", path=path)
+    log_info("saved", path=path)
 
 
 def _failed_on_disk(path: str, error: OSError) -> str:
@@ -126,14 +126,14 @@ def fetch(stream: Stream, file: BinaryIO, until: float | None, console: Console)
     progress: Progress | None = None
     digest, last, size = hashlib.sha256(), b"", 0
     while (message := _receive(stream, until)) is not None:
-        answer = decode(SnapshotResponse, message)
+        response = decode(SnapshotResponse, message)
         digest.update(last)
-        last = answer.blob
+        last = response.blob
         size += len(last)
         file.write(last)
         if progress is None and columns:
             progress = Progress(
-                console=console, total=size + answer.remaining_bytes, columns=columns, unit=BYTES
+                console=console, total=size + response.remaining_bytes, columns=columns, unit=BYTES
             )
         if progress is not None:
             progress.show(size, time.monotonic() - started)

@@ -67,7 +67,7 @@ GLOBAL_FLAGS = (
 
 _CLUSTER = Flag("cluster", BOOL, False, "use the endpoints of all cluster members")
 
-BOTH_SETS = """
+API_SELECTION_HELP = """
 These commands use the v3 API. etcdctl also has the commands of the v2 API, which stores keys in
 directories. To list them, run `ETCDCTL_API=2 etcdctl --help`.
 
@@ -254,5 +254,5 @@ ROOT = Group(
         Entry("help", "Show the help of a command", _HERE + "version:HELP"),
     ),
     GLOBAL_FLAGS,
-    BOTH_SETS,
+    API_SELECTION_HELP,
 )

@@ -61,8 +61,8 @@ def run(session: Session) -> None:
     prompt("failure requests (get, put, del):")
     failure = read_block(source, parse_request, is_last=True)
     request = TxnRequest(compare=compares, success=success, failure=failure)
-    answer = session.call(methods.TXN, request, TxnResponse, timed=False)
-    session.printer.txn(answer)
+    response = session.call(methods.TXN, request, TxnResponse, timed=False)
+    session.printer.txn(response)
 
 
 TXN = Command(

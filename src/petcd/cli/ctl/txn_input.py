@@ -153,20 +153,20 @@ def parse_request(line: str) -> RequestOp:
     words = split_words(line)
     if len(words) < 2:
         raise CommandError(INVALID_INPUT, f"invalid txn compare request: {line}")
-    refusal = CommandError(INVALID_INPUT, f"invalid txn request: {line}")
+    invalid = CommandError(INVALID_INPUT, f"invalid txn request: {line}")
     try:
         found = find(_REQUESTS, words)
     except UnknownCommand:
-        raise refusal from None
+        raise invalid from None
     if not isinstance(found.target, Entry):
-        raise refusal
+        raise invalid
     flags = FlagSet([*found.target.load().flags, HELP])
     try:
         flags.parse(found.words)
     except FlagError:
-        raise refusal from None
+        raise invalid from None
     if flags.boolean("help"):
-        raise refusal
+        raise invalid
     if found.target.name == "put":
         return RequestOp(request_put=put.put_request(flags, flags.args, None))
     if found.target.name == "get":

@@ -52,8 +52,8 @@ def run_add(session: Session) -> None:
         password=password,
         options=UserAddOptions(no_password=session.flags.boolean("no-password")),
     )
-    answer = session.call(methods.USER_ADD, request, AuthUserAddResponse, timed=False)
-    session.printer.access_changed(f"User {name} created", answer)
+    response = session.call(methods.USER_ADD, request, AuthUserAddResponse, timed=False)
+    session.printer.access_changed(f"User {name} created", response)
 
 
 def _new_user(session: Session) -> tuple[str, str]:
@@ -90,30 +90,30 @@ def _new_password(session: Session, name: str) -> str:
 def run_passwd(session: Session) -> None:
     name = _name(session, "passwd")
     request = AuthUserChangePasswordRequest(name=name, password=_new_password(session, name))
-    answer = session.call(
+    response = session.call(
         methods.USER_CHANGE_PASSWORD, request, AuthUserChangePasswordResponse, timed=False
     )
-    session.printer.access_changed("Password updated", answer)
+    session.printer.access_changed("Password updated", response)
 
 
 def run_delete(session: Session) -> None:
     name = _name(session, "delete")
     request = AuthUserDeleteRequest(name=name)
-    answer = session.call(methods.USER_DELETE, request, AuthUserDeleteResponse, timed=False)
-    session.printer.access_changed(f"User {name} deleted", answer)
+    response = session.call(methods.USER_DELETE, request, AuthUserDeleteResponse, timed=False)
+    session.printer.access_changed(f"User {name} deleted", response)
 
 
 def run_get(session: Session) -> None:
     name = _name(session, "get")
     request = AuthUserGetRequest(name=name)
-    answer = session.call(
+    response = session.call(
         methods.USER_GET, request, AuthUserGetResponse, repeatable=True, timed=False
     )
     if not session.flags.boolean("detail"):
-        session.printer.user_get(name, answer)
+        session.printer.user_get(name, response)
         return
     session.console.line(f"User: {name}")
-    for role in answer.roles:
+    for role in response.roles:
         session.console.line()
         session.printer.role_get(role, role_get(session, role))
 
@@ -121,14 +121,14 @@ def run_get(session: Session) -> None:
 def run_list(session: Session) -> None:
     if session.args:
         raise CommandError(BAD_ARGUMENTS, "user list command requires no arguments")
-    answer = session.call(
+    response = session.call(
         methods.USER_LIST,
         AuthUserListRequest(),
         AuthUserListResponse,
         repeatable=True,
         timed=False,
     )
-    session.printer.user_list(answer)
+    session.printer.user_list(response)
 
 
 # -- their roles -----------------------------------------------------------------------------------
@@ -144,17 +144,19 @@ def _user_and_role(session: Session, command: str) -> tuple[str, str]:
 def run_grant_role(session: Session) -> None:
     user, role = _user_and_role(session, "grant command")
     request = AuthUserGrantRoleRequest(user=user, role=role)
-    answer = session.call(methods.USER_GRANT_ROLE, request, AuthUserGrantRoleResponse, timed=False)
-    session.printer.access_changed(f"Role {role} is granted to user {user}", answer)
+    response = session.call(
+        methods.USER_GRANT_ROLE, request, AuthUserGrantRoleResponse, timed=False
+    )
+    session.printer.access_changed(f"Role {role} is granted to user {user}", response)
 
 
 def run_revoke_role(session: Session) -> None:
     user, role = _user_and_role(session, "revoke-role")
     request = AuthUserRevokeRoleRequest(name=user, role=role)
-    answer = session.call(
+    response = session.call(
         methods.USER_REVOKE_ROLE, request, AuthUserRevokeRoleResponse, timed=False
     )
-    session.printer.access_changed(f"Role {role} is revoked from user {user}", answer)
+    session.printer.access_changed(f"Role {role} is revoked from user {user}", response)
 
 
 ADD = Command(

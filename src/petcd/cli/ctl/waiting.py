@@ -29,7 +29,7 @@ from petcd.wire.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeR
 SIGNALS = (signal.SIGINT, signal.SIGTERM)
 
 
-class Bell:
+class Wakeup:
     """Wakes the main thread from another thread or on a signal. A signal sets `is_interrupted`.
 
     The main thread waits on a pipe that is Python's signal wakeup descriptor, so a signal that
@@ -46,9 +46,9 @@ class Bell:
 
     def _interrupt(self, number: int, frame: FrameType | None) -> None:
         self.is_interrupted = True
-        self.stop_listening()
+        self.restore_signals()
 
-    def ring(self) -> None:
+    def wake(self) -> None:
         """Wake the current or next call of `wait`."""
         os.write(self._write_fd, b"\0")
 
@@ -58,7 +58,7 @@ class Bell:
             self.is_interrupted = True
 
     @staticmethod
-    def stop_listening() -> None:
+    def restore_signals() -> None:
         """Restore the default handlers, so that SIGINT and SIGTERM terminate the process."""
         for one in SIGNALS:
             signal.signal(one, signal.SIG_DFL)
@@ -67,19 +67,19 @@ class Bell:
 class Ownership:
     """Ownership of a lock, or leadership of an election, through the key of `waiter`."""
 
-    def __init__(self, session: Session, waiter: Waiter, wakeup: Bell) -> None:
+    def __init__(self, session: Session, waiter: Waiter, wakeup: Wakeup) -> None:
         self.waiter = waiter
         self._session = session
         self._wakeup = wakeup
 
     def hold(self) -> bool:
         """Block until a signal arrives (True) or until the key or its lease is lost (False)."""
-        channel, key, ring = dedicated_channel(self._session), self.waiter.key, self._wakeup.ring
+        channel, key, wake = dedicated_channel(self._session), self.waiter.key, self._wakeup.wake
 
         def watch() -> None:
             with suppress(ClientError):  # the lease renewal thread still detects expiry
                 watch_key(channel, key)
-                ring()
+                wake()
 
         start_new_thread(watch, ())
         self._wakeup.wait()
@@ -102,7 +102,7 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
     channel = session.channel
     request = LeaseGrantRequest(TTL=ttl_s)
     lease_id = LeaseGrantResponse.decode(channel.unary(methods.LEASE_GRANT, request.encode())).ID
-    wakeup = Bell()
+    wakeup = Wakeup()
     try:
         renewing = dedicated_channel(session)
         _start(lambda: keep_lease(renewing, lease_id), wakeup)
@@ -116,12 +116,12 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
             raise CommandError(ERROR, str(outcome[0]) or lost)
         yield Ownership(session, waiter, wakeup)
     finally:
-        wakeup.stop_listening()
+        wakeup.restore_signals()
         channel.log = silent  # a thread may still be blocked on this channel
         _revoke(session, lease_id, ttl_s)
 
 
-def _start(work: Callable[[], None], wakeup: Bell) -> list[Exception | None]:
+def _start(work: Callable[[], None], wakeup: Wakeup) -> list[Exception | None]:
     """Run `work` in a thread, then wake the main thread.
 
     The returned list receives the exception that `work` raised, or None on success.
@@ -135,7 +135,7 @@ def _start(work: Callable[[], None], wakeup: Bell) -> list[Exception | None]:
             outcome.append(error)
         else:
             outcome.append(None)
-        wakeup.ring()
+        wakeup.wake()
 
     start_new_thread(run, ())
     return outcome

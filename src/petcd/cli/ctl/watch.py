@@ -92,7 +92,7 @@ def run(session: Session) -> None:
     session.prepare((KEY_VARIABLE, END_VARIABLE))
     watching = Watching(session)
     if line is None:
-        _converse(watching, env_keys)
+        _run_interactive(watching, env_keys)
         return
     watching.add(line)
     while watching.commands:
@@ -103,14 +103,14 @@ def run(session: Session) -> None:
 # -- interactive -----------------------------------------------------------------------------------
 
 
-def _converse(watching: Watching, env_keys: list[str]) -> None:
+def _run_interactive(watching: Watching, env_keys: list[str]) -> None:
     """Read commands from stdin while printing events. Raises CommandError at the end of input."""
     import os
 
     fd = watching.session.console.stdin.fileno()
     rest = b""
     while True:
-        updates, ready = _wait_beside(watching.watcher, fd)
+        updates, ready = _wait_for_input(watching.watcher, fd)
         watching.show(updates)
         if not ready:
             continue
@@ -119,10 +119,10 @@ def _converse(watching: Watching, env_keys: list[str]) -> None:
             raise CommandError(INVALID_INPUT, "error reading watch request line: EOF")
         *lines, rest = (rest + data).split(b"\n")
         for line in lines:
-            _obey(watching, line.decode("utf-8", "surrogateescape"), env_keys)
+            _execute_line(watching, line.decode("utf-8", "surrogateescape"), env_keys)
 
 
-def _wait_beside(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]:
+def _wait_for_input(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]:
     """Wait for updates or for input on `fd`. Return the updates and whether `fd` is readable."""
     if watcher.session.idle and not watcher.is_open:
         poll = select.poll()
@@ -139,7 +139,7 @@ def _wait_beside(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]:
             return updates, ready
 
 
-def _obey(watching: Watching, text: str, env_keys: list[str]) -> None:
+def _execute_line(watching: Watching, text: str, env_keys: list[str]) -> None:
     """Execute one interactive line, which starts a watch or requests a progress notification."""
     from petcd.cli.ctl.txn_input import split_words
 
@@ -174,8 +174,8 @@ If a command follows `--`, runs the command for each event and waits for it to e
 command's environment contains ETCD_WATCH_REVISION and, as quoted strings,
 ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE.
 
-The variables {KEY_VARIABLE} and {END_VARIABLE} can replace [key] and [range_end]. With -i, each
-line of stdin is `watch [options] key [range_end] [-- command]` or `progress`.""",
+{KEY_VARIABLE} and {END_VARIABLE} can replace [key] and [range_end].
+With -i, each line of stdin is `watch [options] key [range_end] [-- command]` or `progress`.""",
     (
         ("% watch foo", "watch one key for future changes"),
         ("% watch --prefix /jobs/", "watch all keys with the prefix /jobs/"),

@@ -3,19 +3,19 @@
 from __future__ import annotations
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.session import Session, told_plainly
+from petcd.cli.ctl2.session import Session, plain_errors
 
 
 def run_enable(session: Session) -> None:
     session.check_no_arguments()
-    with told_plainly():
+    with plain_errors():
         session.auth().enable()
     session.console.line("Authentication Enabled")
 
 
 def run_disable(session: Session) -> None:
     session.check_no_arguments()
-    with told_plainly():
+    with plain_errors():
         session.auth().disable()
     session.console.line("Authentication Disabled")
 

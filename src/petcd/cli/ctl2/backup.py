@@ -9,7 +9,7 @@ import time
 
 from petcd.cli.commands import Command
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl2.exits import Complaint
+from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag, FlagSet
 from petcd.go_text.quoting import quote
@@ -21,9 +21,9 @@ CHILD = "PETCD_BACKUP_CHILD"
 
 
 def run(session: Session) -> None:
-    complaint = make_backup(session.flags, session.console)
-    if complaint:
-        raise Complaint(f"Error:  {complaint}")
+    problem = make_backup(session.flags, session.console)
+    if problem:
+        raise CommandFailed(f"Error:  {problem}")
 
 
 def make_backup(flags: FlagSet, console: Console) -> str:
@@ -34,13 +34,13 @@ def make_backup(flags: FlagSet, console: Console) -> str:
         return f"required flag(s) {', '.join([quote(name) for name in missing])} not set"
     places = Places(data_dir, flags.string("wal-dir"), backup_dir, flags.string("backup-wal-dir"))
 
-    def tell(text: str) -> None:
+    def log_info(text: str) -> None:
         now = time.time()
         date = time.strftime("%Y-%m-%d %H:%M:%S", time.localtime(now))
         console.error_line(f"{date}.{int(now % 1 * 1e6):06d} I | {text}")
 
     try:
-        back_up(places, _new_id(), _new_id(), tell)
+        back_up(places, _new_id(), _new_id(), log_info)
     except ProcessNumberTaken as error:
         # This process has the member's PID, as when each is the first process in its own container.
         # Retry in a child process, which has a different PID.
@@ -64,7 +64,7 @@ def _new_id() -> int:
 DESCRIPTION = """
 Copies a data directory for use as a new cluster. The member can keep running during the backup.
 The backup contains all v2 and v3 keys, and has new cluster and member IDs."""
-PLACES = (
+DIRECTORY_FLAGS = (
     Flag("data-dir", STRING, "", "data directory to back up"),
     Flag("wal-dir", STRING, "", "WAL directory to back up, if outside --data-dir"),
     Flag("backup-dir", STRING, "", "data directory to create for the backup"),
@@ -80,5 +80,5 @@ BACKUP = Command(
 
 $ etcdctl backup --data-dir /var/lib/etcd --backup-dir /root/etcd_backup
 $ etcd --data-dir /root/etcd_backup --force-new-cluster""",
-    flags=(*PLACES, Flag("with-v3", BOOL, False, WITH_V3)),
+    flags=(*DIRECTORY_FLAGS, Flag("with-v3", BOOL, False, WITH_V3)),
 )

@@ -8,7 +8,7 @@ import subprocess
 from collections.abc import Sequence
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import BAD_ARGUMENTS, ERROR, Complaint
+from petcd.cli.ctl2.exits import BAD_ARGUMENTS, ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.cli.ctl2.watch import AFTER_INDEX, end_on_interrupt, events
 from petcd.cli.flags import BOOL, Flag
@@ -23,11 +23,11 @@ class Children:
         signal.signal(signal.SIGCHLD, lambda number, frame: self._reap())
 
     def start(self, command: Sequence[str], env: dict[str, str]) -> None:
-        """Start `command` in the background. Raises Complaint if it cannot be started."""
+        """Start `command` in the background. Raises CommandFailed if it cannot be started."""
         try:
             child = subprocess.Popen(command, stdin=subprocess.DEVNULL, env=env)
         except OSError as error:
-            raise Complaint(_not_started(command[0], error), ERROR) from None
+            raise CommandFailed(_not_started(command[0], error), ERROR) from None
         self._running.append(child)
         self._reap()  # the child may have exited before it was added to the list
 
@@ -57,11 +57,11 @@ def run(session: Session) -> None:
 def _key_and_command(args: Sequence[str]) -> tuple[str, list[str]]:
     """Split `key -- command`. Without `--`, the key is the last argument, as in etcd."""
     if len(args) < 2:
-        raise Complaint("Error:  key and command to exec required", BAD_ARGUMENTS)
+        raise CommandFailed("Error:  key and command to exec required", BAD_ARGUMENTS)
     if "--" in args[1:]:
         command = list(args[2:])
         if not command:
-            raise Complaint("Error:  key and command to exec required", BAD_ARGUMENTS)
+            raise CommandFailed("Error:  key and command to exec required", BAD_ARGUMENTS)
         return args[0], command
     return args[-1], list(args[:-1])
 

@@ -11,7 +11,7 @@ NOT_HEALTHY = 5
 BAD_ARGUMENTS = 128
 
 
-class Complaint(Exception):
+class CommandFailed(Exception):
     """Makes the command print `text` to stderr, without a prefix, and exit with `code`."""
 
     def __init__(self, text: str, code: int = ERROR) -> None:

@@ -65,11 +65,11 @@ def flags_first(flags: FlagSet, words: Sequence[str]) -> list[str]:
     The following word moves even if the flag takes no value. Words after `--` never move.
     """
     front: list[str] = []
-    behind: list[str] = []
+    rest: list[str] = []
     value_may_follow = False
     for pos, word in enumerate(words):
         if word == "--":
-            behind += words[pos:]
+            rest += words[pos:]
             break
         if value_may_follow and not word.startswith("-"):
             value_may_follow = False
@@ -78,8 +78,8 @@ def flags_first(flags: FlagSet, words: Sequence[str]) -> list[str]:
             front.append(word)
             value_may_follow = "=" not in word
         else:
-            behind.append(word)
-    return front + behind
+            rest.append(word)
+    return front + rest
 
 
 def _is_flag(flags: FlagSet, word: str) -> bool:

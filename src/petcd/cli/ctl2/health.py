@@ -6,8 +6,8 @@ import time
 from collections.abc import Sequence
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import NOT_HEALTHY, SERVER_ERROR, Complaint
-from petcd.cli.ctl2.session import Session, complaint_of
+from petcd.cli.ctl2.exits import NOT_HEALTHY, SERVER_ERROR, CommandFailed
+from petcd.cli.ctl2.session import Session, key_command_error
 from petcd.cli.ctl2.watch import end_on_interrupt
 from petcd.cli.flags import BOOL, Flag
 from petcd.client.v2.cluster import Cluster, json_object
@@ -28,7 +28,7 @@ def run(session: Session) -> None:
         members = member_list(cluster, None)
     except V2Failure as error:
         session.console.line("cluster may be unhealthy: failed to list members")
-        raise complaint_of(error, SERVER_ERROR) from None
+        raise key_command_error(error, SERVER_ERROR) from None
     while True:
         healthy = _check_all(session, cluster, members)
         if not forever:
@@ -37,7 +37,7 @@ def run(session: Session) -> None:
         session.console.flush()
         time.sleep(PAUSE_S)
     if not healthy:
-        raise Complaint("", NOT_HEALTHY)
+        raise CommandFailed("", NOT_HEALTHY)
 
 
 def _check_all(session: Session, cluster: Cluster, members: Sequence[Member]) -> bool:

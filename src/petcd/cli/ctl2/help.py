@@ -10,7 +10,7 @@ from petcd.go_text.quoting import quote
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 
 INDENT = "   "
-BOTH_SETS = """\
+API_SELECTION_HELP = """\
 These commands use the v2 API. Set ETCDCTL_API=2 to select them. If the variable is unset or 3,
 etcdctl uses the v3 API. Commands that exist in only one API work without the variable:
 
@@ -24,7 +24,7 @@ def of_program(root: Group) -> str:
             ("NAME", [f"{root.name} - {root.summary}"]),
             ("USAGE", [f"{root.name} [global options] command [command options] [arguments...]"]),
             ("VERSION", [f"{ETCD_VERSION} (petcd {PETCD_VERSION})"]),
-            ("DESCRIPTION", BOTH_SETS.split("\n")),
+            ("DESCRIPTION", API_SELECTION_HELP.split("\n")),
             ("COMMANDS", _columns([*commands, ("help, h", "show the help of a command")])),
             ("GLOBAL OPTIONS", flag_lines(root.flags)),
         ]

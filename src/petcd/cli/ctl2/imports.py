@@ -17,7 +17,7 @@ from datetime import datetime
 from typing import NamedTuple
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import ERROR, SERVER_ERROR, Complaint
+from petcd.cli.ctl2.exits import ERROR, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.member_import import import_member
 from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import INT, STRING, STRINGS, Flag
@@ -87,16 +87,16 @@ def run(session: Session) -> None:
         return
     path = session.flags.string("snap")
     if not path:
-        raise Complaint("no snapshot file provided (use --snap)", ERROR)
+        raise CommandFailed("no snapshot file provided (use --snap)", ERROR)
     try:
         with open(path, "rb") as file:
             root = Node(json.loads(decode(file.read()))["Root"])
     except OSError as error:
-        raise Complaint(f"cannot read snapshot file {path}: {error.strerror}", ERROR) from None
+        raise CommandFailed(f"cannot read snapshot file {path}: {error.strerror}", ERROR) from None
     except UnreadableText as error:
-        raise Complaint(f"{path}: {error}", ERROR) from None
+        raise CommandFailed(f"{path}: {error}", ERROR) from None
     except (ValueError, KeyError, TypeError, RecursionError):
-        raise Complaint(f"{path} is not an etcd 0.4 snapshot", ERROR) from None
+        raise CommandFailed(f"{path} is not an etcd 0.4 snapshot", ERROR) from None
     session.console.line(f"starting to import snapshot {path} with {clients} clients")
     files = list(_chosen(root, session.flags.strings("hidden")))
     _write(session, files, clients)
@@ -113,15 +113,15 @@ def _chosen(root: Node, hidden: list[str]) -> Iterator[File]:
             raise _not_found(path) from None
 
 
-def _not_found(path: str) -> Complaint:
-    return Complaint(f"Error:  {KeysError(100, 'Key not found', path, 0)}", SERVER_ERROR)
+def _not_found(path: str) -> CommandFailed:
+    return CommandFailed(f"Error:  {KeysError(100, 'Key not found', path, 0)}", SERVER_ERROR)
 
 
 def _write(session: Session, files: list[File], clients: int) -> None:
     """Write the keys with concurrent clients, stopping at the first failure."""
     left = iter(files)
     lock = threading.Lock()
-    failures: list[Complaint] = []
+    failures: list[CommandFailed] = []
 
     def work(keys: Keys) -> None:
         while not failures:
@@ -133,7 +133,7 @@ def _write(session: Session, files: list[File], clients: int) -> None:
             try:
                 keys.set(file.key, file.value, None, ttl_s)
             except V2Failure as error:
-                failures.append(Complaint(f"failed to copy key: {error}", ERROR))
+                failures.append(CommandFailed(f"failed to copy key: {error}", ERROR))
 
     threads = [threading.Thread(target=work, args=(session.keys(),)) for _ in range(clients)]
     for thread in threads:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import ERROR, Complaint
-from petcd.cli.ctl2.session import Session, told_plainly
+from petcd.cli.ctl2.exits import ERROR, CommandFailed
+from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.client.v2 import members
 from petcd.client.v2.errors import V2Failure
 from petcd.go_text.quoting import quote
@@ -19,9 +19,9 @@ def run_list(session: Session) -> None:
     session.check_no_arguments()
     cluster = session.synced_cluster()
     until = session.deadline()
-    with told_plainly():
+    with plain_errors():
         found = members.member_list(cluster, until)
-    with told_plainly("Failed to get leader:  "):
+    with plain_errors("Failed to get leader:  "):
         leader = members.member_leader(cluster, until)
     for member in found:
         peer_urls = ",".join(member.peer_urls)
@@ -37,11 +37,11 @@ def run_list(session: Session) -> None:
 
 def run_add(session: Session) -> None:
     if len(session.args) != 2:
-        raise Complaint("Provide a name and a single member peerURL")
+        raise CommandFailed("Provide a name and a single member peerURL")
     name, url = session.args
     cluster = session.synced_cluster()
     until = session.deadline()
-    with told_plainly():
+    with plain_errors():
         added = members.member_add(cluster, url, until)
         session.console.line(f"Added member named {name} with ID {added.id} to cluster")
         found = members.member_list(cluster, until)
@@ -60,11 +60,11 @@ def run_add(session: Session) -> None:
 
 def run_remove(session: Session) -> None:
     if len(session.args) != 1:
-        raise Complaint("Provide a single member ID")
+        raise CommandFailed("Provide a single member ID")
     member_id = session.args[0]
     cluster = session.synced_cluster()
     until = session.deadline()
-    with told_plainly("Error while verifying ID against known members: "):
+    with plain_errors("Error while verifying ID against known members: "):
         found = members.member_list(cluster, until)
     for member in found:
         if member.name == member_id:
@@ -74,24 +74,24 @@ def run_remove(session: Session) -> None:
                 f"For more details, read the documentation at {MANUAL}\n"
             )
     if all(member.id != member_id for member in found):
-        raise Complaint(f"Couldn't find a member in the cluster with an ID of {member_id}.")
+        raise CommandFailed(f"Couldn't find a member in the cluster with an ID of {member_id}.")
     try:
         members.member_remove(cluster, member_id, until)
     except V2Failure as error:
         text = f"Received an error trying to remove member {member_id}: {error}"
-        raise Complaint(text.rstrip("\n"), ERROR) from None
+        raise CommandFailed(text.rstrip("\n"), ERROR) from None
     session.console.line(f"Removed member {member_id} from cluster")
 
 
 def run_update(session: Session) -> None:
     if len(session.args) != 2:
-        raise Complaint(
+        raise CommandFailed(
             "Provide an ID and a list of comma separated peerURL "
             "(0xabcd http://example.com,http://example1.com)"
         )
     member_id, urls = session.args
     cluster = session.synced_cluster()
-    with told_plainly():
+    with plain_errors():
         members.member_update(cluster, member_id, urls.split(","), session.deadline())
     session.console.line(f"Updated member with ID {member_id} in cluster")
 

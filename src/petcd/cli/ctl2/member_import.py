@@ -11,7 +11,7 @@ import threading
 import time
 from collections.abc import Iterable, Iterator
 
-from petcd.cli.ctl2.exits import ERROR, Complaint
+from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.client.v2.errors import KeysError, V2Failure
 from petcd.client.v2.keys import Keys
@@ -26,7 +26,7 @@ _UNPROTECTED = (
     "v2 authentication was enabled in the source, but its users and roles are not "
     "imported. Restrict access to these keys with `etcdctl role`, `user` and `auth`"
 )
-_IN_THE_WAY = (_NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS)
+_CONFLICT_CODES = (_NOT_A_FILE, _NOT_A_DIRECTORY, _EXISTS)
 
 
 class Import:
@@ -70,18 +70,18 @@ class Import:
 
 
 def import_member(session: Session, data_dir: str, clients: int) -> None:
-    """Import the v2 keys in `data_dir` and print a summary. Raises Complaint."""
+    """Import the v2 keys in `data_dir` and print a summary. Raises CommandFailed."""
     try:
         found = read_v2_keys(data_dir, session.flags.string("wal-dir"))
     except (DataUnusable, StorageError) as error:
-        raise Complaint(str(error), ERROR) from None
+        raise CommandFailed(str(error), ERROR) from None
     except OSError as error:
-        raise Complaint(f"{error.filename}: {error.strerror}", ERROR) from None
+        raise CommandFailed(f"{error.filename}: {error.strerror}", ERROR) from None
     console = session.console
     console.line(f"starting to import the v2 keys of {data_dir} with {clients} clients")
     if found.is_protected:
         console.error_line(_UNPROTECTED)
-    keys = list(_living(found.keys, time.time_ns()))
+    keys = list(_unexpired(found.keys, time.time_ns()))
     directories = Import(key for key in keys if key.value is None)
     files = Import(key for key in keys if key.value is not None)
     connected = [session.keys() for _ in range(clients)]
@@ -91,14 +91,14 @@ def import_member(session: Session, data_dir: str, clients: int) -> None:
     for path in sorted((*directories.differing, *files.differing)):
         console.line(f"{path} already exists with different content and was not overwritten")
     for failure in (*directories.failures, *files.failures):
-        raise Complaint(f"failed to copy key: {failure}", ERROR)
+        raise CommandFailed(f"failed to copy key: {failure}", ERROR)
     console.line(
         f"finished importing {files.written} keys; {files.alike} already existed with "
         f"the same value, {len(files.differing)} with a different value"
     )
 
 
-def _living(keys: Iterable[Key], now_ns: int) -> Iterator[Key]:
+def _unexpired(keys: Iterable[Key], now_ns: int) -> Iterator[Key]:
     """Yield the keys that have not expired and are not inside an expired directory."""
     ended = "/"
     for key in keys:
@@ -120,7 +120,7 @@ def _write(client: Keys, key: Key) -> tuple[bool, bool]:
         client.set(key.path, key.value, None, ttl_s, prev_exist=False)
         return False, True
     except KeysError as error:
-        if error.code not in _IN_THE_WAY:
+        if error.code not in _CONFLICT_CODES:
             raise
     try:
         node = client.get(key.path, None).node

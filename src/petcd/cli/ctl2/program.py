@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from petcd.cli.commands import Command, Entry, Group
 from petcd.cli.ctl.console import Console
 from petcd.cli.ctl2 import go_flags, help
-from petcd.cli.ctl2.exits import ERROR, NO_SUCH_COMMAND, SERVER_ERROR, SUCCESS, Complaint
+from petcd.cli.ctl2.exits import ERROR, NO_SUCH_COMMAND, SERVER_ERROR, SUCCESS, CommandFailed
 from petcd.cli.ctl2.table import HELP, ROOT
 from petcd.cli.flags import FlagError, FlagSet
 from petcd.version import ETCD_VERSION
@@ -113,10 +113,10 @@ def _execute(
     session = Session(flags=flags, global_flags=global_flags, env=env, console=console)
     try:
         command.run(session)
-    except Complaint as complaint:
-        if str(complaint):
-            console.error_line(str(complaint))
-        return complaint.code
+    except CommandFailed as problem:
+        if str(problem):
+            console.error_line(str(problem))
+        return problem.code
     except V2Failure as failure:
         console.error_line(f"Error:  {failure}")
         if isinstance(failure, ClusterUnavailable):

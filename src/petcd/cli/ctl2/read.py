@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import ERROR, Complaint
+from petcd.cli.ctl2.exits import ERROR, CommandFailed
 from petcd.cli.ctl2.output import show_event
 from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import BOOL, Flag
@@ -23,7 +23,7 @@ def run_get(session: Session) -> None:
         quorum=flags.boolean("quorum"),
     )
     if event.node.is_dir:
-        raise Complaint(f"{event.node.key}: is a directory", ERROR)
+        raise CommandFailed(f"{event.node.key}: is a directory", ERROR)
     show_event(session.console, event, session.output)
 
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import contextlib
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import Complaint
-from petcd.cli.ctl2.session import Session, told_plainly
+from petcd.cli.ctl2.exits import CommandFailed
+from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.client.v2.errors import V2Failure
 from petcd.client.v2.url import clean_path
@@ -24,15 +24,15 @@ def run_add(session: Session) -> None:
     auth = session.auth()
     with contextlib.suppress(V2Failure):
         auth.role(name)
-        raise Complaint(f"Role {name} already exists")
-    with told_plainly():
+        raise CommandFailed(f"Role {name} already exists")
+    with plain_errors():
         auth.add_role(name)
     session.console.line(f"Role {name} created")
 
 
 def run_get(session: Session) -> None:
     name = _name(session)
-    with told_plainly():
+    with plain_errors():
         role = session.auth().role(name)
     session.console.line(f"Role: {role.name}")
     for title, patterns in (("KV Read:", role.read), ("KV Write:", role.write)):
@@ -43,14 +43,14 @@ def run_get(session: Session) -> None:
 
 def run_list(session: Session) -> None:
     session.check_no_arguments()
-    with told_plainly():
+    with plain_errors():
         for name in session.auth().roles():
             session.console.line(name)
 
 
 def run_remove(session: Session) -> None:
     name = _name(session)
-    with told_plainly():
+    with plain_errors():
         session.auth().remove_role(name)
     session.console.line(f"Role {name} removed")
 
@@ -67,7 +67,7 @@ def _change(session: Session, is_grant: bool) -> None:
     path, read, write = _access(session)
     name = _name(session)
     auth = session.auth()
-    with told_plainly():
+    with plain_errors():
         before = auth.role(name)
         change = auth.grant_path if is_grant else auth.revoke_path
         after = change(name, path, read, write)
@@ -78,22 +78,22 @@ def _change(session: Session, is_grant: bool) -> None:
 
 
 def _access(session: Session) -> tuple[str, bool, bool]:
-    """Return the path, and whether read and write access are selected. Raises Complaint."""
+    """Return the path, and whether read and write access are selected. Raises CommandFailed."""
     flags = session.flags
     path = flags.string("path")
     if not path:
-        raise Complaint("No path specified; please use `--path`")
+        raise CommandFailed("No path specified; please use `--path`")
     if clean_path(path) != path:
-        raise Complaint(f"Not canonical path; please use `--path={clean_path(path)}`")
+        raise CommandFailed(f"Not canonical path; please use `--path={clean_path(path)}`")
     given = [name for name in ("read", "write", "readwrite") if flags.boolean(name)]
     if len(given) != 1:
-        raise Complaint("Please specify exactly one of --read, --write or --readwrite")
+        raise CommandFailed("Please specify exactly one of --read, --write or --readwrite")
     return path, given != ["write"], given != ["read"]
 
 
 def _name(session: Session) -> str:
     if len(session.args) != 1:
-        raise Complaint("Please provide a role name")
+        raise CommandFailed("Please provide a role name")
     return session.args[0]
 
 

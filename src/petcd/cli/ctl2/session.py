@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator, Mapping
 
 from petcd.cli.ctl.console import Console
-from petcd.cli.ctl2.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, SERVER_ERROR, Complaint
+from petcd.cli.ctl2.exits import BAD_ARGUMENTS, BAD_CONNECTION, ERROR, SERVER_ERROR, CommandFailed
 from petcd.cli.ctl2.table import DEFAULT_ENDPOINTS
 from petcd.cli.flags import FlagSet
 from petcd.client.v2.cluster import Cluster, Settings
@@ -65,11 +65,11 @@ class Session:
     # -- the cluster -------------------------------------------------------------------------------
 
     def keys(self) -> Keys:
-        """Sync the endpoints and return a client for the keys API. Raises Complaint."""
+        """Sync the endpoints and return a client for the keys API. Raises CommandFailed."""
         return Keys(self.synced_cluster())
 
     def synced_cluster(self) -> Cluster:
-        """Return a client for the advertised client URLs, unless `--no-sync`. Raises Complaint."""
+        """Return a client with synced endpoints, unless `--no-sync`. Raises CommandFailed."""
         cluster = self.open_cluster()
         if not self.global_flags.boolean("no-sync"):
             self._sync(cluster)
@@ -83,7 +83,7 @@ class Session:
         return cluster
 
     def auth(self) -> Auth:
-        """Return a client for the auth API, with one deadline for the command. Raises Complaint."""
+        """Return an auth API client with the command's deadline. Raises CommandFailed."""
         from petcd.client.v2.auth import Auth
 
         cluster = self.synced_cluster()
@@ -91,7 +91,7 @@ class Session:
         return Auth(cluster, self.deadline())
 
     def open_cluster(self) -> Cluster:
-        """Create a client without sending a request. Raises Complaint."""
+        """Create a client without sending a request. Raises CommandFailed."""
         cluster = Cluster(self._discovered() or self._given().split(","), self._settings())
         self._clusters.append(cluster)
         return cluster
@@ -105,7 +105,7 @@ class Session:
         )
 
     def _discovered(self) -> list[str]:
-        """Return the endpoints from DNS discovery, or [] without a domain. Raises Complaint."""
+        """Return the endpoints from DNS discovery, or [] without a domain. Raises CommandFailed."""
         domain = self.string("discovery-srv", "ETCDCTL_DISCOVERY_SRV")
         if not domain:
             return []
@@ -118,7 +118,7 @@ class Session:
         try:
             return discover_endpoints(domain, name, insecure, self.console.error_line)
         except LookupFailed as error:
-            raise Complaint(str(error)) from None
+            raise CommandFailed(str(error)) from None
 
     def _settings(self) -> Settings:
         total_s = self.global_flags.seconds("total-timeout")
@@ -155,7 +155,7 @@ class Session:
                 key_file=self.string("key-file", "ETCDCTL_KEY_FILE") or certificate,
             )
         except TlsError as error:
-            raise Complaint(str(error)) from None
+            raise CommandFailed(str(error)) from None
 
     def _sync(self, cluster: Cluster) -> None:
         before = ",".join(cluster.endpoints)
@@ -167,10 +167,10 @@ class Session:
             self.console.error_line(
                 f"Try '--no-sync' if you want to access non-published client endpoints({before})."
             )
-            raise complaint_of(error, SERVER_ERROR) from None
+            raise key_command_error(error, SERVER_ERROR) from None
         except V2Failure as error:
             if is_connecting(error):
-                raise complaint_of(error, BAD_CONNECTION) from None
+                raise key_command_error(error, BAD_CONNECTION) from None
         self._note(f"got endpoints({','.join(cluster.endpoints)}) after sync")
 
     def _note(self, text: str) -> None:
@@ -185,36 +185,36 @@ class Session:
     # -- arguments ---------------------------------------------------------------------------------
 
     def check_no_arguments(self) -> None:
-        """Raise Complaint if the command was given arguments."""
+        """Raise CommandFailed if the command was given arguments."""
         if self.args:
-            raise Complaint("No arguments accepted")
+            raise CommandFailed("No arguments accepted")
 
     def key(self) -> str:
-        """Return the first argument. Raises Complaint if it is missing."""
+        """Return the first argument. Raises CommandFailed if it is missing."""
         if not self.args:
-            raise Complaint("Error:  key required", BAD_ARGUMENTS)
+            raise CommandFailed("Error:  key required", BAD_ARGUMENTS)
         return self.args[0]
 
     def value(self) -> str:
-        """Return the second argument or else all of stdin. Raises Complaint if stdin is empty."""
+        """Return the second argument, or else stdin. Raises CommandFailed if stdin is empty."""
         if len(self.args) > 1:
             return self.args[1]
         text = self.console.stdin.read().decode("utf-8", "surrogateescape")
         if not text:
-            raise Complaint("Error:  value required", BAD_ARGUMENTS)
+            raise CommandFailed("Error:  value required", BAD_ARGUMENTS)
         return text
 
 
-def complaint_of(error: V2Failure, code: int) -> Complaint:
+def key_command_error(error: V2Failure, code: int) -> CommandFailed:
     """Convert a failure to the error format of the key commands."""
     detail = f"\n{error.detail()}" if isinstance(error, ClusterUnavailable) else ""
-    return Complaint(f"Error:  {error}{detail}", code)
+    return CommandFailed(f"Error:  {error}{detail}", code)
 
 
 @contextlib.contextmanager
-def told_plainly(before: str = "") -> Iterator[None]:
+def plain_errors(before: str = "") -> Iterator[None]:
     """Report failures as the member, user and role commands do: the bare message, exit code 1."""
     try:
         yield
     except V2Failure as error:
-        raise Complaint(f"{before}{error}", ERROR) from None
+        raise CommandFailed(f"{before}{error}", ERROR) from None

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from petcd.cli.commands import Command
-from petcd.cli.ctl2.exits import Complaint
-from petcd.cli.ctl2.session import Session, told_plainly
+from petcd.cli.ctl2.exits import CommandFailed
+from petcd.cli.ctl2.session import Session, plain_errors
 from petcd.cli.flags import STRINGS, Flag
 
 ROLES = Flag("roles", STRINGS, [], "role to grant or revoke; can be repeated")
@@ -14,14 +14,14 @@ def run_add(session: Session) -> None:
     text = _name(session)
     auth = session.auth()
     name, password = session.name_and_password(text, "New password: ")
-    with told_plainly():
+    with plain_errors():
         auth.add_user(name, password)
     session.console.line(f"User {name} created")
 
 
 def run_get(session: Session) -> None:
     name = _name(session)
-    with told_plainly():
+    with plain_errors():
         roles = session.auth().roles_of(name)
     session.console.line(f"User: {name}")
     # As in etcd's output, the list is preceded by one space per role.
@@ -30,28 +30,28 @@ def run_get(session: Session) -> None:
 
 def run_list(session: Session) -> None:
     session.check_no_arguments()
-    with told_plainly():
+    with plain_errors():
         for name in session.auth().users():
             session.console.line(name)
 
 
 def run_remove(session: Session) -> None:
     name = _name(session)
-    with told_plainly():
+    with plain_errors():
         session.auth().remove_user(name)
     session.console.line(f"User {name} removed")
 
 
 def run_grant(session: Session) -> None:
     roles, name = _roles(session), _name(session)
-    with told_plainly():
+    with plain_errors():
         session.auth().grant_roles(name, roles)
     session.console.line(f"User {name} updated")
 
 
 def run_revoke(session: Session) -> None:
     roles, name = _roles(session), _name(session)
-    with told_plainly():
+    with plain_errors():
         session.auth().revoke_roles(name, roles)
     session.console.line(f"User {name} updated")
 
@@ -60,21 +60,21 @@ def run_passwd(session: Session) -> None:
     name = _name(session)
     auth = session.auth()
     _, password = session.name_and_password(name, "New password: ")
-    with told_plainly():
+    with plain_errors():
         auth.change_password(name, password)
     session.console.line("Password updated")
 
 
 def _name(session: Session) -> str:
     if len(session.args) != 1:
-        raise Complaint("Please provide a username")
+        raise CommandFailed("Please provide a username")
     return session.args[0]
 
 
 def _roles(session: Session) -> list[str]:
     roles = session.flags.strings("roles")
     if not roles:
-        raise Complaint("No roles specified; please use `--roles`")
+        raise CommandFailed("No roles specified; please use `--roles`")
     return roles
 
 

@@ -1,8 +1,6 @@
 """The `petcd` subcommands that work on keys: tree, dump, load and diff.
 
 ```
-program                     looks up and runs any subcommand of `petcd`
-table                       the command table and the shared connection flags
 tree  dump  load  diff      one command each
 nodes                       `dump` and `load` for the v2 API
 lines                       encodes and decodes the lines of a dump, without I/O

@@ -8,7 +8,7 @@ from petcd.cli.ctl.session import Session
 
 
 def run(session: Session) -> None:
-    from petcd.cli.keys.table import ROOT
+    from petcd.cli.petcd_commands import ROOT
 
     show(session, ROOT)
 

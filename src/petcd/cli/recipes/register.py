@@ -13,7 +13,7 @@ import yaml
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import BAD_ARGUMENTS, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.ctl.waiting import Bell
+from petcd.cli.ctl.waiting import Wakeup
 from petcd.cli.flags import DURATION, STRING, Flag
 from petcd.cli.recipes.checks import CHECKS, Check
 from petcd.cli.recipes.cluster import open_client, seconds
@@ -142,9 +142,9 @@ def run(session: Session) -> None:
     # Probe only this service's keys: the user may have no permission for the other services.
     with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
-        bell = Bell()  # defers signals, so that every registered service is also deregistered
+        wakeup = Wakeup()  # defers signals, so that every registered service is also deregistered
         for one in services:
-            if bell.is_interrupted:
+            if wakeup.is_interrupted:
                 break
             registration = registry.register(
                 one.name,
@@ -155,7 +155,7 @@ def run(session: Session) -> None:
                 every=every,
             )
             registered.enter_context(registration)
-        bell.wait()
+        wakeup.wait()
 
 
 REGISTER = Command(

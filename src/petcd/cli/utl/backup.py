@@ -5,14 +5,14 @@ from __future__ import annotations
 from petcd.cli.commands import Command
 from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
-from petcd.cli.ctl2.backup import DESCRIPTION, PLACES, WITH_V3, make_backup
+from petcd.cli.ctl2.backup import DESCRIPTION, DIRECTORY_FLAGS, WITH_V3, make_backup
 from petcd.cli.flags import BOOL, Flag
 
 
 def run(session: Session) -> None:
-    complaint = make_backup(session.flags, session.console)
-    if complaint:
-        raise CommandError(ERROR, complaint)
+    problem = make_backup(session.flags, session.console)
+    if problem:
+        raise CommandError(ERROR, problem)
 
 
 BACKUP = Command(
@@ -25,5 +25,5 @@ BACKUP = Command(
             "create a backup to start with `etcd --force-new-cluster`",
         ),
     ),
-    (*PLACES, Flag("with-v3", BOOL, True, WITH_V3)),
+    (*DIRECTORY_FLAGS, Flag("with-v3", BOOL, True, WITH_V3)),
 )

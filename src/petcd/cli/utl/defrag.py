@@ -28,7 +28,7 @@ def run(session: Session) -> None:
             raise CommandError(ERROR, f"no member data found in {data_dir}")
         directory = DataDir(path=data_dir)
         try:
-            _tell_defragment(session, directory.db_path)
+            _defragment_and_log(session, directory.db_path)
         finally:
             directory.close()
     except StorageError as error:
@@ -36,7 +36,7 @@ def run(session: Session) -> None:
         raise CommandError(ERROR, text) from None
 
 
-def _tell_defragment(session: Session, path: str) -> None:
+def _defragment_and_log(session: Session, path: str) -> None:
     """Defragment the database at `path`, logging the same messages as etcd."""
     log, before, started_s = session.log(), os.path.getsize(path), time.monotonic()
     sizes: dict[str, str | int] = {"path": path, "current-db-size-bytes": before}

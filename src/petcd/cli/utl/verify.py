@@ -23,13 +23,13 @@ from petcd.wire.codec import DecodeError
 T = TypeVar("T")
 UNREADABLE = (DecodeError, IndexError, LeaseRecordDamaged, struct.error)
 """The exceptions raised by corrupt records in structurally valid database pages."""
-PLACES = (
+DIRECTORY_FLAGS = (
     Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
     Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),
 )
 
 
-def _done(work: Callable[[str, str], T], session: Session) -> T:
+def _inspect(work: Callable[[str, str], T], session: Session) -> T:
     """Call `work` with the data directory and the WAL directory. Raises CommandError."""
     data_dir = need_data_dir(session)
     with reported(data_dir):
@@ -51,7 +51,7 @@ def reported(path: str) -> Iterator[None]:
 
 
 def run_verify(session: Session) -> None:
-    found = _done(verify, session)
+    found = _inspect(verify, session)
     behind = found.last_index - found.applied
     for name, text in (
         ("member", found.member_id),
@@ -66,7 +66,7 @@ def run_v2store(session: Session) -> None:
     data_dir = need_data_dir(session)
     in_store = in_log = False
     if is_etcds(os.path.join(data_dir, "member")):
-        in_store, in_log = _done(find_v2_content, session)
+        in_store, in_log = _inspect(find_v2_content, session)
     elif not os.path.isdir(os.path.join(data_dir, "member")):
         raise CommandError(ERROR, f"no member data found in {data_dir}")
     if in_store and in_log:
@@ -90,7 +90,7 @@ nothing.""",
             "verify a data directory; the exit code is 1 if it is corrupt",
         ),
     ),
-    PLACES,
+    DIRECTORY_FLAGS,
 )
 V2STORE = Command(
     "v2store --data-dir <directory>",
@@ -104,5 +104,5 @@ data directory always passes, because petcd keeps v2 and v3 keys in one store.""
             "check for v2 keys; the exit code is 1 if there are any",
         ),
     ),
-    PLACES,
+    DIRECTORY_FLAGS,
 )

@@ -23,7 +23,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.ctl.table import GLOBAL_FLAGS
 from petcd.cli.etcdctl import execute, program
 from petcd.cli.flags import HELP, FlagError, FlagSet
-from petcd.cli.keys.table import ROOT
+from petcd.cli.petcd_commands import ROOT
 from petcd.client.log import Log, silent
 from petcd.version import CLUSTER_VERSION, ETCD_VERSION, PETCD_VERSION
 
@@ -97,11 +97,13 @@ def _with_hint(code: int, error: Exception, command_line: str) -> CommandError:
 
 
 def _show_help(found: Found, console: Console) -> None:
-    from petcd.cli.help_text import Edition, help_of
+    from petcd.cli.help_text import Versions, help_of
 
     command = None if isinstance(found.target, Group) else found.target.load()
-    edition = Edition(f"{PETCD_VERSION} (etcd {ETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0])
-    console.write(help_of(found, command, edition).encode() + b"\n")
+    versions = Versions(
+        f"{PETCD_VERSION} (etcd {ETCD_VERSION})", CLUSTER_VERSION.rpartition(".")[0]
+    )
+    console.write(help_of(found, command, versions).encode() + b"\n")
 
 
 def _run_with_cleanup(words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
