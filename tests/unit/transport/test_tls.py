@@ -250,17 +250,15 @@ def test_records_may_arrive_in_any_chunks(place: Place) -> None:
         session.receive(outgoing.read())
         session.handshake()
         incoming.write(session.take_output())
-    for chunk_bytes in (1, 3, 5, 6, 1000, 16_406, 1 << 20):
+    for chunk_bytes in (1, 3, 5, 6, 23, 1000, 16_406, 1 << 20):
         messages = [os.urandom(size) for size in (1, 16_384, 20_000, 7)]
         for message in messages:
             client.write(message)
         records, received = outgoing.read(), []
         for start in range(0, len(records), chunk_bytes):
-            session.receive(records[start : start + chunk_bytes])
-            received.append(session.read())
+            received.append(session.decrypt(records[start : start + chunk_bytes]))
         assert b"".join(received) == b"".join(messages) and not session.is_closed
-    session.receive(b"\x17\x03\x03\x00\x20" + bytes(32))
-    assert session.read() == b"" and session.is_closed
+    assert session.decrypt(b"\x17\x03\x03\x00\x20" + bytes(32)) == b"" and session.is_closed
     session.encrypt(b"a late response raises nothing")
 
 

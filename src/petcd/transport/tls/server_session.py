@@ -32,7 +32,7 @@ _HEADER_BYTES = 5
 _RECORD_BYTES = 16 << 10
 """The most application data in one record."""
 _OUTPUT_BYTES = 16 << 10
-"""Enough for a usual handshake, or for the headers and MACs of several MiB of records."""
+"""Enough for the server's part of a usual handshake."""
 _CHAIN_DEPTH_MAX = 10
 """Bounds the signatures that OpenSSL checks in a chain that is not trusted yet."""
 
@@ -147,24 +147,44 @@ class ServerSession:
             self.is_closed = True
         return b"".join(chunks) if self._is_trusted else b""
 
+    def decrypt(self, data: bytes) -> bytes:
+        """`receive` and `read` in one call, with a fast path for exactly one record."""
+        size = len(data) - _HEADER_BYTES
+        is_one_record = size > 0 and size == data[3] << 8 | data[4]
+        has_backlog = self._partial_record or self._unread_records
+        if not is_one_record or has_backlog or not self._is_trusted:
+            self.receive(data)
+            return self.read()
+        self._tls.bio_write(data)
+        try:
+            return self._tls.recv(size)
+        except SSL.WantReadError:  # the record held no application data
+            pass
+        except SSL.Error:
+            self.is_closed = True
+        return b""
+
     def encrypt(self, data: bytes) -> bytes:
         """Return the records that carry `data`, preceded by any other pending output."""
-        tls = self._tls
+        tls, size = self._tls, len(data)
+        output_bytes_max = size + (size >> 7) + 256  # a record adds less than 100 bytes
         try:
             written = tls.send(data)
-            while written < len(data):
+            while written < size:
                 written += tls.send(memoryview(data)[written:])
+            output = tls.bio_read(output_bytes_max)
         except SSL.Error:  # an invalid record has ended the session
             self.is_closed = True
-        return self.take_output(len(data) + _OUTPUT_BYTES)
+            return self.take_output()
+        return output if len(output) < output_bytes_max else output + self.take_output()
 
-    def take_output(self, chunk_bytes: int = _OUTPUT_BYTES) -> bytes:
-        """Return all pending output. A `chunk_bytes` above its size saves a copy."""
+    def take_output(self) -> bytes:
+        """Return all output that is waiting to be sent to the client."""
         chunks = []
         try:
             while True:
-                chunks.append(self._tls.bio_read(chunk_bytes))
-                if len(chunks[-1]) < chunk_bytes:
+                chunks.append(self._tls.bio_read(_OUTPUT_BYTES))
+                if len(chunks[-1]) < _OUTPUT_BYTES:
                     break
         except SSL.WantReadError:
             pass

@@ -78,15 +78,15 @@ class TlsSocket(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         if self._ready:
-            assert self._session is not None
-            self._session.receive(data)
-            self._deliver(self._session)
+            self._deliver(data)
         elif not self._closing:
             self._queue_handshake_data(data)
 
-    def _deliver(self, session: ServerSession) -> None:
-        """Pass the decrypted input to the connection above."""
-        data = session.read()
+    def _deliver(self, records: bytes = b"") -> None:
+        """Decrypt new input and any input left from the handshake, for the connection above."""
+        session = self._session
+        assert session is not None
+        data = session.decrypt(records)
         if data and not self._rejected:
             self._above.data_received(data)
         if session.is_closed and not self._closing:
@@ -155,7 +155,7 @@ class TlsSocket(asyncio.Protocol):
         session = self._session = self._session or self._tls.new_session()
         session.receive(data)
         if self._advance_handshake(session):
-            self._deliver(session)
+            self._deliver()
             if self._ended:
                 self._above.eof_received()
         if self._ended:
@@ -196,12 +196,12 @@ class TlsSocket(asyncio.Protocol):
     def _finish_lookup(self, lookup: asyncio.Future[bool]) -> None:
         if self._closing or self._ended:
             return
-        assert self._socket is not None and self._session is not None
+        assert self._socket is not None
         self._socket.resume_reading()
         matches = not lookup.cancelled() and lookup.result()
         rejection = f"the client's certificate is not for {self._host}, where it connects from"
         if self._open(None if matches else rejection):
-            self._deliver(self._session)
+            self._deliver()
 
     def _open(self, rejection: str | None) -> bool:
         """Connect `above`, to serve requests or to send the rejection. False if it has closed."""
@@ -237,7 +237,8 @@ class TlsSocket(asyncio.Protocol):
     def write(self, data: bytes) -> None:
         """Encrypt the data and write it to the socket in one call."""
         if data and not self._closing and self._session is not None:
-            self._send(self._session.encrypt(data))
+            assert self._socket is not None
+            self._socket.write(self._session.encrypt(data))
 
     def close(self) -> None:
         """Send close_notify, flush the socket's buffer, and close."""
