@@ -179,7 +179,7 @@ class Run:
             service(runtime).register(self.router)
         runtime.passwords = SeededHashing(self.process, self.slot.random)
         gate = Gate(runtime, self.router, self._config.election_ms / 1000)
-        runtime.after_cycle += [watches.look, gate.look]
+        runtime.after_cycle += [watches.refresh, gate.refresh]
         users, number = member.applier.users, self.slot.number
         record.look(number, self.process.now_s(), users)
         users.changed = lambda: record.changed(

@@ -5,7 +5,7 @@ from __future__ import annotations
 from petcd.api.v3 import watch
 from petcd.api.v3.access_gate import AccessGate, Handler
 from petcd.api.v3.lease import LeaseService
-from petcd.api.v3.watch_rights import WatchRights
+from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.auth import AccessRules, AuthStore, Identity
 from petcd.member.apply import Applier, Outcome
 from petcd.member.user_requests import AUTHENTICATE, CHANGES
@@ -70,18 +70,18 @@ def _endless_watch_checked_as_one_key() -> list[Patch]:
 
 
 def _keys_of_leases_shown_to_all() -> list[Patch]:
-    def why_not_show(self: LeaseService, call: Call, keys: object) -> Exception | None:
+    def check_key_access(self: LeaseService, call: Call, keys: object) -> Exception | None:
         return None
 
-    return [Patch(LeaseService, "_why_not_show", why_not_show)]
+    return [Patch(LeaseService, "_check_key_access", check_key_access)]
 
 
 def _watches_outlive_rights() -> list[Patch]:
-    def why_end(self: WatchRights, call: Call, key: bytes, end: bytes) -> str:
+    def cancel_reason(self: WatchPermissions, call: Call, key: bytes, end: bytes) -> str:
         """Rights are asked for when a watch is created, and never again."""
         return ""
 
-    return [Patch(WatchRights, "_why_end", why_end)]
+    return [Patch(WatchPermissions, "_cancel_reason", cancel_reason)]
 
 
 def _checked_before_the_log_only() -> list[Patch]:
@@ -103,9 +103,9 @@ def _rights_remembered_over_a_snapshot() -> list[Patch]:
     """A member that was sent a snapshot goes by the rights that it knew before."""
 
     def load(self: AuthStore) -> None:
-        known = dict(self._rights)
+        known = dict(self._permissions)
         _load(self)
-        self._rights.update(known)
+        self._permissions.update(known)
 
     return [Patch(AuthStore, "load", load)]
 

@@ -26,7 +26,7 @@ from petcd.api.v3.callers import Callers
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.range_stream import RangeStreamSender
-from petcd.api.v3.watch_rights import WatchRights
+from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.auth import AccessRules, AuthStore, Identity
 from petcd.buckets import Row
 from petcd.console.lookups import Lookups
@@ -201,7 +201,7 @@ def range_in_pieces(world: World) -> Iterator[object]:
     caller.finish = lambda *status: None
     stream = RangeStreamSender(caller, caller)
     stream._request, stream._revision, stream._is_open = request, PAST, True
-    return stream._pieces()
+    return stream._send_chunks()
 
 
 def reading_in_a_txn(world: World) -> Iterator[object]:
@@ -389,7 +389,7 @@ def ending_watches(world: World) -> Iterator[object]:
     stream = WatchHub(world.store, lambda revision: b"", lambda: None).open(Sink())
     for _ in range(600):
         stream.create(WatchCreateRequest(**EVERYTHING))
-    rights = WatchRights(caller)
+    rights = WatchPermissions(caller)
     rights.streams[stream] = caller
     return rights._steps()
 
@@ -406,11 +406,11 @@ def ending_watches_of_v2(world: World) -> Iterator[object]:
     watching = Watching(
         watchers=watchers,
         store=world.store,
-        answers=anything,
+        responses=anything,
         clock_ns=time.time_ns,
         access=access,
     )
-    return watching.look_at_rights()
+    return watching.recheck_permissions()
 
 
 def listing_children(world: World) -> Iterator[object]:
@@ -420,7 +420,7 @@ def listing_children(world: World) -> Iterator[object]:
 
 def searching(**options: Any) -> Work:
     request = SearchRequest(**{**EVERYTHING, "text": b"none", **options})
-    return lambda world: Lookups(Caller(world)).look_through(request)  # type: ignore[arg-type]
+    return lambda world: Lookups(Caller(world)).search_range(request)  # type: ignore[arg-type]
 
 
 TARGETS = {

@@ -62,7 +62,7 @@ class Responder(Protocol):
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None: ...
 
 
-class Door(Protocol):
+class PrefixHandler(Protocol):
     """Handles all requests under one path prefix."""
 
     def handle(
@@ -70,13 +70,13 @@ class Door(Protocol):
     ) -> None: ...
 
 
-class JsonDoor(Door, Protocol):
+class JsonHandler(PrefixHandler, Protocol):
     """Handles requests whose path starts with one of V3_PREFIXES."""
 
     def paths(self) -> list[str]: ...
 
 
-class PageDoor(Protocol):
+class ConsoleHandler(Protocol):
     """Handles requests under /console, and rejects cross-origin requests."""
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None: ...
@@ -94,9 +94,9 @@ class HttpEndpoints:
         metrics: Callable[[], bytes],
         origins: tuple[str, ...] = ("*",),
         hosts: tuple[str, ...] = ("*",),
-        v2: Door | None = None,
-        v3: JsonDoor | None = None,
-        console: PageDoor | None = None,
+        v2: PrefixHandler | None = None,
+        v3: JsonHandler | None = None,
+        console: ConsoleHandler | None = None,
     ) -> None:
         """`origins` lists the allowed CORS origins and `hosts` the allowed Host headers. Each of
         `v2`, `v3` and `console` is None if that feature is disabled."""
@@ -123,7 +123,7 @@ class HttpEndpoints:
     def routes(self) -> list[str]:
         """Return the paths served on the client port. For the v2 API, only prefixes are listed."""
         v2 = () if self._v2 is None else V2_ROUTES
-        others = [door.paths() for door in (self._v3, self._console) if door is not None]
+        others = [handler.paths() for handler in (self._v3, self._console) if handler is not None]
         return [*self._routes, *v2, *chain(*others)]
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
@@ -144,14 +144,14 @@ class HttpEndpoints:
         else:
             self._route(request, WithHeaders(respond, more) if more else respond)
 
-    def handle_beside(self, request: HttpRequest, respond: Responder) -> None:
+    def handle_non_client(self, request: HttpRequest, respond: Responder) -> None:
         """Handle one request on a port that is not a client port.
 
         These ports also serve /members, but only while authentication is disabled: with
         authentication, the client port shows the member list only to authenticated users.
         """
-        users_are_on = self._host.member.applier.users.enabled
-        if urlsplit(request.target).path == "/members" and not users_are_on:
+        auth_enabled = self._host.member.applier.users.enabled
+        if urlsplit(request.target).path == "/members" and not auth_enabled:
             members = [member.to_json() for member in self._host.member.membership.members()]
             respond.send(200, [_JSON], b"[" + b",".join(members) + b"]\n")
         else:
@@ -162,13 +162,13 @@ class HttpEndpoints:
 
     def _route(self, request: HttpRequest, respond: Responder) -> None:
         parts = urlsplit(request.target)
-        answer = self._routes.get(parts.path)
-        if answer is None:
+        route = self._routes.get(parts.path)
+        if route is None:
             send_text(respond, 404, "404 page not found\n")
         elif request.method != "GET" and parts.path != "/metrics":
             send_text(respond, 405, "Method Not Allowed\n", (b"allow", b"GET"))
         else:
-            answer(parts.path, parse_qs(parts.query, keep_blank_values=True), respond)
+            route(parts.path, parse_qs(parts.query, keep_blank_values=True), respond)
 
     def _show_metrics(self, path: str, query: Query, respond: Responder) -> None:
         respond.send(200, [_METRICS], self._metrics())
@@ -191,20 +191,20 @@ class HttpEndpoints:
                 alarm.alarm, "UNKNOWN"
             )
             if name not in excluded:
-                self._answer_health(respond, f"ALARM {name}")
+                self._respond_health(respond, f"ALARM {name}")
                 return
         if not serializable and not member.leader_id:
-            self._answer_health(respond, "RAFT NO LEADER")
+            self._respond_health(respond, "RAFT NO LEADER")
         elif serializable:
-            self._answer_health(respond, None)
+            self._respond_health(respond, None)
         else:
             self._host.read(self._health_read, respond)
 
-    def _health_read(self, respond: Responder, refusal: object) -> None:
-        failed = isinstance(refusal, Exception)
-        self._answer_health(respond, f"RANGE ERROR:{_text_of(refusal)}" if failed else None)
+    def _health_read(self, respond: Responder, rejection: object) -> None:
+        failed = isinstance(rejection, Exception)
+        self._respond_health(respond, f"RANGE ERROR:{_text_of(rejection)}" if failed else None)
 
-    def _answer_health(self, respond: Responder, reason: str | None) -> None:
+    def _respond_health(self, respond: Responder, reason: str | None) -> None:
         healthy = reason is None
         body = json.dumps(
             {"health": "true" if healthy else "false", "reason": reason or ""},
@@ -260,7 +260,10 @@ class HttpEndpoints:
             verdict("not supported for learner" if learner else None)
         elif name == "linearizable_read":
             self._host.read(
-                lambda _, refusal: verdict(_text_of(refusal) if refusal is not None else None), None
+                lambda _, rejection: verdict(
+                    _text_of(rejection) if rejection is not None else None
+                ),
+                None,
             )
         else:
             verdict(None)
@@ -316,5 +319,5 @@ def send_text(respond: Responder, status: int, text: str, *more: tuple[bytes, by
     respond.send(status, [_TEXT, _NOSNIFF, *more], text.encode())
 
 
-def _text_of(refusal: object) -> str:
-    return status_of(refusal)[1] if isinstance(refusal, Exception) else ""
+def _text_of(rejection: object) -> str:
+    return status_of(rejection)[1] if isinstance(rejection, Exception) else ""

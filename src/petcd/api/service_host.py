@@ -56,8 +56,7 @@ class Maintenance(Protocol):
         ...
 
     def export(self, finish: Finish, context: Any) -> None:
-        """Create a snapshot off the event loop. The outcome is an Export; pass it to `end_export`.
-        """
+        """Create a snapshot off the event loop. The outcome is an Export, for `end_export`."""
         ...
 
     def read_export(self, export: Any, size: int, finish: Finish, context: Any) -> None:
@@ -135,7 +134,7 @@ class PasswordLogin(Protocol):
         """Whether the client has stopped waiting for the result."""
         ...
 
-    def checked(self, refusal: Exception | None, revision: int) -> None:
+    def checked(self, rejection: Exception | None, revision: int) -> None:
         """Receive the result: an error, or None if the password is valid at this auth revision."""
         ...
 
@@ -147,16 +146,15 @@ class Logins(Protocol):
         """Verify a password. The hash runs off the event loop unless the result is cached."""
         ...
 
-    def gather(self, propose: Callable[[], None]) -> None:
+    def batch_proposal(self, propose: Callable[[], None]) -> None:
         """Call `propose` now or in the next batch. Each login is one Raft entry."""
         ...
 
-    def spread(self, answer: Callable[[], None]) -> None:
-        """Call `respond` soon. Responses are paced so that a burst does not delay other requests.
-        """
+    def pace_response(self, respond: Callable[[], None]) -> None:
+        """Call `respond` soon. Responses are paced so that a burst does not delay other calls."""
         ...
 
-    def letters(self) -> str:
+    def random_part(self) -> str:
         """Return the random part of a new token for the Raft entry; empty for signed tokens."""
         ...
 
@@ -185,11 +183,11 @@ class Callers(Protocol):
         """Return the user who made a call. Raises AuthError."""
         ...
 
-    def why_not(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
+    def denial(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
         """Run `check(user, *what)` and return the error that it raises, or None if it passes."""
         ...
 
-    def were_others(self, call: UnaryCall, outcome: object) -> bool:
+    def should_retry(self, call: UnaryCall, outcome: object) -> bool:
         """Return whether to retry a write because users or roles changed before it was applied."""
         ...
 
@@ -197,8 +195,8 @@ class Callers(Protocol):
         self,
         call: UnaryCall,
         check: Callable[[Identity], None],
-        go_on: Callable[[], None],
-        refuse: Callable[[Exception], None],
+        proceed: Callable[[], None],
+        reject: Callable[[Exception], None],
     ) -> None:
         """Call `proceed` or `reject`, immediately or after this member has caught up."""
         ...

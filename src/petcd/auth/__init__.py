@@ -6,7 +6,7 @@
     inverted_ranges  etcd's decision for a range whose end is not above its start
     key_ranges       sets of key ranges, and whether a set covers a range
     password_hashes  the format of stored password hashes
-    rights           the combined permissions of one user's roles
+    permissions      the combined permissions of one user's roles
     simple_tokens    the tokens of logged-in users
     store            users and roles in etcd's buckets, changed by Raft entries
 
@@ -16,6 +16,6 @@ entry.
 """
 
 from petcd.auth.access import AccessRules as AccessRules
-from petcd.auth.errors import AuthRefused as AuthRefused
+from petcd.auth.errors import AuthError as AuthError
 from petcd.auth.identity import Identity as Identity
 from petcd.auth.store import AuthStore as AuthStore

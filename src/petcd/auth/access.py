@@ -26,7 +26,7 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 
 
 class AccessRules:
-    """Permission checks. Each returns if the request is allowed, and raises AuthRefused if not.
+    """Permission checks. Each returns if the request is allowed, and raises AuthError if not.
 
     Use them only while authentication is enabled. `keys_of_lease` returns the keys attached to a
     lease, and no keys for an unknown lease.
@@ -40,23 +40,25 @@ class AccessRules:
 
     def check_range(self, who: Identity, key: bytes, end: bytes = b"") -> None:
         """Check a read of a range. `end` has the meaning of a request's `range_end`."""
-        if not self._users.rights(*who).may_read(key, end):
+        if not self._users.permissions(*who).may_read(key, end):
             raise PermissionDenied
 
     def check_put(self, who: Identity, key: bytes, lease_id: int, prev_kv: bool) -> None:
         """Check a write of one key."""
-        rights = self._users.rights(*who)
-        if not rights.may_write(key):
+        permissions = self._users.permissions(*who)
+        if not permissions.may_write(key):
             raise PermissionDenied
         if lease_id:
             self.check_lease(who, lease_id)
-        if prev_kv and not rights.may_read(key):
+        if prev_kv and not permissions.may_read(key):
             raise PermissionDenied
 
     def check_delete(self, who: Identity, request: DeleteRangeRequest) -> None:
         """Check the deletion of a range."""
-        rights, key, end = self._users.rights(*who), request.key, request.range_end
-        if not rights.may_write(key, end) or (request.prev_kv and not rights.may_read(key, end)):
+        permissions, key, end = self._users.permissions(*who), request.key, request.range_end
+        if not permissions.may_write(key, end) or (
+            request.prev_kv and not permissions.may_read(key, end)
+        ):
             raise PermissionDenied
 
     def check_txn(self, who: Identity, request: TxnRequest) -> None:
@@ -93,7 +95,7 @@ class AccessRules:
         if self._users.is_root(who.user):
             return
         for key in self._keys_of_lease(lease_id):
-            if not self._users.rights(*who).may_write(key):
+            if not self._users.permissions(*who).may_write(key):
                 raise PermissionDenied
 
     def check_root(self, who: Identity) -> None:

@@ -4,86 +4,86 @@
 """
 
 
-class AuthRefused(Exception):
+class AuthError(Exception):
     """Base class of authentication and authorization errors. The request has changed nothing."""
 
 
-class UserNameEmpty(AuthRefused):
+class UserNameEmpty(AuthError):
     """The user name is empty, or the request has no credentials while authentication is enabled."""
 
 
-class UserExists(AuthRefused):
+class UserExists(AuthError):
     """A user with this name already exists."""
 
 
-class UserNotFound(AuthRefused):
+class UserNotFound(AuthError):
     """The user does not exist."""
 
 
-class RoleNameEmpty(AuthRefused):
+class RoleNameEmpty(AuthError):
     """The role name is empty."""
 
 
-class RoleExists(AuthRefused):
+class RoleExists(AuthError):
     """A role with this name already exists."""
 
 
-class RoleNotFound(AuthRefused):
+class RoleNotFound(AuthError):
     """The role does not exist."""
 
 
-class RoleNotGranted(AuthRefused):
+class RoleNotGranted(AuthError):
     """The user does not have the role being revoked."""
 
 
-class PermissionNotGiven(AuthRefused):
+class PermissionNotGiven(AuthError):
     """The grant request contains no permission."""
 
 
-class PermissionNotGranted(AuthRefused):
+class PermissionNotGranted(AuthError):
     """The role does not have the permission being revoked."""
 
 
-class InvalidManagement(AuthRefused):
+class InvalidManagement(AuthError):
     """The change is invalid, such as granting an empty key range or removing root's access."""
 
 
-class RootUserMissing(AuthRefused):
+class RootUserMissing(AuthError):
     """Authentication cannot be enabled because the root user does not exist."""
 
 
-class RootRoleMissing(AuthRefused):
+class RootRoleMissing(AuthError):
     """Authentication cannot be enabled because the root user does not have the root role."""
 
 
-class PermissionDenied(AuthRefused):
+class PermissionDenied(AuthError):
     """The user lacks the required permission."""
 
 
-class OldRevision(AuthRefused):
+class OldRevision(AuthError):
     """Users or roles changed after the request was authenticated. The client should retry."""
 
 
-class NotEnabled(AuthRefused):
+class NotEnabled(AuthError):
     """A client tried to log in while authentication is disabled."""
 
 
-class LoginFailed(AuthRefused):
+class LoginFailed(AuthError):
     """The name or password is wrong, or the user has no password. The client is not told which."""
 
 
-class InvalidToken(AuthRefused):
+class InvalidToken(AuthError):
     """The token is unknown, has expired, or was signed with a different key."""
 
 
-class PasswordTooLong(AuthRefused):
+class PasswordTooLong(AuthError):
     """A new password is longer than the 72 bytes that bcrypt reads. The message is etcd's."""
 
     def __init__(self) -> None:
         super().__init__("bcrypt: password length exceeds 72 bytes")
 
 
-class InvalidPasswordHash(AuthRefused):
+class InvalidPasswordHash(AuthError):
     """The `hashedPassword` field of a request is not base64. The message is etcd's."""
 
     def __init__(self) -> None:

@@ -35,25 +35,24 @@ class SimpleTokens:
     def __len__(self) -> int:
         return len(self._tokens)
 
-    def assign(self, user: str, letters: str, index: int, now_s: float) -> str:
+    def assign(self, user: str, random_part: str, index: int, now_s: float) -> str:
         """Create and return the token for a login entry.
 
-        Returns an empty string if `letters` is empty. Members that use JWTs propose no letters, and
-        a token that consisted of the index alone could be guessed.
+        Returns an empty string if `random_part` is empty. Members that use JWTs propose an empty
+        one, and a token that consisted of the index alone could be guessed.
         """
-        if not letters:
+        if not random_part:
             return ""
         self._drop_old(now_s)
         if user not in self._numbers:
             self._last_number += 1
             self._numbers[user] = self._last_number
-        token = f"{letters}.{index}"
+        token = f"{random_part}.{index}"
         self._tokens[token] = user, self._numbers[user], now_s + self.ttl_s
         return token
 
     def user_of(self, token: str, now_s: float) -> str | None:
-        """Return the token's user and restart the token's TTL. Returns None for an invalid token.
-        """
+        """Return the token's user and restart its TTL. Returns None for an invalid token."""
         found = self._tokens.get(token)
         if found is None:
             return None

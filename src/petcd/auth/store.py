@@ -23,7 +23,7 @@ from typing import NamedTuple
 from petcd.auth import errors as e
 from petcd.auth.identity import NOBODY, Identity
 from petcd.auth.key_ranges import OPEN_END
-from petcd.auth.rights import Rights
+from petcd.auth.permissions import Permissions
 from petcd.auth.simple_tokens import SimpleTokens
 from petcd.buckets import Buckets
 from petcd.wire.auth import (
@@ -70,8 +70,8 @@ class AuthStore:
     def __init__(self, backend: Buckets, hash_password: Hasher) -> None:
         self._backend = backend
         self._hash_password = hash_password
-        self._rights: dict[str, Rights] = {}
-        self._guest: Rights | None = None
+        self._permissions: dict[str, Permissions] = {}
+        self._guest: Permissions | None = None
         self._hashes: dict[str, bytes] = {}
         self.changed: Callable[[], None] = lambda: None
         self.tokens = SimpleTokens()
@@ -81,7 +81,7 @@ class AuthStore:
 
     def load(self) -> None:
         """Reload the state from the backend, at startup and after a snapshot is installed."""
-        self._rights.clear()
+        self._permissions.clear()
         self._guest = None
         self._hashes.clear()
         self.tokens.clear()  # the snapshot may include a password change
@@ -90,7 +90,7 @@ class AuthStore:
 
     # -- permissions -------------------------------------------------------------------------------
 
-    def rights(self, user: str, revision: int) -> Rights:
+    def permissions(self, user: str, revision: int) -> Permissions:
         """Return the permissions of a user who was authenticated at auth revision `revision`.
 
         Call this only while authentication is enabled. Raises UserNameEmpty, OldRevision,
@@ -100,12 +100,12 @@ class AuthStore:
             raise e.UserNameEmpty
         if revision < self.revision:
             raise e.OldRevision
-        found = self._known_rights(user)
+        found = self._cached_permissions(user)
         if found is None:
             raise e.PermissionDenied
         return found
 
-    def guest_rights(self, revision: int) -> Rights:
+    def guest_permissions(self, revision: int) -> Permissions:
         """Return the permissions of the guest role, which are empty if the role does not exist.
 
         Raises OldRevision if `revision` is older than the current auth revision.
@@ -114,23 +114,23 @@ class AuthStore:
             raise e.OldRevision
         if self._guest is None:
             role = self.role(GUEST)
-            self._guest = Rights(() if role is None else role.keyPermission, is_root=False)
+            self._guest = Permissions(() if role is None else role.keyPermission, is_root=False)
         return self._guest
 
     def has_user(self, name: str) -> bool:
         """Whether a user with this name exists."""
-        return bool(name) and self._known_rights(name) is not None
+        return bool(name) and self._cached_permissions(name) is not None
 
     def is_root(self, user: str) -> bool:
         """Whether the user currently has the root role."""
-        found = self._known_rights(user)
+        found = self._cached_permissions(user)
         return found is not None and found.is_root
 
     def check_root(self, user: str) -> None:
         """Require the root role. Raises UserNameEmpty, UserNotFound, PermissionDenied."""
         if not user:
             raise e.UserNameEmpty
-        if self._known_rights(user) is None:
+        if self._cached_permissions(user) is None:
             raise e.UserNotFound
         if not self.is_root(user):
             raise e.PermissionDenied
@@ -139,25 +139,27 @@ class AuthStore:
         """Return the identity for entries that the member proposes on its own behalf."""
         return Identity(ROOT, self.revision) if self.enabled else NOBODY
 
-    def _known_rights(self, name: str) -> Rights | None:
+    def _cached_permissions(self, name: str) -> Permissions | None:
         """Return a user's cached permissions, or None for an unknown user.
 
         Unknown names are not cached, because clients can send any number of them.
         """
-        found = self._rights.get(name)
+        found = self._permissions.get(name)
         if found is None:
-            found = self._rights_of(name)
+            found = self._permissions_of(name)
             if found is not None:
-                self._rights[name] = found
+                self._permissions[name] = found
         return found
 
-    def _rights_of(self, name: str) -> Rights | None:
+    def _permissions_of(self, name: str) -> Permissions | None:
         user = self.user(name)
         if user is None:
             return None
         names = user.roles if text_bytes(name) < NAMES_END else []
         roles = [role for role in map(self.role, names) if role is not None]
-        return Rights((one for role in roles for one in role.keyPermission), ROOT in user.roles)
+        return Permissions(
+            (one for role in roles for one in role.keyPermission), ROOT in user.roles
+        )
 
     # -- reading ------------------------------------------------------------------------------
 
@@ -239,8 +241,8 @@ class AuthStore:
             self.tokens.clear()
             self._commit()
 
-    def log_in(self, name: str, letters: str, index: int, now_s: float) -> Login:
-        """Apply the login entry at Raft index `index`, creating a token from the random `letters`.
+    def log_in(self, name: str, random_part: str, index: int, now_s: float) -> Login:
+        """Apply the login entry at Raft index `index`, creating a token from `random_part`.
 
         The member that proposed the entry has verified the password. Raises NotEnabled,
         LoginFailed.
@@ -249,7 +251,7 @@ class AuthStore:
             raise e.NotEnabled
         if self.password_hash(name) is None:
             raise e.LoginFailed
-        return Login(self.tokens.assign(name, letters, index, now_s), self.revision)
+        return Login(self.tokens.assign(name, random_part, index, now_s), self.revision)
 
     # -- users --------------------------------------------------------------------------------
 
@@ -378,7 +380,7 @@ class AuthStore:
     def _commit(self) -> None:
         self.revision += 1
         self._backend.put(AUTH, REVISION, self.revision.to_bytes(8, "big"))
-        self._rights.clear()
+        self._permissions.clear()
         self._guest = None
         self._hashes.clear()
         self.changed()

@@ -44,7 +44,7 @@ class AuditPage:
             call.fail(*status_of(error))
             return
 
-        def answer(found: AuditLogResponse | OSError) -> None:
+        def response(found: AuditLogResponse | OSError) -> None:
             if isinstance(found, OSError):
                 why = found.strerror or found
                 call.fail(UNAVAILABLE, f"the audit log cannot be read: {why}")
@@ -54,13 +54,13 @@ class AuditPage:
 
         def read() -> None:
             if self._read is None:
-                answer(AuditLogResponse(place="off"))
+                response(AuditLogResponse(place="off"))
             else:
-                self._read(wanted, answer)
+                self._read(wanted, response)
 
         if self._host.callers.are_checked:
             self._host.callers.admit(
-                call, self._check, read, lambda refusal: call.fail(*status_of(refusal))
+                call, self._check, read, lambda rejection: call.fail(*status_of(rejection))
             )
         else:
             read()

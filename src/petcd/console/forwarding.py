@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from petcd.api.v3.inner_calls import InnerCall, Refused, Resume, Waits, ask, handler_of
+from petcd.api.v3.inner_calls import CallError, InnerCall, Resume, Waits, handler_of, inner_call
 from petcd.console.audit_page import AUDIT_LOG
 from petcd.console.lookups import CHILDREN, SEARCH
 from petcd.console.members import DEFRAGMENT, MEMBERS
@@ -92,8 +92,8 @@ def _read_all(
     wanted, header = next(walk), None
     while True:
         if call.has_ended:
-            raise Refused(CANCELLED, "the client has left")
-        body = yield ask(call, read, wanted)
+            raise CallError(CANCELLED, "the client has left")
+        body = yield inner_call(call, read, wanted)
         found = RangeResponse.decode(body)
         header = header or found.header  # Use the first response's header, as `lookups` does.
         try:
@@ -104,21 +104,21 @@ def _read_all(
 
 
 def _show_members(each: Sequence[GrpcForwarding], call: Any, _: MembersRequest) -> Waits:
-    found = yield partial(_ask_each, each, call)
+    found = yield partial(_query_statuses, each, call)
     return MembersResponse(takes_work=True, statuses=[status for _, status in found])
 
 
 def _defragment(
     each: Sequence[GrpcForwarding], call: Any, wanted: DefragmentMemberRequest
 ) -> Waits:
-    for way, status in (yield partial(_ask_each, each, call)):
+    for forwarder, status in (yield partial(_query_statuses, each, call)):
         if status.header is not None and status.header.member_id == wanted.ID:
-            yield ask(call, partial(_pass_on, way, _DEFRAGMENT), DefragmentRequest())
+            yield inner_call(call, partial(_pass_on, forwarder, _DEFRAGMENT), DefragmentRequest())
             return DefragmentResponse()
-    raise Refused(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
+    raise CallError(UNAVAILABLE, "the member does not respond or is not listed in --endpoints")
 
 
-def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None:
+def _query_statuses(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None:
     """Request every member's status, and pass a list of (forwarder, status) pairs to `resume`.
 
     The list omits members that are down, do not respond in time, or deny the request.
@@ -126,13 +126,13 @@ def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None
     found: list[tuple[GrpcForwarding, StatusResponse]] = []
     left: dict[GrpcForwarding, Any] = dict.fromkeys(each)
 
-    def told(way: GrpcForwarding, outcome: object) -> None:
-        if way not in left:
+    def received(forwarder: GrpcForwarding, outcome: object) -> None:
+        if forwarder not in left:
             return
-        del left[way]
+        del left[forwarder]
         if isinstance(outcome, bytes):
             with suppress(DecodeError):
-                found.append((way, StatusResponse.decode(outcome)))
+                found.append((forwarder, StatusResponse.decode(outcome)))
         if not left:
             timer.cancel()
             resume(found)
@@ -146,11 +146,11 @@ def _ask_each(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -> None
         resume(found)
 
     timer = asyncio.get_running_loop().call_later(STATUS_TIMEOUT_S, give_up)
-    for way in each:
-        inner = InnerCall(call, partial(told, way))
-        one = _pass_on(way, _STATUS, inner, StatusRequest().encode())
-        if way in left:
-            left[way] = one
+    for forwarder in each:
+        inner = InnerCall(call, partial(received, forwarder))
+        one = _pass_on(forwarder, _STATUS, inner, StatusRequest().encode())
+        if forwarder in left:
+            left[forwarder] = one
 
 
 class _UnaryAsStream:
@@ -170,8 +170,7 @@ class _UnaryAsStream:
         self._response = b""
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Propagate `on_cancel`, so that a blocking call such as Lock ends when its client leaves.
-        """
+        """Propagate `on_cancel`, so that a blocking call such as Lock ends on disconnect."""
         if name == "on_cancel" and not isinstance(self._call, InnerCall):
             self._call.on_cancel = value
         object.__setattr__(self, name, value)

@@ -16,7 +16,7 @@ from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.auth import Identity
 from petcd.client.ranges import FROM_KEY
-from petcd.console.walks import LOOKED_AT_MAX, Read, Search, children
+from petcd.console.walks import SCANNED_KEYS_MAX, Read, Search, children
 from petcd.slices import SLICE_BYTES
 from petcd.transport.grpc_status import CANCELLED
 from petcd.transport.http2.call import LastingCall
@@ -28,17 +28,17 @@ from petcd.wire.kv import KeyValue
 
 CHILDREN: Final = b"/petcd.Console/Children"
 SEARCH: Final = b"/petcd.Console/Search"
-CHILDREN_A_SLICE: Final = 50
-KEYS_A_READ: Final = 2_000
+CHILDREN_PER_SLICE: Final = 50
+KEYS_PER_READ: Final = 2_000
 """This many keys stay in the CPU cache between two passes over them."""
-READS_A_SLICE: Final = 5
-KEYS_A_SLICE: Final = 5_000
+READS_PER_SLICE: Final = 5
+KEYS_PER_SLICE: Final = 5_000
 """Keys per time slice of an unordered search. Other requests run after each slice, so smaller
 slices would make a search slower on a busy member."""
-VALUES_A_SLICE: Final = 500
+VALUES_PER_SLICE: Final = 500
 
-Asked = ChildrenRequest | SearchRequest
-Answer = ChildrenResponse | SearchResponse
+Request = ChildrenRequest | SearchRequest
+Response = ChildrenResponse | SearchResponse
 Slice = tuple[list[tuple[bytes, bytes]], int, bytes]
 """The key-value pairs to examine, the number of keys scanned, and the next key (empty at the end).
 """
@@ -62,14 +62,14 @@ class Lookups:
 
     def search(self, call: LastingCall, body: bytes) -> None:
         """Handle Search, which finds keys whose name or value contains a text."""
-        self._begin(call, SearchRequest, body, self.look_through)
+        self._begin(call, SearchRequest, body, self.search_range)
 
     def _begin(
         self,
         call: LastingCall,
         kind: type[Any],
         body: bytes,
-        steps: Callable[[Any], Generator[None, None, Answer]],
+        steps: Callable[[Any], Generator[None, None, Response]],
     ) -> None:
         try:
             request = kind.decode(body)
@@ -77,35 +77,35 @@ class Lookups:
             call.fail(*status_of(error))
             return
 
-        def go_on() -> None:
+        def proceed() -> None:
             work = steps(request)
             call.on_cancel = work.close
             # The response may or may not include changes after this revision, so the page starts
             # its watch from here.
-            self._host.drive(work, self._answer, (call, request, self._store.revision))
+            self._host.drive(work, self._respond, (call, request, self._store.revision))
 
         if self._host.callers.are_checked:
             self._host.callers.admit(
                 call,
                 lambda who: self._check(who, request),
-                go_on,
-                lambda refusal: call.fail(*status_of(refusal)),
+                proceed,
+                lambda rejection: call.fail(*status_of(rejection)),
             )
         else:
-            go_on()
+            proceed()
 
-    def _check(self, who: Identity, request: Asked) -> None:
+    def _check(self, who: Identity, request: Request) -> None:
         key = request.key or FROM_KEY
         self._host.member.applier.access.check_range(who, key, request.range_end)
 
-    def _answer(self, asked: tuple[LastingCall, Asked, int], outcome: object) -> None:
+    def _respond(self, asked: tuple[LastingCall, Request, int], outcome: object) -> None:
         call, request, revision = asked
         if outcome is None:
             call.fail(CANCELLED, "the client has left")
             return
         callers = self._host.callers
         if callers.are_checked:  # permission can be revoked between time slices
-            outcome = callers.why_not(call, self._check, request) or outcome
+            outcome = callers.denial(call, self._check, request) or outcome
         if isinstance(outcome, ChildrenResponse | SearchResponse):
             outcome.header = header_message(self._host, revision)
             call.reply(outcome.encode())
@@ -122,37 +122,37 @@ class Lookups:
                 result = self._store.range(wanted)
                 kvs = [KeyValue.decode(kv) for kv in result.kvs]
                 wanted = walk.send(Read(kvs, result.count))
-                if count % CHILDREN_A_SLICE == 0:
+                if count % CHILDREN_PER_SLICE == 0:
                     yield
         except StopIteration as end:
-            answer: ChildrenResponse = end.value
-        return answer
+            response: ChildrenResponse = end.value
+        return response
 
-    def look_through(self, request: SearchRequest) -> Generator[None, None, SearchResponse]:
+    def search_range(self, request: SearchRequest) -> Generator[None, None, SearchResponse]:
         """Search a range. Rows are read from the backend only for a search in values."""
         key = request.key or FROM_KEY
         if not request.in_values and key == request.range_end == FROM_KEY:
-            answer = yield from self._look_everywhere(request)
-            if answer is not None:
-                return answer
+            response = yield from self._search_unordered(request)
+            if response is not None:
+                return response
         search = Search(request)
         end = b"" if request.range_end == FROM_KEY else request.range_end or key + b"\0"
         read, looked_at_max = self._keys_with, inf
         if request.in_values:
-            read, looked_at_max = self._values, LOOKED_AT_MAX
+            read, looked_at_max = self._values, SCANNED_KEYS_MAX
         reads = itertools.count(1)
-        while search.answer.looked_at < looked_at_max:
+        while search.response.looked_at < looked_at_max:
             pairs, looked_at, key = read(search, key, end)
-            is_enough = search.look_at(pairs)
-            search.answer.looked_at += looked_at - len(pairs)
+            is_enough = search.scan(pairs)
+            search.response.looked_at += looked_at - len(pairs)
             if is_enough or not key:
-                return search.answer
-            if request.in_values or next(reads) % READS_A_SLICE == 0:
+                return search.response
+            if request.in_values or next(reads) % READS_PER_SLICE == 0:
                 yield
-        search.answer.next_key = key
-        return search.answer
+        search.response.next_key = key
+        return search.response
 
-    def _look_everywhere(
+    def _search_unordered(
         self, request: SearchRequest
     ) -> Generator[None, None, SearchResponse | None]:
         """Search all keys in memory order, which is faster than key order.
@@ -161,7 +161,7 @@ class Lookups:
         The caller must then search in key order.
         """
         search, looked_at, hits = Search(request), 0, []
-        for keys in self._store.keys_in_memory(KEYS_A_SLICE):
+        for keys in self._store.keys_in_memory(KEYS_PER_SLICE):
             if keys is None:
                 return None
             looked_at += len(keys)
@@ -169,24 +169,24 @@ class Lookups:
             if len(hits) >= search.limit:
                 return None
             yield
-        search.look_at((key, b"") for key in sorted(hits))
-        search.answer.looked_at = looked_at
-        return search.answer
+        search.scan((key, b"") for key in sorted(hits))
+        search.response.looked_at = looked_at
+        return search.response
 
     def _hits(self, search: Search, keys: list[bytes]) -> list[bytes]:
-        if search.place_in(b"\n".join(keys)) < 0:
+        if search.find_in(b"\n".join(keys)) < 0:
             return []
-        return [key for key in keys if search.place_in(key) >= 0 and not self._store.hides(key)]
+        return [key for key in keys if search.find_in(key) >= 0 and not self._store.hides(key)]
 
     def _keys_with(self, search: Search, key: bytes, end: bytes) -> Slice:
-        keys = self._store.keys_from(key, end, KEYS_A_READ)
-        next_key = keys[-1] + b"\0" if len(keys) == KEYS_A_READ else b""
+        keys = self._store.keys_from(key, end, KEYS_PER_READ)
+        next_key = keys[-1] + b"\0" if len(keys) == KEYS_PER_READ else b""
         return [(hit, b"") for hit in self._hits(search, keys)], len(keys), next_key
 
     def _values(self, search: Search, key: bytes, end: bytes) -> Slice:
         store, pairs, left = self._store, [], SLICE_BYTES
-        keys = store.keys_from(key, end, VALUES_A_SLICE)
-        next_key = keys[-1] + b"\0" if len(keys) == VALUES_A_SLICE else b""
+        keys = store.keys_from(key, end, VALUES_PER_SLICE)
+        next_key = keys[-1] + b"\0" if len(keys) == VALUES_PER_SLICE else b""
         looked_at = len(keys)
         for count, each in enumerate(keys, 1):
             pair = None if store.hides(each) else store.get(each)
@@ -196,6 +196,6 @@ class Lookups:
                 if left <= 0:
                     looked_at, next_key = count, each + b"\0"
                     break
-        if search.place_in(b"".join([pair for _, pair in pairs])) < 0:  # the common case
+        if search.find_in(b"".join([pair for _, pair in pairs])) < 0:  # the common case
             return [], looked_at, next_key
         return [(each, kv_value(pair)) for each, pair in pairs], looked_at, next_key

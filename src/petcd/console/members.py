@@ -45,33 +45,33 @@ class OtherMembers:
                 call,
                 lambda who: None,
                 lambda: self._collect(call),
-                lambda refusal: call.fail(*status_of(refusal)),
+                lambda rejection: call.fail(*status_of(rejection)),
             )
         else:
             self._collect(call)
 
     def _collect(self, call: LastingCall) -> None:
         host = self._host
-        answer = MembersResponse(statuses=[status_message(host)])
-        answer.header = header_message(host, host.member.store.revision)
+        response = MembersResponse(statuses=[status_message(host)])
+        response.header = header_message(host, host.member.store.revision)
         asked = [one.id for one in host.member.membership.members() if one.id != host.member.id]
         left = len(asked)
 
-        def told(status: int, body: bytes) -> None:
+        def received(status: int, body: bytes) -> None:
             nonlocal left
             left -= 1
             if status == 200:
                 try:
-                    answer.statuses.append(StatusResponse.decode(body))
+                    response.statuses.append(StatusResponse.decode(body))
                 except DecodeError:
                     pass
             finish()
 
         def finish() -> None:
             if not left:
-                call.reply(answer.encode())
+                call.reply(response.encode())
 
         for member_id in asked:
-            self._ask(member_id, told)
+            self._ask(member_id, received)
         if not asked:
             finish()

@@ -24,7 +24,9 @@ READING: Final = {
     "Election": {"Leader", "Observe"},
     "Console": {"Children", "Search", "AuditLog", "Members"},
 }
-REFUSED: Final = "this console is read-only: start petcd console without --read-only to change this"
+READ_ONLY_MESSAGE: Final = (
+    "this console is read-only: start petcd console without --read-only to change this"
+)
 
 
 def reading_only(router: Router) -> Router:
@@ -33,25 +35,25 @@ def reading_only(router: Router) -> Router:
     for method in router.methods():
         handler = method.handler
         if method.name == "Alarm":
-            handler = partial(_look_at_alarms, handler)
+            handler = partial(_list_alarms_only, handler)
         elif method.name not in READING.get(method.service.rpartition(".")[2], ()):
-            handler = _refuse if method.kind == UNARY else _refuse_stream
+            handler = _reject if method.kind == UNARY else _reject_stream
         front.add(Method(method.path, method.kind, handler, method.max_message_bytes))
     return front
 
 
-def _refuse(call: Any, _: bytes) -> None:
-    call.fail(PERMISSION_DENIED, REFUSED)
+def _reject(call: Any, _: bytes) -> None:
+    call.fail(PERMISSION_DENIED, READ_ONLY_MESSAGE)
 
 
-def _refuse_stream(call: Any) -> None:
-    call.finish(PERMISSION_DENIED, REFUSED)
+def _reject_stream(call: Any) -> None:
+    call.finish(PERMISSION_DENIED, READ_ONLY_MESSAGE)
 
 
-def _look_at_alarms(handler: Any, call: Any, body: bytes) -> None:
+def _list_alarms_only(handler: Any, call: Any, body: bytes) -> None:
     """Allow an Alarm request only if it lists alarms. The method can also raise and clear them."""
     try:
         is_reading = AlarmRequest.decode(body).action == AlarmAction.GET
     except DecodeError:
         is_reading = False
-    (handler if is_reading else _refuse)(call, body)
+    (handler if is_reading else _reject)(call, body)

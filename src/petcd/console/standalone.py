@@ -18,10 +18,10 @@ from urllib.parse import urlsplit
 
 from petcd.client.endpoint import Endpoint
 from petcd.client.tls import ClientTls
-from petcd.console.door import PREFIX, ConsoleDoor
 from petcd.console.files import PROTECTION
 from petcd.console.forwarding import forwarded, forwarded_lookups
 from petcd.console.read_only import reading_only
+from petcd.console.routes import PREFIX, ConsoleRoutes
 from petcd.json_gateway.answers import JSON, error_body, refuse
 from petcd.json_gateway.calls import json_bytes_max
 from petcd.json_gateway.endpoints import JsonGateway
@@ -93,7 +93,7 @@ class Standalone:
         lookups = forwarded_lookups(forwarding, [self._forwarding_to([url]) for url in self._urls])
         if self._is_read_only:
             lookups = reading_only(lookups)
-        self._routes = ConsoleDoor(
+        self._routes = ConsoleRoutes(
             lookups, loop, MESSAGE_BYTES_MAX, pages, is_read_only=self._is_read_only
         )
         limits = TransportLimits(max_http_body_bytes=json_bytes_max(MESSAGE_BYTES_MAX))

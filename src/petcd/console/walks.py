@@ -26,11 +26,11 @@ from petcd.wire.kv import KeyValue, RangeRequest
 
 CHILDREN_MAX: Final = 200
 FOUND_MAX: Final = 200
-KEYS_A_READ_MIN: Final = 50
-KEYS_A_READ_MAX: Final = 5_000
+KEYS_PER_READ_MIN: Final = 50
+KEYS_PER_READ_MAX: Final = 5_000
 READ_BYTES: Final = 1 << 20
 """The target size of the values in one read, estimated from the previous read."""
-LOOKED_AT_MAX: Final = 20_000
+SCANNED_KEYS_MAX: Final = 20_000
 """The most keys that one search request scans: about 0.1 s of searching values on a member."""
 EXCERPT_BYTES: Final = 60
 """The context included on each side of a match."""
@@ -47,7 +47,7 @@ T = TypeVar("T")
 Walk = Generator[RangeRequest, Read, T]
 
 
-def behind(prefix: bytes) -> bytes:
+def key_after(prefix: bytes) -> bytes:
     """Return the first key after all keys with `prefix`, or b"" if there is none."""
     end = prefix_end(prefix)
     return b"" if end == FROM_KEY else end
@@ -68,19 +68,19 @@ def children(request: ChildrenRequest) -> Walk[ChildrenResponse]:
     key, end, separator = request.key or FROM_KEY, request.range_end, request.separator
     limit = bounded(request.limit, CHILDREN_MAX)
     read = yield _first_from(key, end)
-    answer = ChildrenResponse(count=read.total)
+    response = ChildrenResponse(count=read.total)
     while read.kvs:
         found = read.kvs[0].key
-        if len(answer.children) == limit:
-            answer.next_key = found
+        if len(response.children) == limit:
+            response.next_key = found
             break
         cut = found.find(separator, len(request.prefix)) if separator else -1
         name = found if cut < 0 else found[: cut + len(separator)]
-        next_key = found + b"\0" if cut < 0 else behind(name)
+        next_key = found + b"\0" if cut < 0 else key_after(name)
         left = read.total
         read = (yield _first_from(next_key, end)) if is_before(next_key, end) else Read([], 0)
-        answer.children.append(Child(key=name, count=left - read.total, is_branch=cut >= 0))
-    return answer
+        response.children.append(Child(key=name, count=left - read.total, is_branch=cut >= 0))
+    return response
 
 
 def _first_from(key: bytes, end: bytes) -> RangeRequest:
@@ -90,42 +90,42 @@ def _first_from(key: bytes, end: bytes) -> RangeRequest:
 class Search:
     """Matches keys or values against a text, and collects the results in `response`."""
 
-    __slots__ = ("_any_case", "_in_values", "_text", "answer", "limit")
+    __slots__ = ("_any_case", "_in_values", "_text", "limit", "response")
 
     def __init__(self, request: SearchRequest) -> None:
-        self.answer = SearchResponse()
+        self.response = SearchResponse()
         self._text = request.text
         small, capital = request.text.lower(), request.text.upper()
         self._any_case = request.text == small != capital  # lowercase text matches any case
         self._in_values = request.in_values
         self.limit = bounded(request.limit, FOUND_MAX)
 
-    def place_in(self, data: bytes) -> int:
+    def find_in(self, data: bytes) -> int:
         """Return the offset of the search text in `data`, or -1 if it does not occur."""
         return (data.lower() if self._any_case else data).find(self._text)
 
-    def look_at(self, pairs: Iterable[tuple[bytes, bytes]]) -> bool:
+    def scan(self, pairs: Iterable[tuple[bytes, bytes]]) -> bool:
         """Add the matching pairs to the response.
 
         Returns True if the limit is reached. The response then has the key at which to continue.
         """
-        answer = self.answer
+        response = self.response
         for key, value in pairs:
-            answer.looked_at += 1
-            at = self.place_in(value if self._in_values else key)
+            response.looked_at += 1
+            at = self.find_in(value if self._in_values else key)
             if at >= 0:
                 around = slice(max(0, at - EXCERPT_BYTES), at + len(self._text) + EXCERPT_BYTES)
-                answer.found.append(Found(key=key, excerpt=value[around]))
-                if len(answer.found) == self.limit:
-                    answer.next_key = key + b"\0"
+                response.found.append(Found(key=key, excerpt=value[around]))
+                if len(response.found) == self.limit:
+                    response.next_key = key + b"\0"
                     return True
         return False
 
 
 def search(request: SearchRequest) -> Walk[SearchResponse]:
     """Find the keys whose name or value contains the request's text."""
-    search, key, limit = Search(request), request.key or FROM_KEY, KEYS_A_READ_MIN
-    while search.answer.looked_at < LOOKED_AT_MAX:
+    search, key, limit = Search(request), request.key or FROM_KEY, KEYS_PER_READ_MIN
+    while search.response.looked_at < SCANNED_KEYS_MAX:
         read = yield RangeRequest(
             key=key,
             range_end=request.range_end,
@@ -133,10 +133,10 @@ def search(request: SearchRequest) -> Walk[SearchResponse]:
             keys_only=not request.in_values,
             serializable=True,
         )
-        if search.look_at((kv.key, kv.value) for kv in read.kvs) or read.total <= len(read.kvs):
-            return search.answer
+        if search.scan((kv.key, kv.value) for kv in read.kvs) or read.total <= len(read.kvs):
+            return search.response
         key = read.kvs[-1].key + b"\0"
         value_bytes = sum(len(kv.value) for kv in read.kvs) // len(read.kvs)
-        limit = min(KEYS_A_READ_MAX, max(1, READ_BYTES // (value_bytes + 1)))
-    search.answer.next_key = key
-    return search.answer
+        limit = min(KEYS_PER_READ_MAX, max(1, READ_BYTES // (value_bytes + 1)))
+    search.response.next_key = key
+    return search.response

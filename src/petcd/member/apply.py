@@ -23,7 +23,7 @@ Source: the apply layer of etcd 3.5 (backend, quota and alarm appliers).
 from collections.abc import Callable
 from typing import Final
 
-from petcd.auth import AccessRules, AuthRefused, AuthStore, Identity
+from petcd.auth import AccessRules, AuthError, AuthStore, Identity
 from petcd.buckets import Buckets
 from petcd.cluster import Membership
 from petcd.lease import LeaseError, Lessor
@@ -63,7 +63,7 @@ CLUSTER_VERSION_SET: Final = 1300
 CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
-REFUSALS: Final = (MvccError, LeaseError, V2Refused, AuthRefused, NoSpace, ClusterCorrupt)
+REFUSALS: Final = (MvccError, LeaseError, V2Refused, AuthError, NoSpace, ClusterCorrupt)
 # Size limit of the cache of decoded transactions between proposal and apply (larger than one
 # batch), and the overhead charged per cached transaction.
 REMEMBERED_BYTES_MAX: Final = 16 << 20

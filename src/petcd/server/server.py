@@ -19,7 +19,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 
 from petcd.api.errors import status_of
-from petcd.api.http import Door, HttpEndpoints
+from petcd.api.http import HttpEndpoints, PrefixHandler
 from petcd.api.v2.endpoints import V2Endpoints
 from petcd.api.v3.auth import AuthService
 from petcd.api.v3.cluster import ClusterService
@@ -29,16 +29,16 @@ from petcd.api.v3.kv import KvService
 from petcd.api.v3.leader_gate import Gate
 from petcd.api.v3.lease import LeaseService
 from petcd.api.v3.lock import LockService
+from petcd.api.v3.lock_queue import Queues
 from petcd.api.v3.login import LoginService
 from petcd.api.v3.maintenance import MaintenanceService
 from petcd.api.v3.observation import Observations
-from petcd.api.v3.queue_place import Queues
 from petcd.api.v3.watch import WatchService
 from petcd.cluster import format_id
 from petcd.console.audit_page import AuditPage
-from petcd.console.door import ConsoleDoor
 from petcd.console.lookups import Lookups
 from petcd.console.members import OtherMembers
+from petcd.console.routes import ConsoleRoutes
 from petcd.json_gateway.calls import json_bytes_max
 from petcd.json_gateway.endpoints import JsonGateway
 from petcd.json_gateway.pages import Pages
@@ -284,9 +284,9 @@ class Server:
         observations = Observations(queues)
         LockService(queues).register(router)
         ElectionService(queues, observations).register(router)
-        runtime.after_cycle += [watches.look, observations.look]
-        runtime.after_cycle.append(Gate(runtime, router, config.election_ms / 1000).look)
-        v2: Door | None = self._v2_endpoints(engine) if config.enable_v2 else None
+        runtime.after_cycle += [watches.refresh, observations.refresh]
+        runtime.after_cycle.append(Gate(runtime, router, config.election_ms / 1000).refresh)
+        v2: PrefixHandler | None = self._v2_endpoints(engine) if config.enable_v2 else None
         if self._audit is not None:
             router = audited(router, self._audit, engine.member.lessor.keys_if_any)
             v2 = AuditedHandler(v2, self._audit) if v2 is not None else None
@@ -299,7 +299,9 @@ class Server:
             self._gateway = JsonGateway(router, loop, limits.max_message_bytes)
             if config.console:
                 pages = Pages(hosts=config.pages.hosts)
-                console = ConsoleDoor(self._lookups(engine), loop, limits.max_message_bytes, pages)
+                console = ConsoleRoutes(
+                    self._lookups(engine), loop, limits.max_message_bytes, pages
+                )
         self._endpoints = HttpEndpoints(
             host=runtime,
             metrics=self._metrics.render,
@@ -389,12 +391,12 @@ class Server:
             with_certificates=self.config.client_tls.client_cert_auth,
         )
         notice = GuestNotice(engine.member.applier.users, self._log)
-        engine.runtime.after_cycle += [endpoints.look, notice.look]
+        engine.runtime.after_cycle += [endpoints.refresh, notice.look]
         return endpoints
 
     async def _listen_for_metrics(self, sockets: list[socket.socket]) -> None:
         """Start the metrics port, which serves only the health and metrics endpoints."""
-        listener = self._metrics_listener = Listener(Router(), self._endpoints.handle_beside)
+        listener = self._metrics_listener = Listener(Router(), self._endpoints.handle_non_client)
         listener.on_rejected = rejections(self._log)
         for bound, url in zip(sockets, self.config.listen_metrics_urls, strict=True):
             await listener.start_on(bound, self._tls if is_secure(url) else None)

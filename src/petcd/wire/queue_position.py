@@ -1,14 +1,14 @@
 """Determines a waiter's position in a lock queue, for both `etcdctl` and the client's recipes.
 
 One transaction checks that the waiter's key still exists and lists the waiters ahead of it, so both
-facts hold at the same revision. `queue_requests` describes the keys. This module imports little,
+facts hold at the same revision. `lock_queue` describes the keys. This module imports little,
 because it is loaded at the start of `etcdctl lock`.
 """
 
 from __future__ import annotations
 
 from petcd.wire.kv import RequestOp, TxnRequest, TxnResponse
-from petcd.wire.queue_requests import created_at, place_before
+from petcd.wire.lock_queue import created_at, previous_waiter
 
 
 class Predecessors:
@@ -31,7 +31,7 @@ def predecessors_request(key: bytes, revision: int, *, queue: bytes, limit: int)
 
     `revision` is the create revision of `key`, and `queue` is the name of the lock or election.
     """
-    older = place_before(queue, revision, keys_only=True)
+    older = previous_waiter(queue, revision, keys_only=True)
     older.limit = limit
     compare = [created_at(key, revision)]
     return TxnRequest(compare=compare, success=[RequestOp(request_range=older)]).encode()

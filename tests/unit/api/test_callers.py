@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from petcd.api.v3.callers import Callers, anybody
+from petcd.api.v3.callers import Callers, allow_all
 
 
 def test_a_member_that_has_not_heard_that_users_are_off_refuses_nobody() -> None:
@@ -16,5 +16,5 @@ def test_a_member_that_has_not_heard_that_users_are_off_refuses_nobody() -> None
     callers = Callers(SimpleNamespace(member=member, read=read), lambda call: None)
     outcomes: list[object] = []
     call = SimpleNamespace(identity=None)
-    callers.admit(call, anybody, lambda: outcomes.append("served"), outcomes.append)
+    callers.admit(call, allow_all, lambda: outcomes.append("served"), outcomes.append)
     assert outcomes == ["served"]

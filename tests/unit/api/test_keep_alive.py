@@ -3,7 +3,7 @@
 import pytest
 
 from petcd.api.v3 import keep_alive
-from petcd.api.v3.keep_alive import UNANSWERED_MAX, Renewals
+from petcd.api.v3.keep_alive import PENDING_MAX, Renewals
 from petcd.member.errors import TimedOut
 from petcd.wire.header import ResponseHeader
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
@@ -91,12 +91,12 @@ def test_a_refusal_ends_the_stream_behind_the_answers_before_it(rig):
 
 
 def test_who_asks_for_too_much_is_not_read_for_a_while(rig):
-    rig.ask(*range(1, UNANSWERED_MAX))
+    rig.ask(*range(1, PENDING_MAX))
     assert not rig.call.read_paused
-    rig.ask(UNANSWERED_MAX, UNANSWERED_MAX + 1)  # the second one was on its way
+    rig.ask(PENDING_MAX, PENDING_MAX + 1)  # the second one was on its way
     assert rig.call.read_paused
-    for number in range(UNANSWERED_MAX // 2):
+    for number in range(PENDING_MAX // 2):
         rig.answer(number, 10)
     assert rig.call.read_paused
-    rig.answer(UNANSWERED_MAX // 2, 10)
+    rig.answer(PENDING_MAX // 2, 10)
     assert not rig.call.read_paused

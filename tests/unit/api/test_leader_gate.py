@@ -84,7 +84,7 @@ class Rig:
         self.host.member.leader_id = leader_id
         self.host.member.raft.is_learner = is_learner
         self.host.now_s = now_s
-        self.gate.look()
+        self.gate.refresh()
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from petcd.api.v2 import listing, listings, pieces
+from petcd.api.v2 import listing, listing_chunks, listings
 from petcd.lease import Lessor
 from petcd.member.v2 import V2View
 from petcd.member.v2.errors import V2Refused
@@ -76,7 +76,7 @@ def tiny(monkeypatch) -> None:
     """Slices and chunks of a few keys, so that small trees have many."""
     monkeypatch.setattr(listing, "SLICE_KEYS", 2)
     monkeypatch.setattr(listing, "JOIN_COST_MAX", 3)
-    monkeypatch.setattr(pieces, "CHUNK_PIECES_MAX", 4)
+    monkeypatch.setattr(listing_chunks, "CHUNK_FRAGMENTS_MAX", 4)
     monkeypatch.setattr(listings, "FREED_CHUNKS", 1)
 
 
@@ -206,12 +206,12 @@ def test_times_to_live_are_those_of_the_moment_of_each_answer(world, tiny):
 def test_who_waits_for_the_next_answer_sees_the_time_go_on(world, tiny):
     for number in range(9):
         world.put(f"/d/{number}", Expiration=NOW + 100 * SECOND)
-    for asked in range(listings.ANSWERS_MAX + 2):
+    for asked in range(listings.RESPONSES_MAX + 2):
         world.desk.ask(b"/d", True, NOW + asked * SECOND)
     while world.desk.listings.step():
         pass
     ttls = [json.loads(body)["nodes"][0]["ttl"] for _, body in world.desk.answers]
-    assert ttls == [100] * listings.ANSWERS_MAX + [100 - asked] * 2
+    assert ttls == [100] * listings.RESPONSES_MAX + [100 - asked] * 2
 
 
 # -- slices -----------------------------------------------------------------------------------
@@ -242,12 +242,12 @@ def test_a_change_costs_what_changed_and_not_what_there_is(world, monkeypatch):
     world.put("/d/1/0001", "old")
     world.list(b"/d", True)
     looks, joins = [], []
-    look_at, join = listing.TreeListing._look_at, pieces.Chunk.join
+    look_at, join = listing.TreeListing._update, listing_chunks.Chunk.join
     monkeypatch.setattr(
-        listing.TreeListing, "_look_at", lambda self, key: (looks.append(key), look_at(self, key))
+        listing.TreeListing, "_update", lambda self, key: (looks.append(key), look_at(self, key))
     )
     monkeypatch.setattr(
-        pieces.Chunk, "join", lambda self, now: (joins.append(1), join(self, now))[1]
+        listing_chunks.Chunk, "join", lambda self, now: (joins.append(1), join(self, now))[1]
     )
     world.put("/d/1/0001", "new")
     world.put("/d/1/0001", "newer")

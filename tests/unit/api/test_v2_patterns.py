@@ -9,10 +9,10 @@ from petcd.api.v2.patterns import (
     WRITE,
     AlreadyGranted,
     BadPattern,
+    access_of,
     changes,
     keys_of,
     pattern_of,
-    rights_of,
 )
 from petcd.auth import AuthStore
 from petcd.member.user_requests import CHANGES
@@ -51,13 +51,13 @@ def test_a_path_has_a_slash_in_front() -> None:
 
 @pytest.mark.parametrize(("shown", "keys"), ONLY_SHOWN.items())
 def test_what_only_api_3_can_give_is_shown_and_can_be_taken_away(shown, keys) -> None:
-    rights = rights_of([Permission(permType=2, key=keys[0], range_end=keys[1])])
-    assert rights.patterns(READ) == rights.patterns(WRITE) == [shown]
+    access = access_of([Permission(permType=2, key=keys[0], range_end=keys[1])])
+    assert access.patterns(READ) == access.patterns(WRITE) == [shown]
     with pytest.raises(AlreadyGranted, match="duplicate read permission"):
-        rights.granted({READ: [shown], WRITE: []})
-    left = rights.revoked({READ: [shown], WRITE: []})
+        access.granted({READ: [shown], WRITE: []})
+    left = access.revoked({READ: [shown], WRITE: []})
     assert (left.patterns(READ), left.patterns(WRITE)) == ([], [shown])
-    assert not rights.revoked({READ: [shown], WRITE: [shown]}).of
+    assert not access.revoked({READ: [shown], WRITE: [shown]}).of
 
 
 def test_after_any_changes_the_role_has_what_api_2_says() -> None:
@@ -68,7 +68,7 @@ def test_after_any_changes_the_role_has_what_api_2_says() -> None:
     patterns = ["/a", "/a*", "/a/*", "/b", "*"]
     for _ in range(500):
         held = users.role_permissions("r")
-        before = rights_of(held)
+        before = access_of(held)
         picked = {kind: chance.sample(patterns, chance.randrange(3)) for kind in (READ, WRITE)}
         try:
             after = before.granted(picked) if chance.random() < 0.6 else before.revoked(picked)
@@ -76,4 +76,4 @@ def test_after_any_changes_the_role_has_what_api_2_says() -> None:
             continue
         for field, message in changes("r", held, after):
             CHANGES[field](users, message.encode())
-        assert rights_of(users.role_permissions("r")) == after
+        assert access_of(users.role_permissions("r")) == after

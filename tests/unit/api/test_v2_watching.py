@@ -44,7 +44,7 @@ class WatchedTree:
         self._watching = Watching(
             watchers=self,
             store=store,
-            answers=answers,
+            responses=answers,
             clock_ns=lambda: self.now_ns,
             access=SimpleNamespace(as_watcher=lambda who, event: event),
         )

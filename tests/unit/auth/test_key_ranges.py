@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from petcd.auth import rights
+from petcd.auth import permissions
 from petcd.auth.inverted_ranges import GrantedTree
 from petcd.auth.key_ranges import KeyRanges, range_of
 
@@ -70,8 +70,10 @@ def test_an_empty_range_beside_a_single_key_is_allowed_where_the_key_is(ranges, 
 def test_the_ranges_of_a_user_are_sorted_into_a_tree_once(monkeypatch) -> None:
     """With 10,000 of them it takes a third of a second, and a transaction may ask 384 times."""
     made = []
-    monkeypatch.setattr(rights, "GrantedTree", lambda ranges: made.append(1) or GrantedTree(ranges))
-    granted = rights.Granted([range_of(b"a", b"c")])
+    monkeypatch.setattr(
+        permissions, "GrantedTree", lambda ranges: made.append(1) or GrantedTree(ranges)
+    )
+    granted = permissions.Granted([range_of(b"a", b"c")])
     assert granted.covers(b"b", b"a") and not granted.covers(b"d", b"a")
     assert len(made) == 1
 

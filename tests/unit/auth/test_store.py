@@ -42,28 +42,28 @@ def test_everything_is_there_after_a_restart(store: AuthStore) -> None:
     again = AuthStore(store._backend, str.encode)
     assert (again.enabled, again.revision) == (True, store.revision)
     assert again.user_names() == ["ann", "root"] and again.user_roles("ann") == ["readers"]
-    assert again.rights("ann", again.revision).may_read(b"a")
+    assert again.permissions("ann", again.revision).may_read(b"a")
 
 
 def test_rights_follow_a_change_at_once_and_older_checks_are_refused(store: AuthStore) -> None:
     store.enable()
     before = store.revision
-    assert not store.rights("ann", before).may_read(b"a")
+    assert not store.permissions("ann", before).may_read(b"a")
     grant(store, PermissionType.READ, b"a", b"c")
     with pytest.raises(e.OldRevision):
-        store.rights("ann", before)
-    rights = store.rights("ann", store.revision)
-    assert rights.may_read(b"a", b"c") and not rights.may_write(b"a")
+        store.permissions("ann", before)
+    permissions = store.permissions("ann", store.revision)
+    assert permissions.may_read(b"a", b"c") and not permissions.may_write(b"a")
     store.revoke_role("ann", "readers")
-    assert not store.rights("ann", store.revision).may_read(b"a")
+    assert not store.permissions("ann", store.revision).may_read(b"a")
 
 
 def test_nobody_has_no_rights(store: AuthStore) -> None:
     store.enable()
     with pytest.raises(e.UserNameEmpty):
-        store.rights("", store.revision)
+        store.permissions("", store.revision)
     with pytest.raises(e.PermissionDenied):
-        store.rights("eve", store.revision)
+        store.permissions("eve", store.revision)
 
 
 def test_names_behind_the_end_of_lists_have_the_rights_of_root_or_none(store: AuthStore) -> None:
@@ -72,15 +72,15 @@ def test_names_behind_the_end_of_lists_have_the_rights_of_root_or_none(store: Au
     for name in ("\udcfe", "\udcff"):
         store.add_user(AuthUserAddRequest(name=name, hashedPassword=HASHED))
         store.grant_role(name, "readers")
-        assert store.rights(name, store.revision).may_read(b"a") == (name == "\udcfe")
+        assert store.permissions(name, store.revision).may_read(b"a") == (name == "\udcfe")
     store.grant_role("\udcff", "root")
-    assert store.rights("\udcff", store.revision).may_read(b"a")
+    assert store.permissions("\udcff", store.revision).may_read(b"a")
 
 
 def test_names_that_no_user_has_leave_nothing_behind(store: AuthStore) -> None:
     """Certificates may have any number of them."""
     assert store.is_root("root") and not store.is_root("eve")
-    assert list(store._rights) == ["root"]
+    assert list(store._permissions) == ["root"]
 
 
 def test_while_it_is_on_somebody_can_manage_users(store: AuthStore) -> None:

@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from petcd.console.read_only import REFUSED, reading_only
+from petcd.console.read_only import READ_ONLY_MESSAGE, reading_only
 from petcd.json_gateway.routes import TABLE
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.router import UNARY, Method, Router
@@ -31,4 +31,4 @@ def test_only_what_reads_passes_and_alarms_are_listed_but_not_cleared() -> None:
     assert passed == set(READS.split())
     clearing = AlarmRequest(action=AlarmAction.DEACTIVATE).encode()
     for body in (clearing, b"\xff"):
-        assert outcome(methods["Alarm"], body) == (PERMISSION_DENIED, REFUSED)
+        assert outcome(methods["Alarm"], body) == (PERMISSION_DENIED, READ_ONLY_MESSAGE)

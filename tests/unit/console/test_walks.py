@@ -27,7 +27,7 @@ def follow(walk: Walk, keys: list[bytes]):
 
 
 def level(prefix: bytes = b"", key: bytes = b"", limit: int = 0):
-    end = walks.behind(prefix) or walks.FROM_KEY
+    end = walks.key_after(prefix) or walks.FROM_KEY
     return ChildrenRequest(
         key=key or prefix, range_end=end, prefix=prefix, separator=b"/", limit=limit
     )
@@ -97,17 +97,17 @@ def test_a_search_goes_on_where_it_has_stopped() -> None:
 
 
 def test_a_search_looks_at_so_many_keys_and_says_how_far_it_is(monkeypatch) -> None:
-    monkeypatch.setattr(walks, "LOOKED_AT_MAX", 4)
-    monkeypatch.setattr(walks, "KEYS_A_READ_MIN", 2)
-    monkeypatch.setattr(walks, "KEYS_A_READ_MAX", 2)
+    monkeypatch.setattr(walks, "SCANNED_KEYS_MAX", 4)
+    monkeypatch.setattr(walks, "KEYS_PER_READ_MIN", 2)
+    monkeypatch.setattr(walks, "KEYS_PER_READ_MAX", 2)
     answer, _ = follow(search(SearchRequest(range_end=walks.FROM_KEY, text=b"b/")), KEYS)
     assert not answer.found and answer.next_key == KEYS[answer.looked_at - 1] + b"\0"
 
 
 def test_the_key_behind_a_prefix_is_the_next_that_does_not_have_it() -> None:
     for prefix in (b"a", b"a/", b"a\xff"):
-        behind = walks.behind(prefix)
+        behind = walks.key_after(prefix)
         assert all(
             not behind.startswith(prefix) and key < behind for key in (prefix, prefix + b"\xff")
         )
-    assert walks.behind(b"\xff") == b""
+    assert walks.key_after(b"\xff") == b""

@@ -91,7 +91,7 @@ def test_an_entry_changes_what_its_user_may_change(secured, field, request_, ref
         after = secured.member.store.revision, secured.member.applier.users.revision
         assert after == before
     outcome = secured.request(field, request_, user="root")
-    assert not isinstance(outcome, e.AuthRefused)
+    assert not isinstance(outcome, e.AuthError)
 
 
 @pytest.mark.parametrize("field", CHANGES)

@@ -105,11 +105,11 @@ def test_an_entry_writes_where_its_user_may(secured, request_, is_allowed):
     outcome = secured.request(V2, request_, user="ann")
     if is_allowed:
         # What the tree refuses is no matter of rights.
-        assert not isinstance(outcome, e.AuthRefused)
+        assert not isinstance(outcome, e.AuthError)
     else:
         assert isinstance(outcome, e.PermissionDenied)
         assert secured.member.store.revision == before
-    assert not isinstance(secured.request(V2, request_, user="root"), e.AuthRefused)
+    assert not isinstance(secured.request(V2, request_, user="root"), e.AuthError)
 
 
 def test_a_right_to_one_key_does_not_end_a_directory_of_that_name(secured):

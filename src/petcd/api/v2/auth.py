@@ -13,9 +13,9 @@ from functools import partial
 
 from petcd.api.service_host import Host
 from petcd.api.v2 import auth_roles, auth_users
-from petcd.api.v2.answers import say, send_not_allowed, send_not_found
 from petcd.api.v2.auth_exchange import Exchange, Failure
 from petcd.api.v2.callers import V2Callers
+from petcd.api.v2.responses import send_message, send_not_allowed, send_not_found
 from petcd.auth import Identity
 from petcd.auth.identity import NOBODY
 from petcd.auth.store import GUEST, NAME_BYTES_MAX, ROOT
@@ -44,7 +44,7 @@ class AuthHandler:
             send_not_found(respond, more)
             return
         if len(names) > 1:
-            say(respond, 400, "Invalid path", more)
+            send_message(respond, 400, "Invalid path", more)
             return
         methods = _METHODS if names or what == "enable" else ("GET",)
         if request.method not in methods:
@@ -52,7 +52,7 @@ class AuthHandler:
             return
 
         def admitted(who: Identity) -> None:
-            self._answer(Exchange(self._host, request, respond, more, who=who), what, names)
+            self._respond(Exchange(self._host, request, respond, more, who=who), what, names)
 
         def read(context: None, failure: object) -> None:
             if isinstance(failure, Exception):
@@ -64,7 +64,7 @@ class AuthHandler:
 
         self._host.read(read, None)
 
-    def _answer(self, exchange: Exchange, what: str, names: Sequence[str]) -> None:
+    def _respond(self, exchange: Exchange, what: str, names: Sequence[str]) -> None:
         try:
             if what == "enable":
                 self._switch(exchange)
@@ -82,7 +82,7 @@ class AuthHandler:
         except Failure as failure:
             exchange.fail(failure)
 
-    # -- on and off ---------------------------------------------------------------------------
+    # -- enable and disable -------------------------------------------------------------------
 
     def _switch(self, exchange: Exchange) -> None:
         enabled = exchange.users.enabled
@@ -115,6 +115,6 @@ class AuthHandler:
         if root is not None and ROOT not in root.roles:
             changes.append(auth_users.grant(ROOT, ROOT))
         if users.role(GUEST) is None:
-            changes += auth_roles.guest_with_all_rights()
+            changes += auth_roles.guest_with_full_access()
         changes.append((log_fields.AUTH_ENABLE, a.AuthEnableRequest()))
         exchange.carry_out(changes, lambda: exchange.reply(200))

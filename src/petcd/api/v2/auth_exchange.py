@@ -10,9 +10,9 @@ from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
-from petcd.api.v2.answers import JSON, cluster_header, say
-from petcd.api.v2.patterns import READ, WRITE, Change, Patterns, Rights
-from petcd.auth import AuthRefused, Identity
+from petcd.api.v2.patterns import READ, WRITE, Change, Patterns, RoleAccess
+from petcd.api.v2.responses import JSON, cluster_header, send_message
+from petcd.auth import AuthError, Identity
 from petcd.auth.identity import NOBODY
 from petcd.go_text.json_strings import quote_json, replace_surrogates
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -50,7 +50,7 @@ class Exchange:
         self._respond = respond
         self._headers = [cluster_header(host), *more]
 
-    # -- what it brings -----------------------------------------------------------------------
+    # -- request ------ -----------------------------------------------------------------------
 
     def document(self) -> dict[str, Any]:
         """Return the fields of the JSON body. Raises Failure.
@@ -64,7 +64,7 @@ class Exchange:
         except (ValueError, RecursionError):
             raise Failure(400, "Invalid JSON in request body.") from None
 
-    # -- its answer ---------------------------------------------------------------------------
+    # -- response - ---------------------------------------------------------------------------
 
     def reply(self, status: int, body: bytes = b"") -> None:
         """Send a successful response. A newline is appended to a non-empty body."""
@@ -73,29 +73,29 @@ class Exchange:
     def fail(self, error: Exception) -> None:
         """Send an error response. Some of the request's changes may already be applied."""
         if isinstance(error, Failure):
-            say(self._respond, error.status, str(error), self._headers)
+            send_message(self._respond, error.status, str(error), self._headers)
         else:
-            status = 409 if isinstance(error, AuthRefused) else 500
-            say(self._respond, status, status_of(error)[1], self._headers)
+            status = 409 if isinstance(error, AuthError) else 500
+            send_message(self._respond, status, status_of(error)[1], self._headers)
 
-    # -- what it changes ----------------------------------------------------------------------
+    # -- changes ------- ----------------------------------------------------------------------
 
     def carry_out(self, changes: Sequence[Change], done: Callable[[], None]) -> None:
         """Propose the changes one at a time, and call `done` after the last is applied."""
         left = list(changes)
 
-        def go_on(context: None, outcome: object) -> None:
+        def proceed(context: None, outcome: object) -> None:
             if isinstance(outcome, Exception):
                 self.fail(outcome)
             elif left:
                 field, message = left.pop(0)
                 request_id = self.host.next_request_id()
                 data = internal_request(request_id, field, message.encode(), *self._who)
-                self.host.propose(request_id, data, go_on, None)
+                self.host.propose(request_id, data, proceed, None)
             else:
                 done()
 
-        go_on(None, None)
+        proceed(None, None)
 
 
 def members_of(value: object) -> dict[str, Any]:
@@ -145,6 +145,6 @@ def role_json(name: str, read: Sequence[str] | None, write: Sequence[str] | None
     )
 
 
-def rights_json(name: str, rights: Rights) -> bytes:
+def role_access_json(name: str, access: RoleAccess) -> bytes:
     """Encode a role and its permissions as JSON."""
-    return role_json(name, rights.patterns(READ), rights.patterns(WRITE))
+    return role_json(name, access.patterns(READ), access.patterns(WRITE))

@@ -6,7 +6,7 @@ from petcd.api.v2.auth_exchange import (
     Exchange,
     Failure,
     patterns_of,
-    rights_json,
+    role_access_json,
     role_json,
     text_of,
 )
@@ -17,9 +17,9 @@ from petcd.api.v2.patterns import (
     BadPattern,
     Change,
     Patterns,
-    Rights,
+    RoleAccess,
+    access_of,
     changes,
-    rights_of,
 )
 from petcd.auth.store import GUEST, ROOT, AuthStore
 from petcd.member import user_requests as log_fields
@@ -27,7 +27,7 @@ from petcd.wire import auth as a
 
 # The patterns shown for the root role, regardless of what was granted to it.
 _EVERYTHING = ["/*"]
-_NO_RIGHTS = Rights({})
+_NO_ACCESS = RoleAccess({})
 
 
 def shown(users: AuthStore, name: str) -> bytes | None:
@@ -37,8 +37,8 @@ def shown(users: AuthStore, name: str) -> bytes | None:
     role = users.role(name)
     if role is None:
         return None
-    rights = rights_of(role.keyPermission)
-    return rights_json(name, rights) if rights.of else role_json(name, None, None)
+    access = access_of(role.keyPermission)
+    return role_access_json(name, access) if access.of else role_json(name, None, None)
 
 
 def list_all(exchange: Exchange) -> None:
@@ -76,9 +76,9 @@ def put(exchange: Exchange, name: str) -> None:
         raise Failure(400, "Invalid JSON in request body.") from None
     if named != name:
         raise Failure(400, "Role JSON name does not match the name in the URL")
-    if not (_says_something(grant) or _says_something(revoke)):
+    if not (_has_patterns(grant) or _has_patterns(revoke)):
         _create(exchange, name, given)
-    elif _says_something(given):
+    elif _has_patterns(given):
         raise Failure(400, "Role JSON contains both permissions and grant/revoke")
     else:
         _update(exchange, name, grant, revoke)
@@ -90,10 +90,10 @@ def _create(exchange: Exchange, name: str, given: Patterns) -> None:
         raise Failure(409, f"auth: Role {name} already exists.")
     made = [
         (log_fields.ROLE_ADD, a.AuthRoleAddRequest(name=name)),
-        *changes(name, [], _checked(lambda: _NO_RIGHTS.granted(given))),
+        *changes(name, [], _checked(lambda: _NO_ACCESS.granted(given))),
     ]
-    answer = role_json(name, given[READ], given[WRITE])
-    exchange.carry_out(made, lambda: exchange.reply(201, answer))
+    body = role_json(name, given[READ], given[WRITE])
+    exchange.carry_out(made, lambda: exchange.reply(201, body))
 
 
 def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) -> None:
@@ -101,18 +101,18 @@ def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) ->
     role = exchange.users.role(name)
     if role is None:
         raise missing(name)
-    before = rights_of(role.keyPermission)
+    before = access_of(role.keyPermission)
     after = _checked(lambda: before.granted(grant).revoked(revoke))
     if after == before:
         raise Failure(400, "auth: Role not updated. Use grant/revoke to update the role.")
-    answer = rights_json(name, after)
+    body = role_access_json(name, after)
     made = changes(name, role.keyPermission, after)
-    exchange.carry_out(made, lambda: exchange.reply(200, answer))
+    exchange.carry_out(made, lambda: exchange.reply(200, body))
 
 
-def guest_with_all_rights() -> list[Change]:
+def guest_with_full_access() -> list[Change]:
     """Return the entries that create the guest role, as etcd does when v2 auth is enabled."""
-    everything = _NO_RIGHTS.granted({READ: _EVERYTHING, WRITE: _EVERYTHING})
+    everything = _NO_ACCESS.granted({READ: _EVERYTHING, WRITE: _EVERYTHING})
     made = log_fields.ROLE_ADD, a.AuthRoleAddRequest(name=GUEST)
     return [made, *changes(GUEST, [], everything)]
 
@@ -127,7 +127,7 @@ def _check_not_root(name: str) -> None:
         raise Failure(403, f"auth: Cannot modify role {name}: is root role.")
 
 
-def _checked(change: Callable[[], Rights]) -> Rights:
+def _checked(change: Callable[[], RoleAccess]) -> RoleAccess:
     try:
         return change()
     except AlreadyGranted as error:
@@ -136,5 +136,5 @@ def _checked(change: Callable[[], Rights]) -> Rights:
         raise Failure(400, f"auth: {error}") from None
 
 
-def _says_something(patterns: Patterns) -> bool:
+def _has_patterns(patterns: Patterns) -> bool:
     return bool(patterns[READ] or patterns[WRITE])

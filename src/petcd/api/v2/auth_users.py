@@ -96,7 +96,7 @@ def _create(exchange: Exchange, wanted: Wanted) -> None:
     def add(hashed: str) -> None:
         user = a.AuthUserAddRequest(name=name, hashedPassword=hashed)
         made = [(log_fields.USER_ADD, user), *_grants(name, roles or ())]
-        exchange.carry_out(made, lambda: exchange.reply(status, _told(name, roles)))
+        exchange.carry_out(made, lambda: exchange.reply(status, _user_json(name, roles)))
 
     _with_hash(exchange, wanted.password, add)
 
@@ -122,7 +122,7 @@ def _update(exchange: Exchange, wanted: Wanted) -> None:
         if hashed:
             request = a.AuthUserChangePasswordRequest(name=name, hashedPassword=hashed)
             made.insert(0, (log_fields.USER_CHANGE_PASSWORD, request))
-        exchange.carry_out(made, lambda: exchange.reply(200, _told(name, roles)))
+        exchange.carry_out(made, lambda: exchange.reply(200, _user_json(name, roles)))
 
     if password:
         _with_hash(exchange, password, change)
@@ -170,16 +170,16 @@ def _revocations(user: str, roles: Iterable[str]) -> list[Change]:
     return [(log_fields.USER_REVOKE_ROLE, request) for request in requests]
 
 
-def _told(name: str, roles: Sequence[str] | None) -> bytes:
+def _user_json(name: str, roles: Sequence[str] | None) -> bytes:
     return b'{"user":%b,"roles":%b}' % (quote_json(text_bytes(name)), texts_json(roles))
 
 
-def _with_hash(exchange: Exchange, password: str, go_on: Callable[[str], None]) -> None:
+def _with_hash(exchange: Exchange, password: str, proceed: Callable[[str], None]) -> None:
     """Hash a password and pass the hash to `proceed`. Only the hash enters the Raft log."""
 
     def hashed(context: None, outcome: object) -> None:
         if isinstance(outcome, bytes):
-            go_on(base64.b64encode(outcome).decode())
+            proceed(base64.b64encode(outcome).decode())
         elif isinstance(outcome, PasswordTooLong):
             exchange.fail(Failure(400, str(outcome)))
         else:

@@ -20,9 +20,9 @@ from typing import Any
 from petcd.api.errors import status_of
 from petcd.api.proxied import BY_PROXIES
 from petcd.api.service_host import Host
-from petcd.api.v2.answers import say
 from petcd.api.v2.errors import NO_CREDENTIALS
-from petcd.auth import AuthRefused, Identity
+from petcd.api.v2.responses import send_message
+from petcd.auth import AuthError, Identity
 from petcd.auth.errors import LoginFailed, NotEnabled, OldRevision
 from petcd.auth.identity import NOBODY
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -44,52 +44,54 @@ class V2Callers:
         request: HttpRequest,
         respond: HttpResponder,
         check: Check,
-        go_on: Callable[[Identity], None],
-        refuse: Callable[[Exception], None],
+        proceed: Callable[[Identity], None],
+        reject: Callable[[Exception], None],
     ) -> None:
         """Call `proceed` or `reject`, immediately or later.
 
         While authentication is disabled, nothing is checked and every caller is NOBODY.
         """
         if self.users.enabled:
-            visit = _Visit(self, request, respond, check=check, go_on=go_on, refuse=refuse)
-            visit.begin()
+            access_check = _AccessCheck(
+                self, request, respond, check=check, proceed=proceed, reject=reject
+            )
+            access_check.begin()
         else:
-            go_on(NOBODY)
+            proceed(NOBODY)
 
     def admit_root(
         self,
         request: HttpRequest,
         respond: HttpResponder,
         more: Sequence[Header],
-        go_on: Callable[[Identity], None],
+        proceed: Callable[[Identity], None],
     ) -> None:
         """Call `proceed` if the user has the root role, and send an error response otherwise."""
 
-        def refuse(refusal: Exception) -> None:
-            if isinstance(refusal, AuthRefused):
-                say(respond, 401, NO_CREDENTIALS, more)
+        def reject(rejection: Exception) -> None:
+            if isinstance(rejection, AuthError):
+                send_message(respond, 401, NO_CREDENTIALS, more)
             else:
-                say(respond, 500, status_of(refusal)[1], more)
+                send_message(respond, 500, status_of(rejection)[1], more)
 
         def check(who: Identity) -> None:
             self.users.check_root(who.user)
 
-        self.admit(request, respond, check, go_on, refuse)
+        self.admit(request, respond, check, proceed, reject)
 
     def without_password(self, request: HttpRequest) -> Identity:
         """Return the identity of a request that has no Authorization header."""
         name = request.common_name if self._with_certificates else ""
-        if name and (not self.users.has_user(name) or _is_for_others(request)):
+        if name and (not self.users.has_user(name) or _is_relayed(request)):
             name = ""
         return Identity(name, self.users.revision)
 
 
-class _Visit:
+class _AccessCheck:
     """The access check of one request. Implements `api.service_host.PasswordLogin`."""
 
     __slots__ = (
-        *("_callers", "_check", "_go_on", "_has_asked", "_refusal", "_refuse", "_request"),
+        *("_callers", "_check", "_proceed", "_has_caught_up", "_rejection", "_reject", "_request"),
         *("_respond", "_revision", "name", "password"),
     )
 
@@ -100,18 +102,18 @@ class _Visit:
         respond: HttpResponder,
         *,
         check: Check,
-        go_on: Callable[[Identity], None],
-        refuse: Callable[[Exception], None],
+        proceed: Callable[[Identity], None],
+        reject: Callable[[Exception], None],
     ) -> None:
         self._callers = callers
         self._request = request
         self._respond = respond
         self._check = check
-        self._go_on = go_on
-        self._refuse = refuse
-        self._has_asked = False  # whether a linearizable read was requested
+        self._proceed = proceed
+        self._reject = reject
+        self._has_caught_up = False  # whether a linearizable read was requested
         self._revision = 0
-        self._refusal: Exception | None = None
+        self._rejection: Exception | None = None
         self.name = self.password = ""
 
     @property
@@ -129,7 +131,7 @@ class _Visit:
         callers = self._callers
         self._revision = callers.users.revision
         if not callers.users.enabled:
-            self._go_on(NOBODY)
+            self._proceed(NOBODY)
             return
         given = self._request.header(b"authorization")
         if not given:
@@ -137,50 +139,50 @@ class _Visit:
             return
         found = basic_credentials(given)
         if found is None:
-            self._refuse(LoginFailed())
+            self._reject(LoginFailed())
             return
         self.name, self.password = found
         callers.host.logins.check(self)
 
-    def checked(self, refusal: Exception | None, revision: int) -> None:
+    def checked(self, rejection: Exception | None, revision: int) -> None:
         """Continue with the result of the password check."""
-        if refusal is None:
+        if rejection is None:
             self._decide(Identity(self.name, revision))
-        elif isinstance(refusal, NotEnabled):
+        elif isinstance(rejection, NotEnabled):
             self.begin()
         else:
-            self._doubt(refusal)
+            self._reject_or_recheck(rejection)
 
     def _decide(self, who: Identity) -> None:
         try:
             self._check(who)
         except OldRevision:  # users or roles changed during the password check
             self.begin()
-        except AuthRefused as refusal:
-            self._doubt(refusal)
+        except AuthError as rejection:
+            self._reject_or_recheck(rejection)
         else:
-            self._go_on(who)
+            self._proceed(who)
 
-    def _doubt(self, refusal: Exception) -> None:
+    def _reject_or_recheck(self, rejection: Exception) -> None:
         """Reject the request, or first catch up if this member's auth state may be stale."""
         host = self._callers.host
-        if self._has_asked or not host.member.leader_id or not isinstance(refusal, AuthRefused):
-            self._refuse(refusal)
+        if self._has_caught_up or not host.member.leader_id or not isinstance(rejection, AuthError):
+            self._reject(rejection)
             return
-        self._has_asked = True
-        self._refusal = refusal
-        host.read(_look_again, self)
+        self._has_caught_up = True
+        self._rejection = rejection
+        host.read(_recheck, self)
 
-    def look_again(self, failure: object) -> None:
+    def recheck(self, failure: object) -> None:
         """After the linearizable read, check again if users or roles changed; otherwise reject."""
-        assert self._refusal is not None
+        assert self._rejection is not None
         if failure is None and self._callers.users.revision != self._revision:
             self.begin()
         else:
-            self._refuse(self._refusal)
+            self._reject(self._rejection)
 
 
-def _is_for_others(request: HttpRequest) -> bool:
+def _is_relayed(request: HttpRequest) -> bool:
     """Return whether the request was forwarded by a proxy or sent by a cross-origin page."""
     if any(map(request.header, BY_PROXIES)):
         return True
@@ -188,8 +190,8 @@ def _is_for_others(request: HttpRequest) -> bool:
     return origin is not None and origin.partition(b"://")[2] != request.header(b"host")
 
 
-def _look_again(visit: Any, failure: object) -> None:
-    visit.look_again(failure)
+def _recheck(access_check: Any, failure: object) -> None:
+    access_check.recheck(failure)
 
 
 def basic_credentials(given: bytes) -> tuple[str, str] | None:

@@ -18,16 +18,16 @@ from functools import partial
 from typing import Final
 from urllib.parse import quote
 
-from petcd.api.rights_changes import RightsChanges
+from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
 from petcd.api.v2 import auth, keys, members, stats
-from petcd.api.v2.answers import send_not_found
 from petcd.api.v2.auth import AuthHandler
 from petcd.api.v2.callers import V2Callers
 from petcd.api.v2.form import BadEscape, unescape_path
 from petcd.api.v2.keys import KeysHandler
 from petcd.api.v2.listings import Listings
 from petcd.api.v2.members import MembersHandler
+from petcd.api.v2.responses import send_not_found
 from petcd.api.v2.stats import AppendStats, StatsHandler
 from petcd.go_text.json_strings import replace_surrogates
 from petcd.member.v2 import paths
@@ -71,7 +71,7 @@ class V2Endpoints:
             listings=listings,
             clock_ns=clock_ns,
         )
-        self.look = RightsChanges(host, self._keys.look_at_rights).look
+        self.refresh = PermissionChanges(host, self._keys.recheck_permissions).refresh
         self._auth = AuthHandler(host, self._callers)
         self._members = MembersHandler(host)
         self._stats = StatsHandler(host, clock_ns, appends)

@@ -8,7 +8,7 @@ Clients match on the codes and messages. Source: etcd's error table as of 3.5.
 from typing import Final
 
 from petcd.api.errors import status_of
-from petcd.auth import AuthRefused
+from petcd.auth import AuthError
 from petcd.go_text.json_strings import quote_json
 from petcd.member.errors import V2NotWritable
 from petcd.member.v2 import errors as v2
@@ -94,14 +94,14 @@ class KeysError(Exception):
         )
 
 
-def keys_error(refusal: Exception) -> KeysError:
+def keys_error(rejection: Exception) -> KeysError:
     """Convert an exception to a v2 error. The default is code 300 with the exception's message."""
-    if isinstance(refusal, KeysError):
-        return refusal
-    if isinstance(refusal, v2.V2Refused):
-        return KeysError(_NUMBERS[type(refusal)], refusal.cause, refusal.index)
-    if isinstance(refusal, AuthRefused):
+    if isinstance(rejection, KeysError):
+        return rejection
+    if isinstance(rejection, v2.V2Refused):
+        return KeysError(_NUMBERS[type(rejection)], rejection.cause, rejection.index)
+    if isinstance(rejection, AuthError):
         return KeysError(UNAUTHORIZED, NO_CREDENTIALS)
-    if isinstance(refusal, V2NotWritable):  # etcd's clients would read a 500 as "no leader"
-        return KeysError(ROOT_READ_ONLY, status_of(refusal)[1])
-    return KeysError(RAFT_INTERNAL, status_of(refusal)[1])
+    if isinstance(rejection, V2NotWritable):  # etcd's clients would read a 500 as "no leader"
+        return KeysError(ROOT_READ_ONLY, status_of(rejection)[1])
+    return KeysError(RAFT_INTERNAL, status_of(rejection)[1])

@@ -44,17 +44,17 @@ class BadEscape(ValueError):
 class Form:
     """The name=value pairs of a form. If the form is malformed, it is empty and `error` is set."""
 
-    __slots__ = ("_crowd", "_fields", "error")
+    __slots__ = ("_fields", "_unsplit", "error")
 
     def __init__(self, encoded: bytes) -> None:
         self._fields: dict[bytes, bytes] = {}
-        self._crowd = b""  # used above PAIRS_MAX: all pairs, each enclosed in ampersands
+        self._unsplit = b""  # used above PAIRS_MAX: all pairs, each enclosed in ampersands
         encoded = encoded.replace(b"+", b" ")
         self.error = _fault_of(encoded)
         if self.error is not None:
             return
         if encoded.count(b"&") >= PAIRS_MAX:
-            self._crowd = b"&%b&" % _decoded_names(encoded)
+            self._unsplit = b"&%b&" % _decoded_names(encoded)
             return
         for pair in encoded.split(b"&"):
             name, _, value = pair.partition(b"=")
@@ -62,9 +62,9 @@ class Form:
 
     def get(self, name: bytes) -> bytes | None:
         """Return the first value of a field, or None if the field is absent."""
-        if not self._crowd:
+        if not self._unsplit:
             return self._fields.get(name)
-        found = re.search(b"&%b(?:=([^&]*))?&" % re.escape(name), self._crowd)
+        found = re.search(b"&%b(?:=([^&]*))?&" % re.escape(name), self._unsplit)
         return None if found is None else _decoded(found[1] or b"")
 
     def text(self, name: bytes) -> bytes:

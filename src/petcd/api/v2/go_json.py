@@ -6,7 +6,7 @@ Empty fields are omitted, and the field order matches etcd's.
 from datetime import UTC, datetime
 from typing import Final
 
-from petcd.api.v2.pieces import Piece, Timed
+from petcd.api.v2.listing_chunks import Fragment, Timed
 from petcd.go_text.json_strings import quote_json
 from petcd.member.v2.nodes import Event, Node
 
@@ -30,21 +30,21 @@ def node_json(node: Node, now_ns: int) -> bytes:
     return text_at(leaf_of(node), now_ns)
 
 
-def text_at(piece: Piece, now_ns: int) -> bytes:
+def text_at(fragment: Fragment, now_ns: int) -> bytes:
     """Return the bytes of a fragment, with any TTL computed from `now_ns`."""
-    return piece if isinstance(piece, bytes) else piece.at(now_ns)
+    return fragment if isinstance(fragment, bytes) else fragment.at(now_ns)
 
 
-def leaf_of(node: Node) -> Piece:
+def leaf_of(node: Node) -> Fragment:
     """Return the fragment for a node without its children. Any TTL is filled in later."""
     if node.value is not None and not node.expiration_ns:
         return file_json(node.path, node.value, node.modified, node.created)
-    return _piece(node, closing_of(node))
+    return _fragment(node, closing_of(node))
 
 
-def opening_of(node: Node) -> Piece:
+def opening_of(node: Node) -> Fragment:
     """Return the fragment with the fields that precede a directory's children."""
-    return _piece(node, b"")
+    return _fragment(node, b"")
 
 
 def closing_of(node: Node) -> bytes:
@@ -53,7 +53,7 @@ def closing_of(node: Node) -> bytes:
     return b",%b}" % tail if tail else b"}"
 
 
-def _piece(node: Node, after: bytes) -> Piece:
+def _fragment(node: Node, after: bytes) -> Fragment:
     parts = []
     if node.path:
         parts.append(b'"key":' + quote_json(node.path))
@@ -78,8 +78,7 @@ def _tail(node: Node) -> bytes:
 
 
 def event_json(event: Event, now_ns: int, with_nodes: bool = True) -> bytes:
-    """Encode an event with a trailing newline. Without `with_nodes`, only the action is included.
-    """
+    """Encode an event with a trailing newline. Without `with_nodes`, it has only the action."""
     action = b'{"action":"%b"' % event.action.encode()
     if not with_nodes:
         return action + b"}\n"

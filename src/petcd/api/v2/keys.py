@@ -18,7 +18,6 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from petcd.api.service_host import Finish, Host
-from petcd.api.v2.answers import Answers, send_not_allowed
 from petcd.api.v2.callers import Check, V2Callers
 from petcd.api.v2.errors import RAFT_INTERNAL, KeysError, keys_error
 from petcd.api.v2.form import URLENCODED, BadEscape, unescape
@@ -26,8 +25,9 @@ from petcd.api.v2.go_json import event_json, file_json
 from petcd.api.v2.keys_request import KeysRequest
 from petcd.api.v2.listing import Listing
 from petcd.api.v2.listings import Listings
+from petcd.api.v2.responses import Responses, send_not_allowed
 from petcd.api.v2.watching import Watching
-from petcd.auth import AuthRefused, Identity
+from petcd.auth import AuthError, Identity
 from petcd.auth.errors import OldRevision
 from petcd.auth.identity import NOBODY
 from petcd.cluster.kinds import REFUSED
@@ -51,7 +51,7 @@ PLAIN_PATH_BYTES_MAX: Final = 2 * paths.PARTS_MAX
 # v2 clients poll the same files repeatedly, so response bodies are cached until the next write.
 AMPERSAND: Final = 0x26
 BODIES_MAX: Final = 256
-KEPT_BODY_BYTES_MAX: Final = 4096
+CACHED_BODY_BYTES_MAX: Final = 4096
 _DONE: Final = (nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP)
 
 
@@ -70,7 +70,7 @@ Context = tuple[HttpResponder, Sequence[Header], bool, Signed | None]
 class Reading(NamedTuple):
     """A read request and its user."""
 
-    asked: KeysRequest
+    parsed: KeysRequest
     request: HttpRequest
     respond: HttpResponder
     more: Sequence[Header]
@@ -97,21 +97,21 @@ class KeysHandler:
         self._view = host.member.applier.v2
         self._store = host.member.store
         self._stats = self._view.stats
-        self._answers = Answers(host)
+        self._responses = Responses(host)
         self._watching = Watching(
             watchers=watchers,
             store=self._store,
-            answers=self._answers,
+            responses=self._responses,
             clock_ns=clock_ns,
             access=self._access,
         )
-        self.look_at_rights = self._watching.look_at_rights
+        self.recheck_permissions = self._watching.recheck_permissions
         self._clock_ns = clock_ns
-        self._finish_write: Finish = self._answer_write  # bind the method only once
+        self._finish_write: Finish = self._respond_write  # bind the method only once
         self._bodies: dict[bytes, bytes] = {}
         self._bodies_revision = 0
 
-    # -- the straight paths -------------------------------------------------------------------
+    # -- fast paths ------- -------------------------------------------------------------------
 
     def handle_plain(
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
@@ -138,7 +138,7 @@ class KeysHandler:
         if not body:
             return False
         self._stats.gets_success += 1
-        self._answers.send(respond, 200, revision, more, body)
+        self._responses.send(respond, 200, revision, more, body)
         return True
 
     def _plain_body(self, path: bytes) -> bytes:
@@ -151,7 +151,7 @@ class KeysHandler:
             return b""
         created = modified if version == 1 else self._view.node_of(kv).created
         body = b'{"action":"get","node":%b}\n' % file_json(key, value, modified, created)
-        if len(body) <= KEPT_BODY_BYTES_MAX:
+        if len(body) <= CACHED_BODY_BYTES_MAX:
             self._bodies[path] = body
         return body
 
@@ -165,9 +165,9 @@ class KeysHandler:
             if not self._get_plain(path, respond, more):
                 self.handle(path, b"", request, respond, more)
 
-        refuse = partial(self._fail, respond, more=more)
+        reject = partial(self._fail, respond, more=more)
         self._callers.admit(
-            request, respond, lambda who: self._access.check_read(who, path), show, refuse
+            request, respond, lambda who: self._access.check_read(who, path), show, reject
         )
         return True
 
@@ -190,7 +190,7 @@ class KeysHandler:
         self._propose(request_id, plain_set(request_id, path, value), (respond, more, False, None))
         return True
 
-    # -- everything ---------------------------------------------------------------------------
+    # -- general path -------------------------------------------------------------------------
 
     def handle(
         self,
@@ -206,17 +206,17 @@ class KeysHandler:
             send_not_allowed(respond, ",".join(_METHODS), more)
             return
         try:
-            asked = KeysRequest(request, paths.clean(path), query)
+            parsed = KeysRequest(request, paths.clean(path), query)
         except KeysError as error:
-            self._answers.fail(respond, error, more)
+            self._responses.fail(respond, error, more)
             return
         if method not in ("GET", "HEAD"):
-            self._write(asked, request, respond, more)
+            self._write(parsed, request, respond, more)
             return
-        reading = Reading(asked, request, respond, more)
-        if asked.quorum and method == "GET":
+        reading = Reading(parsed, request, respond, more)
+        if parsed.quorum and method == "GET":
             self._host.read(self._read, reading)
-        elif asked.wait:
+        elif parsed.wait:
             self._watch(reading)
         else:
             self._read(reading, None)
@@ -225,42 +225,42 @@ class KeysHandler:
 
     def _write(
         self,
-        asked: KeysRequest,
+        parsed: KeysRequest,
         request: HttpRequest,
         respond: HttpResponder,
         more: Sequence[Header],
     ) -> None:
         request_id = self._host.next_request_id()
-        body = asked.entry(request.method, request_id, self._clock_ns()).encode()
+        body = parsed.entry(request.method, request_id, self._clock_ns()).encode()
         if not self._users.enabled:
-            self._propose(request_id, body, (respond, more, asked.no_value, None))
+            self._propose(request_id, body, (respond, more, parsed.no_value, None))
             return
 
         def propose(who: Identity) -> None:
-            signed = Signed(who, partial(self._write, asked, request, respond, more))
-            self._propose(request_id, body, (respond, more, asked.no_value, signed))
+            signed = Signed(who, partial(self._write, parsed, request, respond, more))
+            self._propose(request_id, body, (respond, more, parsed.no_value, signed))
 
         def check(who: Identity) -> None:
             self._access.check_write(who, body)
 
-        refuse = partial(self._fail, respond, more=more)
-        self._callers.admit(request, respond, check, propose, refuse)
+        reject = partial(self._fail, respond, more=more)
+        self._callers.admit(request, respond, check, propose, reject)
 
     def _propose(self, request_id: int, body: bytes, context: Context) -> None:
         host = self._host
         if host.member.membership.v2_writes == REFUSED:
-            host.read(self._look_again, (request_id, body, context))
+            host.read(self._propose_if_allowed, (request_id, body, context))
             return
         self._propose_now(request_id, body, context)
 
-    def _look_again(self, write: tuple[int, bytes, Context], refusal: object) -> None:
+    def _propose_if_allowed(self, write: tuple[int, bytes, Context], rejection: object) -> None:
         """Check again after catching up, when all committed petcd announcements are applied."""
         request_id, body, context = write
         is_refused = self._host.member.membership.v2_writes == REFUSED
-        if not isinstance(refusal, Exception) and not is_refused:
+        if not isinstance(rejection, Exception) and not is_refused:
             self._propose_now(request_id, body, context)
         else:
-            why = refusal if isinstance(refusal, Exception) else V2NotWritable()
+            why = rejection if isinstance(rejection, Exception) else V2NotWritable()
             self._fail(context[0], why, context[1])
 
     def _propose_now(self, request_id: int, body: bytes, context: Context) -> None:
@@ -279,7 +279,7 @@ class KeysHandler:
             data = internal_request(request_id, V2, body, *signed.who)
         host.propose(request_id, data, self._finish_write, context)
 
-    def _answer_write(self, context: Context, outcome: object) -> None:
+    def _respond_write(self, context: Context, outcome: object) -> None:
         respond, more, no_value, signed = context
         if signed is not None:
             if type(outcome) is OldRevision:
@@ -288,79 +288,77 @@ class KeysHandler:
             if type(outcome) is Event:
                 outcome = self._access.as_writer(signed.who, outcome)
         if type(outcome) is not Event:
-            self._answer_refusal(respond, outcome, more)
+            self._fail_write(respond, outcome, more)
             return
         status = 201 if outcome.is_created else 200
         with_nodes = not (no_value and outcome.action in _DONE)
         body = event_json(outcome, self._clock_ns(), with_nodes)
-        self._answers.send(respond, status, outcome.index, more, body)
+        self._responses.send(respond, status, outcome.index, more, body)
 
-    def _answer_refusal(
-        self, respond: HttpResponder, outcome: object, more: Sequence[Header]
-    ) -> None:
+    def _fail_write(self, respond: HttpResponder, outcome: object, more: Sequence[Header]) -> None:
         if isinstance(outcome, NoSpace):
             self._host.raise_nospace()
         if isinstance(outcome, Exception):
             self._fail(respond, outcome, more)
         else:
             error = KeysError(RAFT_INTERNAL, f"unexpected outcome {type(outcome).__name__}")
-            self._answers.fail(respond, error, more)
+            self._responses.fail(respond, error, more)
 
-    def _fail(self, respond: HttpResponder, refusal: Exception, more: Sequence[Header]) -> None:
-        self._answers.fail(respond, keys_error(refusal), more)
+    def _fail(self, respond: HttpResponder, rejection: Exception, more: Sequence[Header]) -> None:
+        self._responses.fail(respond, keys_error(rejection), more)
 
     # -- reading ------------------------------------------------------------------------------
 
-    def _admit(self, reading: Reading, check: Check, go_on: Callable[[Reading], None]) -> None:
+    def _admit(self, reading: Reading, check: Check, proceed: Callable[[Reading], None]) -> None:
         """Call `proceed` if the user passes `check`, and send an error response otherwise."""
         _, request, respond, more, _ = reading
 
         def admitted(who: Identity) -> None:
-            go_on(reading._replace(who=who))
+            proceed(reading._replace(who=who))
 
-        refuse = partial(self._fail, respond, more=more)
-        self._callers.admit(request, respond, check, admitted, refuse)
+        reject = partial(self._fail, respond, more=more)
+        self._callers.admit(request, respond, check, admitted, reject)
 
     def _watch(self, reading: Reading) -> None:
-        path, recursive = reading.asked.path, reading.asked.recursive
+        path, recursive = reading.parsed.path, reading.parsed.recursive
 
         def begin(reading: Reading) -> None:
-            self._watching.watch(reading.asked, reading.respond, reading.more, reading.who)
+            self._watching.watch(reading.parsed, reading.respond, reading.more, reading.who)
 
         self._admit(reading, lambda who: self._access.check_watch(who, path, recursive), begin)
 
-    def _read(self, reading: Any, refusal: object) -> None:
-        if isinstance(refusal, Exception):
-            self._fail(reading.respond, refusal, reading.more)
+    def _read(self, reading: Any, rejection: object) -> None:
+        if isinstance(rejection, Exception):
+            self._fail(reading.respond, rejection, reading.more)
         elif self._users.enabled:
-            path = reading.asked.path
+            path = reading.parsed.path
             self._admit(reading, lambda who: self._access.check_read(who, path), self._show)
         else:
             self._show(reading)
 
     def _show(self, reading: Any, listing: Listing | None = None) -> None:
         """Respond with the node at the path. For a directory, first obtain its `listing`."""
-        asked, _, respond, more, who = reading
+        parsed, _, respond, more, who = reading
         if listing is not None and self._users.enabled:
             try:  # permissions may have changed while the listing was built
-                self._access.check_read(who, asked.path)
-            except AuthRefused:
+                self._access.check_read(who, parsed.path)
+            except AuthError:
                 self._read(reading, None)
                 return
         try:
-            node = self._view.node(asked.path)
+            node = self._view.node(parsed.path)
         except V2Refused as missing:
             self._stats.get_failed()
             self._fail(respond, missing, more)
             return
         if node.is_dir and listing is None:
-            self._listings.ask(asked.path, asked.recursive, self._clock_ns(), self._show, reading)
+            self._listings.ask(parsed.path, parsed.recursive, self._clock_ns(), self._show, reading)
             return
         self._stats.gets_success += 1
         revision = self._store.revision
         if listing is not None and node.is_dir:
             parts = [b'{"action":"get","node":', *listing.parts(node), b"}\n"]
-            self._answers.send_parts(respond, 200, revision, more, parts)
+            self._responses.send_parts(respond, 200, revision, more, parts)
             return
         body = event_json(Event(nodes.GET, node, None, revision), self._clock_ns())
-        self._answers.send(respond, 200, revision, more, body)
+        self._responses.send(respond, 200, revision, more, body)

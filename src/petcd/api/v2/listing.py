@@ -24,7 +24,7 @@ from heapq import heappop, heappush
 from typing import Any, Final
 
 from petcd.api.v2.go_json import closing_of, leaf_of, opening_of, text_at
-from petcd.api.v2.pieces import CLOSE, LEAF, OPEN, Pieces, close_order, order_of
+from petcd.api.v2.listing_chunks import CLOSE, LEAF, OPEN, Fragments, close_order, order_of
 from petcd.member.v2 import paths
 from petcd.member.v2.nodes import Node
 from petcd.member.v2.view import V2View
@@ -57,9 +57,9 @@ class Listing:
         "_due",
         "_due_keys",
         "_end",
+        "_fragments",
         "_full_at_bytes",
         "_now_ns",
-        "_pieces",
         "_start",
         "_view",
         "asked",
@@ -80,13 +80,13 @@ class Listing:
 
     def restart(self) -> None:
         """Discard the contents and restart the walk."""
-        self._pieces = Pieces()
+        self._fragments = Fragments()
         self._cursor: bytes | None = self.prefix  # where the walk resumes
         self._due: list[bytes] = []  # a heap
         self._due_keys: set[bytes] = set()
         self._arrived = 0
 
-    # -- what is asked of it ------------------------------------------------------------------
+    # -- interface --------- ------------------------------------------------------------------
 
     def note(self, key: bytes) -> None:
         """Record that a key under the directory has changed."""
@@ -96,34 +96,34 @@ class Listing:
     def is_far_behind(self) -> bool:
         """Whether rebuilding the listing is cheaper than catching up."""
         due = len(self._due)
-        return due > DUE_KEYS_MIN and due > len(self._pieces) // 2
+        return due > DUE_KEYS_MIN and due > len(self._fragments) // 2
 
     @property
     def memory_bytes(self) -> int:
         """The approximate memory use of the listing."""
-        return self._pieces.memory_bytes
+        return self._fragments.memory_bytes
 
     @property
-    def pieces(self) -> Pieces:
+    def fragments(self) -> Fragments:
         """The fragments built so far."""
-        return self._pieces
+        return self._fragments
 
     def begin(self, now_ns: int) -> None:
         """Compute remaining TTLs from `now_ns` (Unix time) until the next call."""
         self._now_ns = now_ns
         self._arrived = 0
-        self._pieces.forget_times()
+        self._fragments.forget_times()
 
     def step(self) -> bool:
         """Work for a millisecond or two. Returns False once the listing is up to date."""
         budget = SLICE_KEYS + min(self._arrived, ARRIVED_KEYS_MAX)
         self._arrived = 0
-        self._full_at_bytes = self._pieces.memory_bytes + SLICE_BYTES
+        self._full_at_bytes = self._fragments.memory_bytes + SLICE_BYTES
         due = self._due
         while due and budget > 0:
             key = heappop(due)
             self._due_keys.discard(key)
-            self._look_at(key)
+            self._update(key)
             budget = 0 if self._is_slice_full() else budget - 1
         if budget <= 0:
             return True
@@ -131,18 +131,18 @@ class Listing:
             self._cursor = self._walk(self._cursor, budget)
             if self._cursor is not None:
                 return True
-        return self._pieces.join(self._now_ns, JOIN_COST_MAX)
+        return self._fragments.join(self._now_ns, JOIN_COST_MAX)
 
     def parts(self, directory: Node) -> list[bytes]:
         """Return the directory's JSON in parts. Call this only after `step` returned False."""
         opening = text_at(opening_of(directory), self._now_ns)
-        return self._pieces.parts(opening, closing_of(directory))
+        return self._fragments.parts(opening, closing_of(directory))
 
-    # -- inside -------------------------------------------------------------------------------
+    # -- internals----------------------------------------------------------------------------
 
     def _is_slice_full(self) -> bool:
         """Return whether this step has reached its limit on value bytes."""
-        return self._pieces.memory_bytes >= self._full_at_bytes
+        return self._fragments.memory_bytes >= self._full_at_bytes
 
     def _make_due(self, key: bytes) -> None:
         if key not in self._due_keys:
@@ -150,7 +150,7 @@ class Listing:
             heappush(self._due, key)
             self._arrived += 1
 
-    def _look_at(self, key: bytes) -> None:
+    def _update(self, key: bytes) -> None:
         """Update the listing with the current state of a key."""
         raise NotImplementedError
 
@@ -174,20 +174,20 @@ class LevelListing(Listing):
         keys = self._view.store.first_level(self.prefix, cursor, count)
         for key in keys:
             child = self._child_of(key)
-            self._look_at(child)
+            self._update(child)
             if self._is_slice_full() or (len(keys) == count and key == keys[-1]):
                 return child + (b"\0" if child == key else b"0")
         return None
 
-    def _look_at(self, key: bytes) -> None:
+    def _update(self, key: bytes) -> None:
         name = key[self._start :]
         if not name or name[0] == _UNDERSCORE or not paths.is_shown(key):
             return
         node = self._view.file(key) or self._view.directory(key)
         if node is None:
-            self._pieces.discard(name)
+            self._fragments.discard(name)
         else:
-            self._pieces.put(name, LEAF, leaf_of(node))
+            self._fragments.put(name, LEAF, leaf_of(node))
 
 
 class TreeListing(Listing):
@@ -209,12 +209,12 @@ class TreeListing(Listing):
     def _walk(self, cursor: bytes, count: int) -> bytes | None:
         keys = self._view.store.keys_from(cursor, self._end, count)
         for key in keys:
-            self._look_at(key)
+            self._update(key)
             if self._is_slice_full() or (len(keys) == count and key == keys[-1]):
                 return key + b"\0"
         return None
 
-    def _look_at(self, key: bytes) -> None:
+    def _update(self, key: bytes) -> None:
         kv = self._view.store.get(key)
         if kv is not None and self._is_plain(key):
             self._put_file(self._open_order + key[len(self._open) + 1 :], self._view.node_of(kv))
@@ -240,13 +240,13 @@ class TreeListing(Listing):
 
     def _put_file(self, order: bytes, node: Node) -> None:
         # A v3 write can create a file at the path of a directory.
-        if self._pieces.put(order, LEAF, leaf_of(node)) == OPEN:
-            self._pieces.discard_range(order + b"\0", order + b"\1")
+        if self._fragments.put(order, LEAF, leaf_of(node)) == OPEN:
+            self._fragments.discard_range(order + b"\0", order + b"\1")
 
     def _drop_file(self, path: bytes) -> None:
         order = self._order_of(path)
-        if self._pieces.kind_at(order) == LEAF:
-            self._pieces.discard(order)
+        if self._fragments.kind_at(order) == LEAF:
+            self._fragments.discard(order)
             for hidden in self._view.store.keys_below(path + b"/"):
                 self._make_due(hidden)
             self._drop_if_empty(paths.parent_of(path))
@@ -256,7 +256,7 @@ class TreeListing(Listing):
         if node is not None:
             if not self._view.store.has(path) and self._is_open(paths.parent_of(path)):
                 self._put_directory(node)
-        elif self._pieces.kind_at(self._order_of(path)) == OPEN:
+        elif self._fragments.kind_at(self._order_of(path)) == OPEN:
             self._put_directory(_bare(path))
             self._drop_if_empty(path)
 
@@ -265,8 +265,8 @@ class TreeListing(Listing):
 
     def _put_directory(self, node: Node) -> None:
         order = self._order_of(node.path)
-        self._pieces.put(order, OPEN, opening_of(node))
-        self._pieces.put(close_order(order), CLOSE, closing_of(node))
+        self._fragments.put(order, OPEN, opening_of(node))
+        self._fragments.put(close_order(order), CLOSE, closing_of(node))
 
     def _is_open(self, path: bytes) -> bool:
         """Add a directory and its ancestors to the listing. Returns False if one is a file."""
@@ -274,7 +274,7 @@ class TreeListing(Listing):
             return True
         missing = []
         above = path
-        while len(above) > self._start and self._pieces.kind_at(self._order_of(above)) != OPEN:
+        while len(above) > self._start and self._fragments.kind_at(self._order_of(above)) != OPEN:
             if self._view.store.has(above):
                 return False
             missing.append(above)
@@ -288,10 +288,10 @@ class TreeListing(Listing):
         """Remove directories that have neither children nor a marker, from `path` upwards."""
         while len(path) > self._start and not self._view.store.has(path + b"/"):
             order = self._order_of(path)
-            if not self._pieces.is_empty_directory(order):
+            if not self._fragments.is_empty_directory(order):
                 return
-            self._pieces.discard(order)
-            self._pieces.discard(close_order(order))
+            self._fragments.discard(order)
+            self._fragments.discard(close_order(order))
             self._enter(self.prefix[:-1])
             path = paths.parent_of(path)
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from petcd.api.v2.listing import Done, LevelListing, Listing, TreeListing
-from petcd.api.v2.pieces import Pieces
+from petcd.api.v2.listing_chunks import Fragments
 from petcd.member.v2.view import V2View
 from petcd.mvcc.revision import Change
 
@@ -29,7 +29,7 @@ SWEEP_INTERVAL_S: Final = 60.0
 # Chunks of a dropped listing freed per step: about 10,000 fragments, or half a millisecond.
 FREED_CHUNKS: Final = 24
 # The number of requests waiting for one listing that are served per step.
-ANSWERS_MAX: Final = 8
+RESPONSES_MAX: Final = 8
 
 
 class Listings:
@@ -46,7 +46,7 @@ class Listings:
         self._sweep_is_due = False
         self._listings: dict[tuple[bytes, bool], Listing] = {}
         self._revision = view.store.revision  # the last revision whose changes were reported
-        self._dropped: list[Pieces] = []
+        self._dropped: list[Fragments] = []
 
     def __len__(self) -> int:
         return len(self._listings)
@@ -56,7 +56,7 @@ class Listings:
         """The approximate memory use of all listings."""
         return sum([listing.memory_bytes for listing in self._listings.values()])
 
-    # -- asking -------------------------------------------------------------------------------
+    # -- requests-----------------------------------------------------------------------------
 
     def ask(self, path: bytes, recursive: bool, now_ns: int, done: Done, context: Any) -> None:
         """Call done(context, listing) once the directory's listing is up to date.
@@ -94,8 +94,8 @@ class Listings:
             return False
         listing = busy[0]
         if not listing.step():
-            answered = listing.waiters[:ANSWERS_MAX]
-            del listing.waiters[:ANSWERS_MAX]
+            answered = listing.waiters[:RESPONSES_MAX]
+            del listing.waiters[:RESPONSES_MAX]
             for done, context, _ in answered:
                 done(context, listing)
             if listing.waiters:
@@ -125,7 +125,7 @@ class Listings:
         self._revision = revision
         for known, listing in list(self._listings.items()):
             if listing.waiters:
-                self._free(listing.pieces)
+                self._free(listing.fragments)
                 listing.restart()
                 self._wake()
             else:
@@ -159,9 +159,9 @@ class Listings:
 
     def _drop(self, known: tuple[bytes, bool]) -> None:
         """Remove a listing from the cache. A large listing is freed incrementally."""
-        self._free(self._listings.pop(known).pieces)
+        self._free(self._listings.pop(known).fragments)
 
-    def _free(self, pieces: Pieces) -> None:
-        if pieces.shed(FREED_CHUNKS):
-            self._dropped.append(pieces)
+    def _free(self, fragments: Fragments) -> None:
+        if fragments.shed(FREED_CHUNKS):
+            self._dropped.append(fragments)
             self._wake()

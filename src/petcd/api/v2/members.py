@@ -8,7 +8,7 @@ from collections.abc import Sequence
 
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
-from petcd.api.v2.answers import JSON, TEXT, cluster_header, say, send_not_allowed
+from petcd.api.v2.responses import JSON, TEXT, cluster_header, send_message, send_not_allowed
 from petcd.cluster import MemberInfo, MemberKnown, MemberUnknown, PeerUrlKnown, format_id
 from petcd.go_text.json_strings import quote_json
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -71,11 +71,11 @@ class MembersHandler:
         elif name == "leader":
             leader = self._membership.get(self._host.member.leader_id)
             if leader is None:
-                say(respond, 503, "During election", headers)
+                send_message(respond, 503, "During election", headers)
             else:
                 respond.send(200, [JSON, *headers], member_json(leader) + b"\n")
         else:
-            say(respond, 404, "Not found", headers)
+            send_message(respond, 404, "Not found", headers)
 
     def _add(self, request: HttpRequest, respond: HttpResponder, headers: list[Header]) -> None:
         urls = self._peer_urls(request, respond, headers)
@@ -85,11 +85,11 @@ class MembersHandler:
         def added(context: None, outcome: object) -> None:
             if isinstance(outcome, (MemberKnown, PeerUrlKnown)):
                 kind = "peerURL" if isinstance(outcome, PeerUrlKnown) else "ID"
-                say(respond, 409, f"membership: {kind} exists", headers)
+                send_message(respond, 409, f"membership: {kind} exists", headers)
             elif isinstance(outcome, tuple):
                 respond.send(201, [JSON, *headers], member_json(outcome[0]) + b"\n")
             else:
-                say(respond, 500, "Internal Server Error", headers)
+                send_message(respond, 500, "Internal Server Error", headers)
 
         self._host.member_changes.add(urls, False, added, None)
 
@@ -98,19 +98,19 @@ class MembersHandler:
     ) -> None:
         member_id = _member_id(name)
         if member_id is None:
-            say(respond, 404, f"No such member: {name}", headers)
+            send_message(respond, 404, f"No such member: {name}", headers)
             return
 
         def changed(context: None, outcome: object) -> None:
             shown = format_id(member_id)
             if isinstance(outcome, PeerUrlKnown):
-                say(respond, 409, "membership: peerURL exists", headers)
+                send_message(respond, 409, "membership: peerURL exists", headers)
             elif isinstance(outcome, MemberUnknown):
-                say(respond, 404, f"No such member: {shown}", headers)
+                send_message(respond, 404, f"No such member: {shown}", headers)
             elif isinstance(outcome, list):
                 respond.send(204, headers, b"")
             else:
-                say(respond, 500, "Internal Server Error", headers)
+                send_message(respond, 500, "Internal Server Error", headers)
 
         changes = self._host.member_changes
         if request.method == "PUT":
@@ -119,7 +119,7 @@ class MembersHandler:
                 changes.update(member_id, urls, changed, None)
         elif self._membership.is_removed(member_id):
             gone = f"Member permanently removed: {format_id(member_id)}"
-            say(respond, 410, gone, headers)
+            send_message(respond, 410, gone, headers)
         else:
             changes.remove(member_id, changed, None)
 
@@ -130,12 +130,12 @@ class MembersHandler:
         kind = (request.header(b"content-type") or b"").decode("latin-1")
         if kind.partition(";")[0].strip().lower() != "application/json":
             text = f"Bad Content-Type {kind}, accept application/json"
-            say(respond, 415, text, headers)
+            send_message(respond, 415, text, headers)
             return None
         try:
             return peer_urls_of(request.body)
         except BadPeerUrls as error:
-            say(respond, 400, str(error), headers)
+            send_message(respond, 400, str(error), headers)
             return None
 
 

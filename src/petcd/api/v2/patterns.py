@@ -58,7 +58,7 @@ class AlreadyGranted(ValueError):
         super().__init__(f"Granting duplicate {kind} permission {pattern}")
 
 
-class Rights(NamedTuple):
+class RoleAccess(NamedTuple):
     """A role's access (READ, WRITE or both) for each key range."""
 
     of: dict[Keys, frozenset[str]]
@@ -67,7 +67,7 @@ class Rights(NamedTuple):
         """Return the sorted patterns that have READ or WRITE access, as selected by `kind`."""
         return sorted(pattern_of(*keys) for keys, kinds in self.of.items() if kind in kinds)
 
-    def granted(self, patterns: Patterns) -> "Rights":
+    def granted(self, patterns: Patterns) -> "RoleAccess":
         """Return a copy with `patterns` granted. Raises AlreadyGranted or BadPattern."""
         after = dict(self.of)
         for kind, pattern in _each(patterns):
@@ -75,15 +75,15 @@ class Rights(NamedTuple):
             if kind in after.get(keys, _NOTHING):
                 raise AlreadyGranted(kind, pattern)
             after[keys] = after.get(keys, _NOTHING) | {kind}
-        return Rights(after)
+        return RoleAccess(after)
 
-    def revoked(self, patterns: Patterns) -> "Rights":
+    def revoked(self, patterns: Patterns) -> "RoleAccess":
         """Return a copy without `patterns`, ignoring any not granted. Raises BadPattern."""
         after = dict(self.of)
         for kind, pattern in _each(patterns):
             keys = self._keys_of(pattern)
             after[keys] = after.get(keys, _NOTHING) - {kind}
-        return Rights({keys: kinds for keys, kinds in after.items() if kinds})
+        return RoleAccess({keys: kinds for keys, kinds in after.items() if kinds})
 
     def _keys_of(self, pattern: str) -> Keys:
         for keys in self.of:
@@ -92,23 +92,23 @@ class Rights(NamedTuple):
         return keys_of(pattern)
 
 
-def rights_of(permissions: Iterable[Permission]) -> Rights:
+def access_of(permissions: Iterable[Permission]) -> RoleAccess:
     """Merge a role's v3 permissions by key range."""
     found: dict[Keys, frozenset[str]] = {}
     for one in permissions:
         keys = one.key, one.range_end
         found[keys] = found.get(keys, _NOTHING) | _KINDS[one.permType]
-    return Rights(found)
+    return RoleAccess(found)
 
 
-def changes(role: str, held: Sequence[Permission], after: Rights) -> list[Change]:
+def changes(role: str, held: Sequence[Permission], after: RoleAccess) -> list[Change]:
     """Return the entries that change a role's permissions from `held` to `after`.
 
     A grant replaces the permission on the same range only if no earlier permission starts with the
     same key (`AuthStore.grant_permission`). Otherwise the old permission would remain, so it is
     revoked first whenever access is reduced.
     """
-    before = rights_of(held).of
+    before = access_of(held).of
     found: list[Change] = []
     for keys in sorted(before.keys() | after.of.keys()):
         old, new = before.get(keys, _NOTHING), after.of.get(keys, _NOTHING)

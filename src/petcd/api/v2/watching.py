@@ -18,10 +18,10 @@ While authentication is enabled, a waiting watch is closed if its user loses per
 
 from collections.abc import Callable, Generator, Sequence
 
-from petcd.api.v2.answers import Answers
 from petcd.api.v2.errors import keys_error
 from petcd.api.v2.go_json import event_json
 from petcd.api.v2.keys_request import KeysRequest
+from petcd.api.v2.responses import Responses
 from petcd.auth import Identity
 from petcd.member.v2.access import V2Access
 from petcd.member.v2.errors import HistoryCleared
@@ -34,7 +34,7 @@ QUEUED_BYTES_MAX = 1024 * 1024
 # The limit on connections tracked as having undelivered events. Most clients poll again promptly.
 LEFT_MAX = 1_000
 # Watches checked per time slice after users or roles have changed.
-WATCHES_A_SLICE = 250
+WATCHES_PER_SLICE = 250
 
 
 class Watching:
@@ -45,22 +45,22 @@ class Watching:
         *,
         watchers: V2Watchers,
         store: Store,
-        answers: Answers,
+        responses: Responses,
         clock_ns: Callable[[], int],
         access: V2Access,
     ) -> None:
         self._access = access
         self._watchers = watchers
         self._store = store
-        self._answers = answers
+        self._responses = responses
         self._clock_ns = clock_ns
-        self._told: Event | None = None  # the most recently encoded event
-        self._told_json = b""
+        self._encoded: Event | None = None  # the most recently encoded event
+        self._encoded_json = b""
         # (connection, path, recursive) -> (index, number of its events already delivered)
         self._left: dict[tuple[str, bytes, bool], tuple[int, int]] = {}
 
     def watch(
-        self, asked: KeysRequest, respond: HttpResponder, more: Sequence[Header], who: Identity
+        self, parsed: KeysRequest, respond: HttpResponder, more: Sequence[Header], who: Identity
     ) -> None:
         """Start a watch for the user `who`, whose permission has already been checked."""
 
@@ -69,27 +69,27 @@ class Watching:
                 respond.end()
                 return
             respond.write(self._json(self._access.as_watcher(watch.who, event)))
-            if not asked.stream:
+            if not parsed.stream:
                 if watch.told:
-                    self._leave(asked, event.index, watch.told)
+                    self._leave(parsed, event.index, watch.told)
                 respond.end()
             elif respond.queued_bytes > QUEUED_BYTES_MAX:
                 self._watchers.remove(watch)
                 respond.end()
 
-        since, told = self._begin(asked)
+        since, told = self._begin(parsed)
         try:
             watch = self._watchers.add(
-                asked.path, asked.recursive, asked.stream, since, deliver, told
+                parsed.path, parsed.recursive, parsed.stream, since, deliver, told
             )
-        except HistoryCleared as refusal:
-            self._answers.fail(respond, keys_error(refusal), more)
+        except HistoryCleared as rejection:
+            self._responses.fail(respond, keys_error(rejection), more)
             return
         watch.who = who
         respond.on_close = lambda: self._watchers.remove(watch)
-        respond.start(200, self._answers.headers(self._store.revision, more))
+        respond.start(200, self._responses.headers(self._store.revision, more))
 
-    def look_at_rights(self) -> Generator[None, None, None]:
+    def recheck_permissions(self) -> Generator[None, None, None]:
         """Close the watches that are no longer permitted.
 
         A watch that started before authentication was enabled is treated as anonymous.
@@ -97,26 +97,26 @@ class Watching:
         for count, watch in enumerate(self._watchers.open(), 1):
             if not self._access.may_watch_now(watch.who, watch.path, watch.recursive):
                 self._watchers.end(watch)
-            if count % WATCHES_A_SLICE == 0:
+            if count % WATCHES_PER_SLICE == 0:
                 yield
 
-    def _begin(self, asked: KeysRequest) -> tuple[int, int]:
+    def _begin(self, parsed: KeysRequest) -> tuple[int, int]:
         """Return the start index, and how many events at that index the client already has."""
-        index, told = self._left.pop((asked.peer, asked.path, asked.recursive), (0, 0))
-        if told and asked.wait_index == index + 1 and index > self._store.compact_revision:
+        index, told = self._left.pop((parsed.peer, parsed.path, parsed.recursive), (0, 0))
+        if told and parsed.wait_index == index + 1 and index > self._store.compact_revision:
             return index, told
-        return asked.wait_index, 0
+        return parsed.wait_index, 0
 
-    def _leave(self, asked: KeysRequest, index: int, told: int) -> None:
+    def _leave(self, parsed: KeysRequest, index: int, told: int) -> None:
         """Record how many events the client received, for its next request."""
-        if asked.peer:  # Unix socket clients have no address to identify them
-            self._left[asked.peer, asked.path, asked.recursive] = index, told
+        if parsed.peer:  # Unix socket clients have no address to identify them
+            self._left[parsed.peer, parsed.path, parsed.recursive] = index, told
             if len(self._left) > LEFT_MAX:
                 del self._left[next(iter(self._left))]
 
     def _json(self, event: Event) -> bytes:
         """Return an event's JSON. It is encoded, and its TTLs computed, for the first watcher."""
-        if event is not self._told:
-            self._told_json = event_json(event, self._clock_ns())
-            self._told = event
-        return self._told_json
+        if event is not self._encoded:
+            self._encoded_json = event_json(event, self._clock_ns())
+            self._encoded = event
+        return self._encoded_json

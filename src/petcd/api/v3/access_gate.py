@@ -16,7 +16,7 @@ from typing import Any
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
-from petcd.api.v3.callers import Check, anybody
+from petcd.api.v3.callers import Check, allow_all
 from petcd.auth.errors import PermissionDenied
 from petcd.transport.http2.call import Call
 from petcd.transport.router import Method
@@ -74,7 +74,7 @@ class AccessGate:
         self._check_root = host.member.applier.access.check_root
 
     @property
-    def is_closed(self) -> bool:
+    def checks_auth(self) -> bool:
         """Whether authentication is enabled, so that callers must be checked."""
         return self._callers.are_checked
 
@@ -90,18 +90,18 @@ class AccessGate:
                 call,
                 self._check_for(need, body),
                 lambda: handler(call, body),
-                lambda refusal: call.fail(*status_of(refusal)),
+                lambda rejection: call.fail(*status_of(rejection)),
             )
 
         return guarded
 
     def _check_for(self, need: str | None, body: bytes) -> Check:
         if need == USER or (need == BY_ALARM and not changes_alarms(body)):
-            return anybody
-        return self._check_root if need in (ROOT, BY_ALARM) else nobody
+            return allow_all
+        return self._check_root if need in (ROOT, BY_ALARM) else deny_all
 
 
-def nobody(who: object) -> None:
+def deny_all(who: object) -> None:
     """Deny every user. This is the check for methods that are not in TABLE."""
     raise PermissionDenied
 

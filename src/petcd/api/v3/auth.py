@@ -12,7 +12,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
-from petcd.auth import AuthRefused, Identity
+from petcd.auth import AuthError, Identity
 from petcd.auth.errors import InvalidManagement
 from petcd.auth.password_hashes import hash_from_client
 from petcd.auth.store import NAME_BYTES_MAX
@@ -78,7 +78,7 @@ class AuthService:
     def _reader(
         self,
         kind: type[Message],
-        answer: Callable[[Any], Message],
+        build: Callable[[Any], Message],
         check: Callable[[Identity, Any], None] | None = None,
     ) -> Callable[[Call, bytes], None]:
         """Return a handler that responds after a linearizable read barrier.
@@ -87,18 +87,18 @@ class AuthService:
         is allowed.
         """
 
-        def serve(context: tuple[Call, Message], refusal: object) -> None:
+        def serve(context: tuple[Call, Message], rejection: object) -> None:
             call, request = context
             try:
-                if isinstance(refusal, Exception):
-                    raise refusal
+                if isinstance(rejection, Exception):
+                    raise rejection
                 if check is not None and self._users.enabled:
                     check(self._host.callers.who(call), request)
-                response = answer(request)
+                response = build(request)
             except Exception as error:
                 call.fail(*status_of(error))
                 return
-            _answer(self._host, call, response)
+            _respond(self._host, call, response)
 
         def handle(call: Call, body: bytes) -> None:
             try:
@@ -142,14 +142,14 @@ class AuthService:
     def enable(self, call: Call, body: bytes) -> None:
         """Handle AuthEnable. Fails if any member is too old to check permissions on apply."""
 
-        def told(context: None, refusal: object) -> None:
-            if isinstance(refusal, Exception):
-                call.fail(*status_of(refusal))
+        def checked(context: None, rejection: object) -> None:
+            if isinstance(rejection, Exception):
+                call.fail(*status_of(rejection))
             else:
                 row = log_fields.AUTH_ENABLE, a.AuthEnableRequest, a.AuthEnableResponse
                 self._change(*row, call, body)
 
-        self._host.old_members.find(told, None)
+        self._host.old_members.find(checked, None)
 
     def _change(
         self,
@@ -162,7 +162,7 @@ class AuthService:
         try:
             request = kind.decode(body)
             _check_names(request)
-        except (DecodeError, AuthRefused) as error:
+        except (DecodeError, AuthError) as error:
             call.fail(*status_of(error))
         else:
             self._propose(call, field, request, response)
@@ -190,7 +190,7 @@ class AuthService:
             request = kind.decode(body)
             _check_names(request)
             ready_hash = _ready_hash(request)
-        except (DecodeError, AuthRefused) as error:
+        except (DecodeError, AuthError) as error:
             call.fail(*status_of(error))
             return
 
@@ -213,7 +213,7 @@ class AuthService:
             if isinstance(outcome, Exception):
                 call.fail(*status_of(outcome))
             else:
-                _answer(self._host, call, response())
+                _respond(self._host, call, response())
 
         propose_body(self._host, call, field, request.encode(), finish, call)
 
@@ -233,7 +233,7 @@ def _ready_hash(request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest)
     return None if request.password else hash_from_client(request.hashedPassword)
 
 
-def _answer(host: Host, call: Call, response: Any) -> None:
+def _respond(host: Host, call: Call, response: Any) -> None:
     response.header = header_message(host, host.member.store.revision)
     call.reply(response.encode())
 

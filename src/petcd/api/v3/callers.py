@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from petcd.api.service_host import Host
-from petcd.auth import AuthRefused, Identity
+from petcd.auth import AuthError, Identity
 from petcd.auth.errors import OldRevision, UserNameEmpty
 from petcd.transport.http2.call import UnaryCall
 
@@ -44,15 +44,15 @@ class Callers:
                 raise UserNameEmpty
         return known
 
-    def why_not(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
+    def denial(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
         """Run `check(user, *what)` and return the error that it raises, or None if it passes."""
         try:
             check(self.who(call), *what)
-        except AuthRefused as refusal:
-            return refusal
+        except AuthError as rejection:
+            return rejection
         return None
 
-    def were_others(self, call: UnaryCall, outcome: object) -> bool:
+    def should_retry(self, call: UnaryCall, outcome: object) -> bool:
         """Return whether a write that failed on apply should be proposed again.
 
         This is the case if the write failed only because authentication was enabled, or users or
@@ -67,29 +67,29 @@ class Callers:
         self,
         call: UnaryCall,
         check: Check,
-        go_on: Callable[[], None],
-        refuse: Callable[[Exception], None],
+        proceed: Callable[[], None],
+        reject: Callable[[Exception], None],
     ) -> None:
         """Call `proceed` if `check` passes. Otherwise catch up, check again and call `reject` if it
         still fails.
         """
-        refusal = self.why_not(call, check)
-        if refusal is None:
-            go_on()
+        rejection = self.denial(call, check)
+        if rejection is None:
+            proceed()
         elif self._host.member.leader_id:
-            self._host.read(self._admit_again, (call, check, go_on, refuse, refusal))
+            self._host.read(self._admit_again, (call, check, proceed, reject, rejection))
         else:
-            refuse(refusal)
+            reject(rejection)
 
     def _admit_again(self, context: Any, failure: object) -> None:
-        call, check, go_on, refuse, refusal = context
+        call, check, proceed, reject, rejection = context
         if failure is None:  # authentication may have been disabled in the meantime
-            refusal = self.why_not(call, check) if self._users.enabled else None
-        if refusal is None:
-            go_on()
+            rejection = self.denial(call, check) if self._users.enabled else None
+        if rejection is None:
+            proceed()
         else:
-            refuse(refusal)
+            reject(rejection)
 
 
-def anybody(who: Identity) -> None:
+def allow_all(who: Identity) -> None:
     """Allow every authenticated user."""

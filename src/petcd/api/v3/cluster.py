@@ -62,13 +62,13 @@ class ClusterService:
             call.fail(*status_of(error))
             return
         if request.linearizable:
-            self._host.read(self._answer_list, call)
+            self._host.read(self._respond_list, call)
         else:
-            self._answer_list(call, None)
+            self._respond_list(call, None)
 
-    def _answer_list(self, call: Call, refusal: object) -> None:
-        outcome = self._host.member.membership.members() if refusal is None else refusal
-        self._answer((call, MemberListResponse), outcome)
+    def _respond_list(self, call: Call, rejection: object) -> None:
+        outcome = self._host.member.membership.members() if rejection is None else rejection
+        self._respond((call, MemberListResponse), outcome)
 
     def member_add(self, call: Call, body: bytes) -> None:
         """Handle MemberAdd. The response has the new, unstarted member and the full list."""
@@ -80,9 +80,9 @@ class ClusterService:
         except BadPeerUrls:
             call.fail(INVALID_ARGUMENT, _BAD_URLS)
         else:
-            self._host.member_changes.add(urls, request.isLearner, self._answer_add, call)
+            self._host.member_changes.add(urls, request.isLearner, self._respond_add, call)
 
-    def _answer_add(self, call: Call, outcome: object) -> None:
+    def _respond_add(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))
             return
@@ -103,7 +103,7 @@ class ClusterService:
             call.fail(*status_of(error))
             return
         context = (call, MemberRemoveResponse)
-        self._host.member_changes.remove(request.ID, self._answer, context)
+        self._host.member_changes.remove(request.ID, self._respond, context)
 
     def member_update(self, call: Call, body: bytes) -> None:
         """Handle MemberUpdate, which changes a member's peer URLs.
@@ -120,7 +120,7 @@ class ClusterService:
             call.fail(INVALID_ARGUMENT, _BAD_URLS)
         else:
             context = (call, MemberUpdateResponse)
-            self._host.member_changes.update(request.ID, request.peerURLs, self._answer, context)
+            self._host.member_changes.update(request.ID, request.peerURLs, self._respond, context)
 
     def member_promote(self, call: Call, body: bytes) -> None:
         """Handle MemberPromote, which turns a learner that has caught up into a voter."""
@@ -130,9 +130,9 @@ class ClusterService:
             call.fail(*status_of(error))
             return
         context = (call, MemberPromoteResponse)
-        self._host.member_changes.promote(request.ID, self._answer, context)
+        self._host.member_changes.promote(request.ID, self._respond, context)
 
-    def _answer(self, context: tuple[Call, type[MemberListResponse]], outcome: object) -> None:
+    def _respond(self, context: tuple[Call, type[MemberListResponse]], outcome: object) -> None:
         """Send the member list. All responses except MemberAdd's have the same two fields."""
         call, kind = context
         if isinstance(outcome, Exception):

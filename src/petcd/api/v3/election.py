@@ -7,14 +7,14 @@ proclaims.
 from typing import Final
 
 from petcd.api.errors import UNKNOWN
-from petcd.api.v3.inner_calls import Refused, Waits, ask, handler_of
+from petcd.api.v3.inner_calls import CallError, Waits, handler_of, inner_call
+from petcd.api.v3.lock_queue import Queues, Waiter
 from petcd.api.v3.observation import Observations
-from petcd.api.v3.queue_place import QueuePlace, Queues
 from petcd.transport.http2.call import LastingCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire import election as e
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeResponse, RequestOp, TxnRequest
-from petcd.wire.queue_requests import created_at, first_place
+from petcd.wire.lock_queue import created_at, first_waiter
 
 _SERVICE: Final = b"/v3electionpb.Election/"
 _NOT_LEADER: Final = "election: not leader"
@@ -43,29 +43,29 @@ class ElectionService:
 
     def _campaign(self, call: LastingCall, request: e.CampaignRequest) -> Waits:
         """Handle Campaign. Responds once the caller is the leader."""
-        place = QueuePlace(self._queues, call, request.name, request.lease)
-        yield from place.take(request.value, _NOT_LEADER)
+        waiter = Waiter(self._queues, call, request.name, request.lease)
+        yield from waiter.take(request.value, _NOT_LEADER)
         leader = e.LeaderKey(
-            name=request.name, key=place.key, rev=place.revision, lease=place.lease_id
+            name=request.name, key=waiter.key, rev=waiter.revision, lease=waiter.lease_id
         )
-        return e.CampaignResponse(header=place.joined, leader=leader)
+        return e.CampaignResponse(header=waiter.joined, leader=leader)
 
     def _proclaim(self, call: LastingCall, request: e.ProclaimRequest) -> Waits:
         """Set the leader's value. As in etcd, a new lease is granted if the request has none."""
         leader = _given(request.leader)
         lease_id = yield from self._queues.lease_or_new(call, leader.lease)
         put = PutRequest(key=leader.key, value=request.value, lease=lease_id)
-        header = yield from self._queues.put_in_place(call, leader.rev, put)
+        header = yield from self._queues.update_waiter(call, leader.rev, put)
         if header is None:
-            raise Refused(UNKNOWN, _NOT_LEADER)
+            raise CallError(UNKNOWN, _NOT_LEADER)
         return e.ProclaimResponse(header=header)
 
     def _leader(self, call: LastingCall, request: e.LeaderRequest) -> Waits:
         found = RangeResponse.decode(
-            (yield ask(call, self._queues.kv.range, first_place(request.name)))
+            (yield inner_call(call, self._queues.kv.range, first_waiter(request.name)))
         )
         if not found.kvs:
-            raise Refused(UNKNOWN, _NO_LEADER)
+            raise CallError(UNKNOWN, _NO_LEADER)
         return e.LeaderResponse(header=found.header, kv=found.kvs[0])
 
     def _resign(self, call: LastingCall, request: e.ResignRequest) -> Waits:
@@ -81,5 +81,5 @@ class ElectionService:
 
 def _given(leader: e.LeaderKey | None) -> e.LeaderKey:
     if leader is None:
-        raise Refused(UNKNOWN, _MISSING_LEADER)
+        raise CallError(UNKNOWN, _MISSING_LEADER)
     return leader

@@ -29,7 +29,7 @@ advance until the current operation completes."""
 _CODES_KEPT: Final = frozenset((UNAVAILABLE, PERMISSION_DENIED, UNAUTHENTICATED))
 
 
-class Refused(Exception):
+class CallError(Exception):
     """A call, or an inner request made for it, failed with a gRPC status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -69,10 +69,10 @@ class InnerCall:
 
     def fail(self, code: int, message: str) -> None:
         """Resume the outer call with a CallError."""
-        self._resume(Refused(code, message))
+        self._resume(CallError(code, message))
 
 
-def ask(call: LastingCall, handler: Callable[..., Any], request: Message) -> Wait:
+def inner_call(call: LastingCall, handler: Callable[..., Any], request: Message) -> Wait:
     """Return an operation that calls another service's handler and yields the encoded response."""
     return lambda resume: handler(InnerCall(call, resume), request.encode())
 
@@ -80,7 +80,7 @@ def ask(call: LastingCall, handler: Callable[..., Any], request: Message) -> Wai
 def follow(steps: Waits, done: Resume) -> None:
     """Run `steps` to completion, and pass its return value or exception to `done`."""
 
-    def go_on(outcome: object) -> None:
+    def proceed(outcome: object) -> None:
         try:
             if isinstance(outcome, Exception):
                 wait = steps.throw(outcome)
@@ -91,12 +91,12 @@ def follow(steps: Waits, done: Resume) -> None:
         except Exception as error:
             done(error)
         else:
-            wait(go_on)
+            wait(proceed)
 
-    go_on(None)
+    proceed(None)
 
 
-def answer(call: LastingCall, steps: Waits) -> None:
+def respond_with(call: LastingCall, steps: Waits) -> None:
     """Run `steps`, and respond to a unary call with the message that it returns."""
 
     def done(outcome: object) -> None:
@@ -104,7 +104,7 @@ def answer(call: LastingCall, steps: Waits) -> None:
             call.reply(outcome.encode())
         else:
             assert isinstance(outcome, Exception), outcome
-            call.fail(*refusal_of(outcome))
+            call.fail(*error_status(outcome))
 
     follow(steps, done)
 
@@ -120,12 +120,12 @@ def handler_of(
         except DecodeError as error:
             call.fail(*status_of(error))
         else:
-            answer(call, waits(call, request))
+            respond_with(call, waits(call, request))
 
     return handle
 
 
-def refusal_of(error: Exception) -> tuple[int, str]:
+def error_status(error: Exception) -> tuple[int, str]:
     """Return the gRPC code and message for an error, as etcd's Lock and Election services do."""
-    code, text = (error.code, error.text) if isinstance(error, Refused) else status_of(error)
+    code, text = (error.code, error.text) if isinstance(error, CallError) else status_of(error)
     return code if code in _CODES_KEPT else UNKNOWN, text

@@ -17,7 +17,7 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.header import ResponseHeader
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
-UNANSWERED_MAX = 1_000
+PENDING_MAX = 1_000
 
 
 class _Renewal:
@@ -37,12 +37,12 @@ class Renewals:
     def __init__(self, host: Host, call: Call) -> None:
         self._host = host
         self._call = call
-        self._unanswered: deque[_Renewal] = deque()
+        self._pending: deque[_Renewal] = deque()
         self._half_closed = False
-        call.on_message = self._ask
+        call.on_message = self._receive
         call.on_half_close = self._ended
 
-    def _ask(self, body: bytes) -> None:
+    def _receive(self, body: bytes) -> None:
         host = self._host
         try:
             request = LeaseKeepAliveRequest.decode(body)
@@ -52,8 +52,8 @@ class Renewals:
         # Build the header before renewing, so that its revision is never higher than the revision
         # at which a lease that expires now is revoked.
         renewal = _Renewal(request.ID, header_message(host, host.member.store.revision))
-        self._unanswered.append(renewal)
-        if len(self._unanswered) == UNANSWERED_MAX:
+        self._pending.append(renewal)
+        if len(self._pending) == PENDING_MAX:
             self._call.pause_reading()
         if host.callers.are_checked:
             self._renew_if_allowed(renewal)
@@ -68,25 +68,25 @@ class Renewals:
             self._call,
             lambda who: host.member.applier.access.check_lease(who, lease_id),
             lambda: host.leases.renew(lease_id, self._renewed, renewal),
-            lambda refusal: self._renewed(renewal, refusal),
+            lambda rejection: self._renewed(renewal, rejection),
         )
 
     def _ended(self) -> None:
         self._half_closed = True
-        if not self._unanswered:
+        if not self._pending:
             self._call.finish()
 
     def _renewed(self, renewal: _Renewal, outcome: object) -> None:
         renewal.outcome = outcome
-        unanswered = self._unanswered
-        while unanswered and unanswered[0].outcome is not None:
-            self._answer(unanswered.popleft())
-            if len(unanswered) == UNANSWERED_MAX // 2 and self._call.read_paused:
+        pending = self._pending
+        while pending and pending[0].outcome is not None:
+            self._respond(pending.popleft())
+            if len(pending) == PENDING_MAX // 2 and self._call.read_paused:
                 self._call.resume_reading()
-        if self._half_closed and not unanswered:
+        if self._half_closed and not pending:
             self._call.finish()
 
-    def _answer(self, renewal: _Renewal) -> None:
+    def _respond(self, renewal: _Renewal) -> None:
         outcome = renewal.outcome
         if isinstance(outcome, Exception):
             self._call.finish(*status_of(outcome))

@@ -45,18 +45,18 @@ class KeyChanges:
 
     def send(self, response: bytes) -> None:
         """Queue an encoded response for delivery if it has events or cancels a watch."""
-        told = WatchResponse.decode(response)
-        if told.canceled or told.events:
-            self._waiting.append(told)
+        decoded = WatchResponse.decode(response)
+        if decoded.canceled or decoded.events:
+            self._waiting.append(decoded)
             if len(self._waiting) == 1:
-                self._host.drive(_behind_the_others(), self._hand_over, None)
+                self._host.drive(_yield_once(), self._deliver, None)
 
     def send_many(self, responses: list[bytes]) -> None:
         """Queue several encoded responses, in order."""
         for response in responses:
             self.send(response)
 
-    def _hand_over(self, context: None, outcome: object) -> None:
+    def _deliver(self, context: None, outcome: object) -> None:
         waiting, self._waiting = self._waiting, []
         if self._is_closed:
             return
@@ -66,5 +66,5 @@ class KeyChanges:
             self.stream.drained()
 
 
-def _behind_the_others() -> Generator[None, None, None]:
+def _yield_once() -> Generator[None, None, None]:
     yield

@@ -83,7 +83,7 @@ class KvService:
         self._users = host.member.applier.users
         self._put_runs = host.member.applier.put_runs
         self._rules = host.member.applier.access
-        self._finish_put: Finish = self._answer_put  # bind the method only once
+        self._finish_put: Finish = self._respond_put  # bind the method only once
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
@@ -123,18 +123,18 @@ class KvService:
             return
         is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # the only extra field
         if is_serializable or self._member.read_is_confirmed():
-            self._answer_key(call, key)
+            self._respond_key(call, key)
         else:
             self._host.read(self._serve_key, (call, key))
 
-    def _serve_key(self, context: tuple[UnaryCall, bytes], refusal: object) -> None:
+    def _serve_key(self, context: tuple[UnaryCall, bytes], rejection: object) -> None:
         call, key = context
-        if refusal is None:
-            self._answer_key(call, key)
+        if rejection is None:
+            self._respond_key(call, key)
         else:
-            _fail(call, refusal)
+            _fail(call, rejection)
 
-    def _answer_key(self, call: UnaryCall, key: bytes) -> None:
+    def _respond_key(self, call: UnaryCall, key: bytes) -> None:
         if self._users.enabled and not self._may_read_key(call, key):
             return
         store = self._store
@@ -146,7 +146,9 @@ class KvService:
 
     def _may_read_key(self, call: UnaryCall, key: bytes) -> bool:
         """Check read permission. Like `_may_put`, this keeps a closure off the hot path."""
-        return self._may(call, lambda: self._answer_key(call, key), self._rules.check_range, key)
+        return self._authorize(
+            call, lambda: self._respond_key(call, key), self._rules.check_range, key
+        )
 
     def _range_general(self, call: UnaryCall, body: bytes) -> None:
         request = RangeRequest.decode(body)
@@ -156,21 +158,25 @@ class KvService:
         else:
             self._host.read(self._serve_range, (call, request))
 
-    def _serve_range(self, context: tuple[UnaryCall, RangeRequest], refusal: object) -> None:
+    def _serve_range(self, context: tuple[UnaryCall, RangeRequest], rejection: object) -> None:
         call, request = context
-        if isinstance(refusal, Exception):
-            call.fail(*status_of(refusal))
+        if isinstance(rejection, Exception):
+            call.fail(*status_of(rejection))
             return
-        if self._users.enabled and not self._may(
+        if self._users.enabled and not self._authorize(
             call, lambda: self._serve_range(context, None), self._check_read, request
         ):
             return
-        asked = (call, request, self._host.monotonic_s())
-        self._host.drive(self._store.range_steps(request, framed=True), self._answer_range, asked)
+        pending = (call, request, self._host.monotonic_s())
+        self._host.drive(
+            self._store.range_steps(request, framed=True), self._respond_range, pending
+        )
 
-    def _answer_range(self, asked: tuple[UnaryCall, RangeRequest, float], outcome: object) -> None:
-        call, request, started_s = asked
-        outcome = self._why_not_read(call, request) or outcome
+    def _respond_range(
+        self, pending: tuple[UnaryCall, RangeRequest, float], outcome: object
+    ) -> None:
+        call, request, started_s = pending
+        outcome = self._read_denial(call, request) or outcome
         if not isinstance(outcome, RangeResult):
             _fail(call, outcome)
             return
@@ -188,11 +194,11 @@ class KvService:
         """Handle RangeStream, which returns a range of any size in chunks."""
         RangeStreamSender(self._host, call)
 
-    def _why_not_read(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
+    def _read_denial(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
         """Check again after a read, because permission can be revoked between time slices."""
         if not self._users.enabled:
             return None
-        return self._host.callers.why_not(call, self._check_read, request)
+        return self._host.callers.denial(call, self._check_read, request)
 
     def _check_read(self, who: Identity, request: RangeRequest | TxnRequest) -> None:
         if isinstance(request, TxnRequest):
@@ -200,7 +206,7 @@ class KvService:
         else:
             self._rules.check_range(who, request.key, request.range_end)
 
-    def _may(
+    def _authorize(
         self, call: UnaryCall, again: Callable[[], None], check: Callable[..., None], *what: object
     ) -> bool:
         """Return whether the caller has permission, so that denied writes are never proposed.
@@ -209,13 +215,13 @@ class KvService:
         call or retries it by calling `again`.
         """
         callers = self._host.callers
-        if callers.why_not(call, check, *what) is None:
+        if callers.denial(call, check, *what) is None:
             return True
         callers.admit(
             call,
             lambda who: check(who, *what),
             again,
-            lambda refusal: call.fail(*status_of(refusal)),
+            lambda rejection: call.fail(*status_of(rejection)),
         )
         return False
 
@@ -232,7 +238,7 @@ class KvService:
             return
         host = self._host
         if PUT_OVERHEAD_BYTES + len(key) + len(value) >= host.headroom_bytes:
-            self._refuse_for_space(call)
+            self._reject_for_space(call)
             return
         if self._users.enabled and not self._may_put(call, body, key, lease, prev_kv):
             return
@@ -249,24 +255,24 @@ class KvService:
         host.propose(request_id, data, self._finish_put, (call, body))
 
     def _may_put(self, call: UnaryCall, body: bytes, *what: object) -> bool:
-        return self._may(call, lambda: self.put(call, body), self._rules.check_put, *what)
+        return self._authorize(call, lambda: self.put(call, body), self._rules.check_put, *what)
 
-    def _answer_put(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
+    def _respond_put(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if type(outcome) is int:
             call.reply(self._header_fields.at(outcome, self._member.node.raft.term))
         elif isinstance(outcome, PutOutcome):
             call.reply(put_response(self._header(outcome.revision), outcome.prev))
-        elif self._host.callers.were_others(call, outcome):
+        elif self._host.callers.should_retry(call, outcome):
             self.put(call, body)
         else:
-            self._answer_refusal(call, outcome)
+            self._fail_write(call, outcome)
 
-    def _refuse_for_space(self, call: UnaryCall) -> None:
+    def _reject_for_space(self, call: UnaryCall) -> None:
         self._host.raise_nospace()
         call.fail(*status_of(NoSpace()))
 
-    def _answer_refusal(self, call: UnaryCall, outcome: object) -> None:
+    def _fail_write(self, call: UnaryCall, outcome: object) -> None:
         if isinstance(outcome, NoSpace):
             self._host.raise_nospace()
         _fail(call, outcome)
@@ -281,21 +287,21 @@ class KvService:
         except (DecodeError, MvccError) as error:
             call.fail(*status_of(error))
             return
-        if self._users.enabled and not self._may(
+        if self._users.enabled and not self._authorize(
             call, lambda: self.delete_range(call, body), self._rules.check_delete, request
         ):
             return
         entry, context = request.encode(), (call, body)
-        propose_body(self._host, call, DELETE_RANGE, entry, self._answer_delete, context)
+        propose_body(self._host, call, DELETE_RANGE, entry, self._respond_delete, context)
 
-    def _answer_delete(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
+    def _respond_delete(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if isinstance(outcome, DeleteOutcome) and outcome.unread is not None:
             self._host.drive(self._store.delete_answer_steps(outcome), self._respond_applied, call)
         elif isinstance(outcome, DeleteOutcome):
             header = self._header(outcome.revision)
             call.reply(delete_response(header, outcome.deleted, outcome.prevs))
-        elif self._host.callers.were_others(call, outcome):
+        elif self._host.callers.should_retry(call, outcome):
             self.delete_range(call, body)
         else:
             _fail(call, outcome)
@@ -323,44 +329,44 @@ class KvService:
             return
         cost = txn_cost(request)
         if cost and cost >= host.headroom_bytes:
-            self._refuse_for_space(call)
+            self._reject_for_space(call)
             return
-        if self._users.enabled and not self._may(
+        if self._users.enabled and not self._authorize(
             call, lambda: self.txn(call, body), self._rules.check_txn, request
         ):
             return
         if any(end in body for end in EMPTY_RANGE_ENDS):  # false positives are harmless
             body = request.encode()
-        propose_body(host, call, TXN, body, self._answer_txn, (call, body), request)
+        propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
 
     def _txn_of_puts(self, call: UnaryCall, body: bytes, puts: Puts) -> None:
         if puts_cost(puts) >= self._host.headroom_bytes:
-            self._refuse_for_space(call)
-        elif not self._users.enabled or self._may(
+            self._reject_for_space(call)
+        elif not self._users.enabled or self._authorize(
             call, lambda: self.txn(call, body), self._rules.check_puts, puts
         ):
-            propose_body(self._host, call, TXN, body, self._answer_txn, (call, body))
+            propose_body(self._host, call, TXN, body, self._respond_txn, (call, body))
 
-    def _serve_txn(self, context: tuple[UnaryCall, TxnRequest], refusal: object) -> None:
+    def _serve_txn(self, context: tuple[UnaryCall, TxnRequest], rejection: object) -> None:
         call, request = context
-        if isinstance(refusal, Exception):
-            call.fail(*status_of(refusal))
+        if isinstance(rejection, Exception):
+            call.fail(*status_of(rejection))
             return
-        if self._users.enabled and not self._may(
+        if self._users.enabled and not self._authorize(
             call, lambda: self._serve_txn(context, None), self._check_read, request
         ):
             return
-        self._host.drive(self._store.txn_read_steps(request), self._answer_reading, context)
+        self._host.drive(self._store.txn_read_steps(request), self._respond_reading, context)
 
-    def _answer_reading(self, context: tuple[UnaryCall, TxnRequest], outcome: object) -> None:
+    def _respond_reading(self, context: tuple[UnaryCall, TxnRequest], outcome: object) -> None:
         call, request = context
-        self._answer_parts(call, self._why_not_read(call, request) or outcome)
+        self._respond_parts(call, self._read_denial(call, request) or outcome)
 
     def _respond_applied(self, call: UnaryCall, outcome: object) -> None:
         """Respond to an applied write. An error must not make the client retry the write."""
-        self._answer_parts(call, ResponseLost() if isinstance(outcome, StoreReplaced) else outcome)
+        self._respond_parts(call, ResponseLost() if isinstance(outcome, StoreReplaced) else outcome)
 
-    def _answer_parts(self, call: UnaryCall, outcome: object) -> None:
+    def _respond_parts(self, call: UnaryCall, outcome: object) -> None:
         if not isinstance(outcome, TxnReading):
             _fail(call, outcome)
             return
@@ -370,17 +376,17 @@ class KvService:
         else:
             call.reply(b"".join(parts))
 
-    def _answer_txn(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
+    def _respond_txn(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if isinstance(outcome, TxnResult):
             if outcome.unread:
                 self._host.drive(self._store.txn_answer_steps(outcome), self._respond_applied, call)
             else:
                 call.reply(outcome.encode(self._header(outcome.revision)))
-        elif self._host.callers.were_others(call, outcome):
+        elif self._host.callers.should_retry(call, outcome):
             self.txn(call, body)
         else:
-            self._answer_refusal(call, outcome)
+            self._fail_write(call, outcome)
 
     # -- compact ------------------------------------------------------------------------------
 
@@ -391,14 +397,14 @@ class KvService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        propose_body(self._host, call, COMPACTION, body, self._answer_compact, (call, request))
+        propose_body(self._host, call, COMPACTION, body, self._respond_compact, (call, request))
 
-    def _answer_compact(
+    def _respond_compact(
         self, context: tuple[UnaryCall, CompactionRequest], outcome: object
     ) -> None:
         call, request = context
 
-        def answer() -> None:
+        def respond() -> None:
             if isinstance(outcome, Exception):
                 call.fail(*status_of(outcome))
                 return
@@ -408,9 +414,9 @@ class KvService:
         # As in etcd, a physical compaction at an already compacted revision returns its error only
         # after the running compaction ends.
         if request.physical and isinstance(outcome, (int, Compacted)):
-            self._host.maintenance.when_compacted(self._store.compact_revision, answer)
+            self._host.maintenance.when_compacted(self._store.compact_revision, respond)
         else:
-            answer()
+            respond()
 
 
 def _fail(call: UnaryCall, outcome: object) -> None:

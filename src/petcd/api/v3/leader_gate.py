@@ -37,28 +37,28 @@ class Gate:
     def __init__(self, host: Host, router: Router, election_timeout_s: float) -> None:
         self._host = host
         self._access = AccessGate(host)
-        self._patience_s = ELECTIONS_WITHOUT_LEADER * election_timeout_s
+        self._leaderless_timeout_s = ELECTIONS_WITHOUT_LEADER * election_timeout_s
         self._unary = [(m, m.handler) for m in router.methods() if m.kind == UNARY]
         self._streams: set[Call] = set()
         self._streams_max = _STREAMS_MIN
-        self._is_narrow = self._is_closed = False
+        self._is_restricted = self._checks_auth = False
         self._without_leader_s: float | None = None
         for method in router.methods():
             if method.kind != UNARY:
                 method.handler = self._stream_guard(method, method.handler)
-        self.look()
+        self.refresh()
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Install or remove the guards to match the member's current state."""
         member = self._host.member
         is_leaderless = not member.leader_id
-        is_narrow = is_leaderless or member.node.raft.is_learner
-        is_closed = self._access.is_closed
-        if is_narrow != self._is_narrow or is_closed != self._is_closed:
-            self._is_narrow, self._is_closed = is_narrow, is_closed
+        is_restricted = is_leaderless or member.node.raft.is_learner
+        checks_auth = self._access.checks_auth
+        if is_restricted != self._is_restricted or checks_auth != self._checks_auth:
+            self._is_restricted, self._checks_auth = is_restricted, checks_auth
             for method, handler in self._unary:
-                served = self._access.guard(method, handler) if is_closed else handler
-                method.handler = self._unary_guard(method, served) if is_narrow else served
+                served = self._access.guard(method, handler) if checks_auth else handler
+                method.handler = self._unary_guard(method, served) if is_restricted else served
         if is_leaderless:
             self._wait_for_leader()
         else:
@@ -68,7 +68,7 @@ class Gate:
         now_s = self._host.monotonic_s()
         if self._without_leader_s is None:
             self._without_leader_s = now_s
-        elif self._streams and now_s - self._without_leader_s >= self._patience_s:
+        elif self._streams and now_s - self._without_leader_s >= self._leaderless_timeout_s:
             streams, self._streams = self._streams, set()
             for call in streams:
                 call.end(*status_of(NoLeader()))
@@ -79,27 +79,27 @@ class Gate:
         self, method: Method, handler: Callable[..., Any]
     ) -> Callable[[Call, bytes], None]:
         def guarded(call: Call, body: bytes) -> None:
-            refusal = self._why_not(call, self._is_for_learners(method, body))
-            if refusal is None:
+            rejection = self._rejection(call, self._is_for_learners(method, body))
+            if rejection is None:
                 handler(call, body)
             else:
-                call.fail(*status_of(refusal))
+                call.fail(*status_of(rejection))
 
         return guarded
 
     def _stream_guard(self, method: Method, handler: Callable[..., Any]) -> Callable[[Call], None]:
         def guarded(call: Call) -> None:
-            refusal = self._why_not(call, method.name == _SNAPSHOT)
-            if refusal is not None:
-                call.finish(*status_of(refusal))
+            rejection = self._rejection(call, method.name == _SNAPSHOT)
+            if rejection is not None:
+                call.finish(*status_of(rejection))
                 return
             if needs_leader(call):
-                self._note(call)
+                self._track(call)
             handler(call)
 
         return guarded
 
-    def _why_not(self, call: Call, is_for_learners: bool) -> Exception | None:
+    def _rejection(self, call: Call, is_for_learners: bool) -> Exception | None:
         member = self._host.member
         if member.node.raft.is_learner and not is_for_learners:
             return NotServedByLearner()
@@ -116,7 +116,7 @@ class Gate:
         except DecodeError:
             return True  # let the handler report the decoding error
 
-    def _note(self, call: Call) -> None:
+    def _track(self, call: Call) -> None:
         """Track a stream that must be closed if the member loses its leader."""
         if len(self._streams) >= self._streams_max:
             self._streams = {known for known in self._streams if not known.has_ended}

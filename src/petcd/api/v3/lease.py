@@ -30,7 +30,7 @@ from petcd.wire.lease import (
 _SERVICE = b"/etcdserverpb.Lease/"
 _POSITIVE_IDS = (1 << 63) - 1
 # Leases and keys checked per time slice when the caller's permissions must be verified.
-KEYS_A_SLICE = 500
+KEYS_PER_SLICE = 500
 
 
 class LeaseService:
@@ -67,9 +67,9 @@ class LeaseService:
             return
         while request.ID == 0:
             request.ID = host.next_request_id() & _POSITIVE_IDS
-        propose_body(host, call, LEASE_GRANT, request.encode(), self._answer_grant, call)
+        propose_body(host, call, LEASE_GRANT, request.encode(), self._respond_grant, call)
 
-    def _answer_grant(self, call: Call, outcome: object) -> None:
+    def _respond_grant(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):
             if isinstance(outcome, NoSpace):
                 self._host.raise_nospace()
@@ -93,17 +93,17 @@ class LeaseService:
                 call,
                 lambda who: self._rules.check_lease(who, request.ID),
                 lambda: self._propose_revoke(call, body),
-                lambda refusal: call.fail(*status_of(refusal)),
+                lambda rejection: call.fail(*status_of(rejection)),
             )
         else:
             self._propose_revoke(call, body)
 
     def _propose_revoke(self, call: Call, body: bytes) -> None:
-        propose_body(self._host, call, LEASE_REVOKE, body, self._answer_revoke, (call, body))
+        propose_body(self._host, call, LEASE_REVOKE, body, self._respond_revoke, (call, body))
 
-    def _answer_revoke(self, context: tuple[Call, bytes], outcome: object) -> None:
+    def _respond_revoke(self, context: tuple[Call, bytes], outcome: object) -> None:
         call, body = context
-        if self._host.callers.were_others(call, outcome):
+        if self._host.callers.should_retry(call, outcome):
             self.revoke(call, body)
             return
         if isinstance(outcome, Exception):
@@ -126,9 +126,9 @@ class LeaseService:
             return
         context = (call, request.ID)
         leases = self._host.leases
-        leases.time_to_live(request.ID, request.keys, self._answer_time_to_live, context)
+        leases.time_to_live(request.ID, request.keys, self._respond_time_to_live, context)
 
-    def _answer_time_to_live(self, context: tuple[Call, int], outcome: object) -> None:
+    def _respond_time_to_live(self, context: tuple[Call, int], outcome: object) -> None:
         call, lease_id = context
         response = LeaseTimeToLiveResponse(
             header=header_message(self._host, self._host.member.store.revision), ID=lease_id
@@ -142,20 +142,22 @@ class LeaseService:
             assert isinstance(outcome, tuple), outcome
             (response.TTL, response.grantedTTL), response.keys = outcome
         if response.keys:  # from the leader; catch up before checking permissions
-            self._host.read(self._show, (call, response))
+            self._host.read(self._respond_with_keys, (call, response))
         else:
             call.reply(response.encode())
 
-    def _show(self, context: tuple[Call, LeaseTimeToLiveResponse], refusal: object) -> None:
+    def _respond_with_keys(
+        self, context: tuple[Call, LeaseTimeToLiveResponse], rejection: object
+    ) -> None:
         call, response = context
-        refusal = refusal or self._why_not_show(call, response.keys)
-        if refusal is None:
+        rejection = rejection or self._check_key_access(call, response.keys)
+        if rejection is None:
             call.reply(response.encode())
         else:
-            assert isinstance(refusal, Exception), refusal
-            call.fail(*status_of(refusal))
+            assert isinstance(rejection, Exception), rejection
+            call.fail(*status_of(rejection))
 
-    def _why_not_show(self, call: Call, keys: Iterable[bytes]) -> Exception | None:
+    def _check_key_access(self, call: Call, keys: Iterable[bytes]) -> Exception | None:
         """Return an error unless the caller has read permission for all of `keys`."""
         if not self._users.enabled:
             return None
@@ -166,7 +168,7 @@ class LeaseService:
                 for key in keys:
                     self._rules.check_range(who, key)
 
-        return callers.why_not(call, check)
+        return callers.denial(call, check)
 
     def leases(self, call: Call, body: bytes) -> None:
         """Handle LeaseLeases. Returns all lease IDs, ordered by expiry time."""
@@ -175,25 +177,25 @@ class LeaseService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        self._host.drive(self._list_steps(call), self._answer_leases, call)
+        self._host.drive(self._list_steps(call), self._respond_leases, call)
 
     def _list_steps(self, call: Call) -> Generator[None, None, list[int]]:
         """Return all lease IDs. Raises unless the caller may read every key of every lease."""
         ids = self._lessor.leases()
         if not self._users.enabled or self._users.is_root(self._host.callers.who(call).user):
             return ids
-        looked_at = 0
+        checked = 0
         for lease_id in ids:
             for key in (b"", *self._lessor.keys_if_any(lease_id)):
-                refusal = self._why_not_show(call, (key,)) if key else None
-                if refusal is not None:
-                    raise refusal
-                looked_at += 1
-                if looked_at % KEYS_A_SLICE == 0:
+                rejection = self._check_key_access(call, (key,)) if key else None
+                if rejection is not None:
+                    raise rejection
+                checked += 1
+                if checked % KEYS_PER_SLICE == 0:
                     yield
         return ids
 
-    def _answer_leases(self, call: Call, outcome: object) -> None:
+    def _respond_leases(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))
             return

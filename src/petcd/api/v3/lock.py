@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from petcd.api.v3.inner_calls import Waits, ask, handler_of
-from petcd.api.v3.queue_place import QueuePlace, Queues
+from petcd.api.v3.inner_calls import Waits, handler_of, inner_call
+from petcd.api.v3.lock_queue import Queues, Waiter
 from petcd.transport.http2.call import LastingCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
@@ -26,12 +26,12 @@ class LockService:
 
     def _lock(self, call: LastingCall, request: LockRequest) -> Waits:
         """Handle Lock. Responds once the caller holds the lock."""
-        place = QueuePlace(self._queues, call, request.name, request.lease)
-        yield from place.take(None, _SESSION_EXPIRED)
-        return LockResponse(header=place.header, key=place.key)
+        waiter = Waiter(self._queues, call, request.name, request.lease)
+        yield from waiter.take(None, _SESSION_EXPIRED)
+        return LockResponse(header=waiter.header, key=waiter.key)
 
     def _unlock(self, call: LastingCall, request: UnlockRequest) -> Waits:
         """Handle Unlock. Deletes the key, regardless of which client created it."""
         delete = DeleteRangeRequest(key=request.key)
-        deleted: bytes = yield ask(call, self._queues.kv.delete_range, delete)
+        deleted: bytes = yield inner_call(call, self._queues.kv.delete_range, delete)
         return UnlockResponse(header=DeleteRangeResponse.decode(deleted).header)

@@ -15,7 +15,7 @@ from typing import Any, Final
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.proposing import propose_body
-from petcd.auth.errors import AuthRefused, NotEnabled
+from petcd.auth.errors import AuthError, NotEnabled
 from petcd.auth.store import Login
 from petcd.member.user_requests import AUTHENTICATE
 from petcd.transport.http2.call import Call
@@ -76,17 +76,19 @@ class _Attempt:
         if self._host.member.applier.users.enabled:
             self._host.logins.check(self)
         else:
-            self.refuse(NotEnabled())
+            self.reject(NotEnabled())
 
-    def checked(self, refusal: Exception | None, revision: int) -> None:
+    def checked(self, rejection: Exception | None, revision: int) -> None:
         """Propose the login if the password is valid, and fail the call otherwise."""
-        if refusal is not None:
-            self.refuse(refusal)
+        if rejection is not None:
+            self.reject(rejection)
             return
         self._revision = revision
         logins = self._host.logins
-        entry = InternalAuthenticateRequest(name=self.name, simple_token=logins.letters()).encode()
-        logins.gather(lambda: self._propose(entry))
+        entry = InternalAuthenticateRequest(
+            name=self.name, simple_token=logins.random_part()
+        ).encode()
+        logins.batch_proposal(lambda: self._propose(entry))
 
     def _propose(self, entry: bytes) -> None:
         if not self.has_ended:
@@ -97,32 +99,32 @@ class _Attempt:
         """Respond once the entry is applied, or start again if the auth revision changed."""
         if not isinstance(outcome, Login):
             assert isinstance(outcome, Exception), outcome
-            self.refuse(outcome)
+            self.reject(outcome)
         elif outcome.revision != self._revision:
             if not self.has_ended:
                 self.begin()
         else:
-            self._host.logins.spread(lambda: self._answer(outcome))
+            self._host.logins.pace_response(lambda: self._respond(outcome))
 
-    def _answer(self, login: Login) -> None:
+    def _respond(self, login: Login) -> None:
         try:
             token = self._host.logins.issue(self.name, login)
-        except AuthRefused as refusal:
-            self.refuse(refusal)
+        except AuthError as rejection:
+            self.reject(rejection)
             return
         host = self._host
         header = header_bytes(host.header_prefix, host.member.store.revision, host.member.term)
         rest = AuthenticateResponse(token=token).encode()
         self._call.reply(b"".join((_HEADER_TAG, uvarint(len(header)), header, rest)))
 
-    def refuse(self, refusal: Exception) -> None:
+    def reject(self, rejection: Exception) -> None:
         """Fail the call with an error."""
-        self._call.fail(*status_of(refusal))
+        self._call.fail(*status_of(rejection))
 
 
-def _begin(attempt: Any, refusal: object) -> None:
-    if isinstance(refusal, Exception):
-        attempt.refuse(refusal)
+def _begin(attempt: Any, rejection: object) -> None:
+    if isinstance(rejection, Exception):
+        attempt.reject(rejection)
     else:
         attempt.begin()
 

@@ -110,9 +110,9 @@ class MaintenanceService:
             call.fail(*status_of(error))
             return
         moving = self._host.member_changes
-        moving.move_leader(request.targetID, self._answer_move, call)
+        moving.move_leader(request.targetID, self._respond_move, call)
 
-    def _answer_move(self, call: Call, outcome: object) -> None:
+    def _respond_move(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))
         else:
@@ -125,12 +125,12 @@ class MaintenanceService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        refusal: Exception = DowngradeTarget()
+        rejection: Exception = DowngradeTarget()
         if request.action == DowngradeAction.CANCEL:
-            refusal = NoDowngrade()
+            rejection = NoDowngrade()
         elif _VERSION.fullmatch(request.version) is None:
-            refusal = DowngradeFormat()
-        call.fail(*status_of(refusal))
+            rejection = DowngradeFormat()
+        call.fail(*status_of(rejection))
 
     def alarm(self, call: Call, body: bytes) -> None:
         """Handle Alarm. As in etcd, all three actions go through the Raft log.
@@ -146,9 +146,9 @@ class MaintenanceService:
         if request.action not in _ALARM_ACTIONS or request.alarm not in _ALARMS:
             call.reply(self._alarm_response([]))
             return
-        propose_body(self._host, call, ALARM, body, self._answer_alarm, call)
+        propose_body(self._host, call, ALARM, body, self._respond_alarm, call)
 
-    def _answer_alarm(self, call: Call, outcome: object) -> None:
+    def _respond_alarm(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, list):
             call.reply(self._alarm_response(outcome))
         else:
@@ -166,9 +166,9 @@ class MaintenanceService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        self._host.maintenance.hash_all(self._answer_hash, call)
+        self._host.maintenance.hash_all(self._respond_hash, call)
 
-    def _answer_hash(self, call: Call, outcome: object) -> None:
+    def _respond_hash(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, tuple):
             value, revision = outcome
             header = header_message(self._host, revision)
@@ -185,9 +185,9 @@ class MaintenanceService:
             call.fail(*status_of(error))
             return
         steps = self._host.member.store.hash_kv_steps(request.revision)
-        self._host.drive(steps, self._answer_hash_kv, (call, self._host.monotonic_s()))
+        self._host.drive(steps, self._respond_hash_kv, (call, self._host.monotonic_s()))
 
-    def _answer_hash_kv(self, context: tuple[Call, float], outcome: object) -> None:
+    def _respond_hash_kv(self, context: tuple[Call, float], outcome: object) -> None:
         call, started_s = context
         self._host.maintenance.hash_kv_durations_s(self._host.monotonic_s() - started_s)
         if isinstance(outcome, tuple):
@@ -210,9 +210,9 @@ class MaintenanceService:
         except DecodeError as error:
             call.fail(*status_of(error))
             return
-        self._host.maintenance.defragment(self._answer_defragment, call)
+        self._host.maintenance.defragment(self._respond_defragment, call)
 
-    def _answer_defragment(self, call: Call, outcome: object) -> None:
+    def _respond_defragment(self, call: Call, outcome: object) -> None:
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))
         else:

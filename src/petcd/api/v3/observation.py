@@ -12,17 +12,17 @@ from __future__ import annotations
 
 from petcd.api.errors import PERMISSION_DENIED, status_of
 from petcd.api.v3.header import header_message
-from petcd.api.v3.inner_calls import InnerCall, Refused, refusal_of
+from petcd.api.v3.inner_calls import CallError, InnerCall, error_status
 from petcd.api.v3.key_changes import KeyChanges
-from petcd.api.v3.queue_place import Queues
+from petcd.api.v3.lock_queue import Queues
 from petcd.api.v3.watch import STREAM_QUEUE_BYTES
-from petcd.api.v3.watch_rights import WatchRights
+from petcd.api.v3.watch_permissions import WatchPermissions
 from petcd.transport.http2.call import Call
 from petcd.wire.codec import DecodeError
 from petcd.wire.election import LeaderRequest, LeaderResponse
 from petcd.wire.header import ResponseHeader
 from petcd.wire.kv import EventType, KeyValue, RangeResponse
-from petcd.wire.queue_requests import first_place, places
+from petcd.wire.lock_queue import first_waiter, waiter_range
 from petcd.wire.watch import FilterType, WatchCreateRequest, WatchResponse
 
 
@@ -31,11 +31,11 @@ class Observations:
 
     def __init__(self, queues: Queues) -> None:
         self.queues = queues
-        self.rights = WatchRights(queues.host)
+        self.permissions = WatchPermissions(queues.host)
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Recheck permissions if users or roles changed. Call this after every Raft cycle."""
-        self.rights.look()
+        self.permissions.refresh()
 
     def begin(self, call: Call) -> None:
         """Handle Observe."""
@@ -65,35 +65,35 @@ class _Observation:
             self._call.finish(*status_of(error))
             return
         self._call.on_drain = self._drained
-        self._look()
+        self._read_leader()
 
-    def _look(self) -> None:
+    def _read_leader(self) -> None:
         """Read the current leader."""
         self._stop_watching()
         asked = InnerCall(self._call, self._found)
-        self._all.queues.kv.range(asked, first_place(self._name).encode())
+        self._all.queues.kv.range(asked, first_waiter(self._name).encode())
 
     def _found(self, outcome: object) -> None:
         if self._call.has_ended:
             return
-        if isinstance(outcome, Refused):
-            self._call.finish(*refusal_of(outcome))
+        if isinstance(outcome, CallError):
+            self._call.finish(*error_status(outcome))
             return
         assert isinstance(outcome, bytes), outcome
         found = RangeResponse.decode(outcome)
         assert found.header is not None
         if found.kvs:
-            self._tell(found.header, found.kvs[0])
+            self._send_leader(found.header, found.kvs[0])
             self._watch(found.kvs[0].key, b"", found.header.revision + 1)
         else:
-            self._watch(*places(self._name), found.header.revision + 1)
+            self._watch(*waiter_range(self._name), found.header.revision + 1)
 
     def _watch(self, key: bytes, end: bytes, revision: int) -> None:
         """Replace the current watch with a watch of the given range."""
         self._stop_watching()
         self._is_vacant = bool(end)
         self._changes = KeyChanges(self._all.queues.hub, self._all.queues.host, self._changed)
-        self._all.rights.streams[self._changes.stream] = self._call
+        self._all.permissions.streams[self._changes.stream] = self._call
         request = WatchCreateRequest(key=key, range_end=end, start_revision=revision)
         if self._is_vacant:
             request.filters = [FilterType.NODELETE]
@@ -102,7 +102,7 @@ class _Observation:
     def _stop_watching(self) -> None:
         changes, self._changes = self._changes, None
         if changes is not None:
-            self._all.rights.streams.pop(changes.stream, None)
+            self._all.permissions.streams.pop(changes.stream, None)
             changes.close()
 
     def _changed(self, responses: list[WatchResponse]) -> None:
@@ -113,9 +113,11 @@ class _Observation:
             for event in response.events:
                 assert event.kv is not None
                 if event.type == EventType.DELETE:
-                    self._look()
+                    self._read_leader()
                     return
-                self._tell(header_message(self._all.queues.host, event.kv.mod_revision), event.kv)
+                self._send_leader(
+                    header_message(self._all.queues.host, event.kv.mod_revision), event.kv
+                )
                 if self._is_vacant:
                     self._watch(event.kv.key, b"", event.kv.mod_revision + 1)
                     return
@@ -123,18 +125,18 @@ class _Observation:
     def _canceled(self, response: WatchResponse) -> None:
         """Reread the leader after a compaction, or end the stream if permission was revoked."""
         if response.compact_revision:
-            self._look()
+            self._read_leader()
         else:
             self._stop_watching()
             self._call.finish(PERMISSION_DENIED, response.cancel_reason)
 
-    def _tell(self, header: ResponseHeader, kv: KeyValue) -> None:
-        told = LeaderResponse(header=header, kv=kv).encode()
+    def _send_leader(self, header: ResponseHeader, kv: KeyValue) -> None:
+        encoded = LeaderResponse(header=header, kv=kv).encode()
         if self._call.queued_bytes < STREAM_QUEUE_BYTES:
             self._unsent = b""  # superseded by this response
-            self._call.send(told)
+            self._call.send(encoded)
         else:
-            self._unsent = told
+            self._unsent = encoded
 
     def _drained(self) -> None:
         unsent, self._unsent = self._unsent, b""

@@ -16,7 +16,7 @@ from petcd.wire.hot_answers import HeaderFields
 from petcd.wire.hot_puts import internal_puts, parse_plain_puts
 
 # An upper bound on an entry's size without the value: a short key, tags, lengths and the ID.
-BESIDE_VALUE_BYTES: Final = 160
+ENTRY_OVERHEAD_BYTES: Final = 160
 
 
 class PutBatches:
@@ -35,7 +35,7 @@ class PutBatches:
         if self._applier.users.enabled:
             return False
         headroom_bytes = min(host.headroom_bytes - PUT_OVERHEAD_BYTES, host.max_request_bytes)
-        puts = parse_plain_puts(bodies, headroom_bytes - BESIDE_VALUE_BYTES)
+        puts = parse_plain_puts(bodies, headroom_bytes - ENTRY_OVERHEAD_BYTES)
         if puts is None:
             return False
         first_id = host.next_request_ids(len(bodies))
@@ -53,5 +53,5 @@ class PutBatches:
         first_id, calls = context[2]
         self._host.forget_each(first_id + 1, len(calls) - 1)
         term = self._host.member.node.raft.term
-        answers = self._header_fields.counting(outcome.first, len(calls), term)
-        calls[0].engine.reply_many(calls, answers)
+        responses = self._header_fields.counting(outcome.first, len(calls), term)
+        calls[0].engine.reply_many(calls, responses)

@@ -37,12 +37,12 @@ class RangeStreamSender:
         self._is_reading = self._is_open = False
         self._revision = 0  # the revision that all chunks are read at
         self._newest = 0  # the store's revision when the call began
-        self._behind = b""
+        self._last_key = b""
         self._sent = 0
         call.on_message = self._begin
         call.on_half_close = self._ended
         call.on_cancel = self._close
-        call.on_drain = self._go
+        call.on_drain = self._resume
 
     def _begin(self, body: bytes) -> None:
         if self._request is not None:
@@ -66,15 +66,15 @@ class RangeStreamSender:
     def _close(self) -> None:
         self._is_open = False
 
-    def _refused(self, refusal: Exception) -> None:
+    def _fail(self, rejection: Exception) -> None:
         self._is_open = False
-        self._call.finish(*status_of(refusal))
+        self._call.finish(*status_of(rejection))
 
-    def _admit(self, context: None, refusal: object) -> None:
-        if isinstance(refusal, Exception):
-            self._refused(refusal)
+    def _admit(self, context: None, rejection: object) -> None:
+        if isinstance(rejection, Exception):
+            self._fail(rejection)
         elif self._host.callers.are_checked:
-            self._host.callers.admit(self._call, self._check, self._start, self._refused)
+            self._host.callers.admit(self._call, self._check, self._start, self._fail)
         else:
             self._start()
 
@@ -94,7 +94,7 @@ class RangeStreamSender:
         self._newest = self._store.revision
         self._revision = request.revision if request.revision > 0 else self._newest
         self._is_open = True
-        self._go()
+        self._resume()
 
     def _whole(self, context: None, outcome: object) -> None:
         """Send the result of a count or a single-key read as one message."""
@@ -102,50 +102,50 @@ class RangeStreamSender:
             self._send_last(b"".join(outcome.kvs), outcome.revision, outcome.more, outcome.count)
         else:
             assert isinstance(outcome, Exception), outcome
-            self._refused(outcome)
+            self._fail(outcome)
 
-    def _go(self) -> None:
+    def _resume(self) -> None:
         """Continue reading, unless a read is in progress or the send queue is full."""
         if self._is_open and not self._is_reading and self._call.queued_bytes < QUEUE_BYTES:
             self._is_reading = True
-            self._host.drive(self._pieces(), self._paused, None)
+            self._host.drive(self._send_chunks(), self._paused, None)
 
     def _paused(self, context: None, outcome: object) -> None:
         self._is_reading = False
         if isinstance(outcome, Exception):
-            self._refused(outcome)
+            self._fail(outcome)
         else:
-            self._go()  # the send queue may have drained in the meantime
+            self._resume()  # the send queue may have drained in the meantime
 
-    def _pieces(self) -> Generator[None, None, None]:
+    def _send_chunks(self) -> Generator[None, None, None]:
         """Send chunks until the send queue is full or the range is complete."""
         request, callers = self._request, self._host.callers
         assert request is not None
         limit = request.limit if request.limit > 0 else NO_LIMIT
         while self._is_open and self._call.queued_bytes < QUEUE_BYTES:
-            refusal = callers.why_not(self._call, self._check) if callers.are_checked else None
-            if refusal is not None:
-                raise refusal
+            rejection = callers.denial(self._call, self._check) if callers.are_checked else None
+            if rejection is not None:
+                raise rejection
             left = limit - self._sent
-            piece = self._store.range_piece(request, self._revision, self._behind, left)
-            self._sent += piece.count
-            self._behind = piece.last_key
-            if not piece.last_key or piece.count == left:
+            chunk = self._store.range_piece(request, self._revision, self._last_key, left)
+            self._sent += chunk.count
+            self._last_key = chunk.last_key
+            if not chunk.last_key or chunk.count == left:
                 rest = yield from self._count_rest()
-                self._send_last(piece.kvs, self._newest, rest > 0, self._sent + rest)
+                self._send_last(chunk.kvs, self._newest, rest > 0, self._sent + rest)
                 return
-            if piece.count:
-                self._call.send(_RANGE_RESPONSE + uvarint(len(piece.kvs)) + piece.kvs)
+            if chunk.count:
+                self._call.send(_RANGE_RESPONSE + uvarint(len(chunk.kvs)) + chunk.kvs)
             yield
 
     def _count_rest(self) -> Generator[None, None, int]:
         """Count the keys in the range that the limit excluded."""
         request = self._request
         assert request is not None
-        if not self._behind:
+        if not self._last_key:
             return 0
         rest = RangeRequest(
-            key=self._behind + b"\0",
+            key=self._last_key + b"\0",
             range_end=request.range_end,
             revision=self._revision,
             count_only=True,
@@ -155,7 +155,7 @@ class RangeStreamSender:
     def _send_last(self, kvs: bytes, revision: int, more: bool, count: int) -> None:
         host = self._host
         header = header_bytes(host.header_prefix, revision, host.member.node.raft.term)
-        answer = range_response(header, [], more, count) + kvs  # field order is free
+        response = range_response(header, [], more, count) + kvs  # field order is free
         self._is_open = False
-        self._call.send(_RANGE_RESPONSE + uvarint(len(answer)) + answer)
+        self._call.send(_RANGE_RESPONSE + uvarint(len(response)) + response)
         self._call.finish()

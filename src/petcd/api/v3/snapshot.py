@@ -13,7 +13,7 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
 # The chunk size that etcd uses. Clients do not depend on it.
-PIECE_BYTES = 32 * 1024
+CHUNK_BYTES = 32 * 1024
 
 
 class SnapshotSender:
@@ -27,7 +27,7 @@ class SnapshotSender:
         call.on_message = self._begin
         call.on_half_close = self._ended
         call.on_cancel = self._close
-        call.on_drain = self._go
+        call.on_drain = self._resume
 
     def _begin(self, body: bytes) -> None:
         if self._begun:
@@ -41,23 +41,23 @@ class SnapshotSender:
         callers = self._host.callers
         if callers.are_checked:
             check_root = self._host.member.applier.access.check_root
-            callers.admit(self._call, check_root, self._export_now, self._refused)
+            callers.admit(self._call, check_root, self._export_now, self._fail)
         else:
             self._export_now()
 
     def _export_now(self) -> None:
-        self._host.maintenance.export(self._made, None)
+        self._host.maintenance.export(self._exported, None)
 
-    def _refused(self, refusal: Exception) -> None:
-        self._call.finish(*status_of(refusal))
+    def _fail(self, rejection: Exception) -> None:
+        self._call.finish(*status_of(rejection))
 
     def _ended(self) -> None:
         if not self._begun:
             self._call.finish(INTERNAL, "EOF")
 
-    def _made(self, context: None, outcome: object) -> None:
+    def _exported(self, context: None, outcome: object) -> None:
         if isinstance(outcome, Exception):
-            self._refused(outcome)
+            self._fail(outcome)
             return
         export: Export = outcome  # type: ignore[assignment]
         reader = self._reader = ExportReader(
@@ -66,7 +66,7 @@ class SnapshotSender:
             queued_bytes=lambda: self._call.queued_bytes,
             send=self._send,
             finish=self._call.finish,
-            fail=self._refused,
+            fail=self._fail,
         )
         if self._call.cancelled:
             reader.close()
@@ -75,15 +75,15 @@ class SnapshotSender:
 
     def _send(self, data: bytes, left_bytes: int) -> None:
         left_bytes += len(data)
-        for start in range(0, len(data), PIECE_BYTES):
-            piece = data[start : start + PIECE_BYTES]
-            left_bytes -= len(piece)
+        for start in range(0, len(data), CHUNK_BYTES):
+            chunk = data[start : start + CHUNK_BYTES]
+            left_bytes -= len(chunk)
             response = SnapshotResponse(
-                remaining_bytes=left_bytes, blob=piece, version=CLUSTER_VERSION
+                remaining_bytes=left_bytes, blob=chunk, version=CLUSTER_VERSION
             )
             self._call.send(response.encode())
 
-    def _go(self) -> None:
+    def _resume(self) -> None:
         if self._reader is not None:
             self._reader.go()
 

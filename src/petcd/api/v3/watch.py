@@ -12,7 +12,7 @@ from collections import deque
 
 from petcd.api.errors import status_of
 from petcd.api.service_host import Host
-from petcd.api.v3.watch_rights import WatchRights, range_to_watch
+from petcd.api.v3.watch_permissions import WatchPermissions, range_to_watch
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.transport.grpc_status import status_text
 from petcd.transport.http2.call import Call
@@ -51,35 +51,45 @@ class WatchService:
     def __init__(self, hub: WatchHub, host: Host) -> None:
         self._hub = hub
         self._host = host
-        self._rights = WatchRights(host)
+        self._permissions = WatchPermissions(host)
 
     def register(self, router: Router) -> None:
         """Add the method to the router."""
         router.add(Method(b"/etcdserverpb.Watch/Watch", BIDI, self.watch))
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Recheck permissions if users or roles changed. Call this after every Raft cycle."""
-        self._rights.look()
+        self._permissions.refresh()
 
     def watch(self, call: Call) -> None:
         """Handle Watch."""
-        _Requests(self._hub, self._host, self._rights, call)
+        _Requests(self._hub, self._host, self._permissions, call)
 
 
 class _Requests:
     """Processes the requests of one stream in order. Later requests wait while a permission check
     is pending."""
 
-    __slots__ = ("_call", "_host", "_is_asking", "_is_busy", "_rights", "_stream", "_waiting")
+    __slots__ = (
+        "_call",
+        "_host",
+        "_is_busy",
+        "_is_checking",
+        "_permissions",
+        "_stream",
+        "_waiting",
+    )
 
-    def __init__(self, hub: WatchHub, host: Host, rights: WatchRights, call: Call) -> None:
+    def __init__(
+        self, hub: WatchHub, host: Host, permissions: WatchPermissions, call: Call
+    ) -> None:
         self._call = call
         self._host = host
-        self._rights = rights
+        self._permissions = permissions
         self._stream = hub.open(CallSink(call))
         self._waiting: deque[WatchRequest] = deque()
-        self._is_asking = self._is_busy = False
-        rights.streams[self._stream] = call
+        self._is_checking = self._is_busy = False
+        permissions.streams[self._stream] = call
         # As in etcd, a client that half-closes the stream receives events until it cancels.
         call.on_message = self._receive
         call.on_cancel = self._close
@@ -92,16 +102,16 @@ class _Requests:
             self._close()
             self._call.finish(*status_of(error))
             return
-        self._go_on()
-        if self._is_asking and not self._call.read_paused:
+        self._proceed()
+        if self._is_checking and not self._call.read_paused:
             self._call.pause_reading()
 
-    def _go_on(self) -> None:
+    def _proceed(self) -> None:
         """Process queued requests until one has to wait for a permission check."""
         if self._is_busy:
             return
         self._is_busy = True
-        while self._waiting and not self._is_asking:
+        while self._waiting and not self._is_checking:
             request = self._waiting.popleft()
             if request.create_request is not None and self._host.callers.are_checked:
                 self._create_if_allowed(request)
@@ -117,18 +127,18 @@ class _Requests:
         call = self._call
         call.context, call.identity = call.identity, None
 
-        def answer(refusal: Exception | None = None) -> None:
-            self._is_asking = False
+        def checked(rejection: Exception | None = None) -> None:
+            self._is_checking = False
             call.identity = call.identity or call.context
-            reason = "" if refusal is None else status_text(*status_of(refusal))
+            reason = "" if rejection is None else status_text(*status_of(rejection))
             self._stream.receive(request, reason)
             if self._call.read_paused:
                 self._call.resume_reading()
-            self._go_on()
+            self._proceed()
 
-        self._is_asking = True
-        self._host.callers.admit(self._call, lambda who: check_range(who, *keys), answer, answer)
+        self._is_checking = True
+        self._host.callers.admit(self._call, lambda who: check_range(who, *keys), checked, checked)
 
     def _close(self) -> None:
-        self._rights.streams.pop(self._stream, None)
+        self._permissions.streams.pop(self._stream, None)
         self._stream.close()

@@ -47,8 +47,8 @@ HOT: dict[str, tuple[str, ...]] = {
     "api": ("http",),
     "api/v3": ("kv", "put_batches"),
     "api/v2": (
-        "keys", "answers", "go_json", "keys_request", "form", "endpoints",
-        "pieces", "listing", "listings",
+        "keys", "responses", "go_json", "keys_request", "form", "endpoints",
+        "listing_chunks", "listing", "listings",
     ),
     "server": ("busy_polling", "change_listeners", "effects", "linear_reads", "runtime"),
 }  # fmt: skip

@@ -3,7 +3,7 @@
     waiter = Waiter(channel, b"name", lease_id)
     waiter.acquire(b"value")    # blocks until the lock is held; revoke the lease to release it
 
-The queue protocol is shared with the client's recipes, in `wire.queue_requests` and
+The queue protocol is shared with the client's recipes, in `wire.lock_queue` and
 `wire.queue_position`. etcdctl does not use the recipes' `Lock` class for two reasons: importing the
 Python client would slow its start, and the recipes rejoin the queue after losing their key, whereas
 etcd's etcdctl fails. The caller must keep the lease alive, for example with `keep_lease`.
@@ -25,8 +25,8 @@ from petcd.wire.kv import (
     RangeResponse,
     TxnResponse,
 )
+from petcd.wire.lock_queue import first_waiter, join_request, joined_at, waiter_key
 from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request
-from petcd.wire.queue_requests import first_place, joined_at, joining, place_of
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
 
@@ -42,7 +42,7 @@ class Waiter:
     """One participant in a lock or election. `revision` is the revision at which it acquired."""
 
     def __init__(self, channel: Channel, name: bytes, lease_id: int) -> None:
-        self.key = place_of(name, lease_id)
+        self.key = waiter_key(name, lease_id)
         self.revision = 0
         self._channel = channel
         self._lease_id = lease_id
@@ -50,7 +50,7 @@ class Waiter:
 
     def acquire(self, value: bytes = b"") -> None:
         """Join the queue and wait until no waiter is ahead. Raises WaiterKeyLost or ClientError."""
-        join = joining(PutRequest(key=self.key, value=value, lease=self._lease_id)).encode()
+        join = join_request(PutRequest(key=self.key, value=value, lease=self._lease_id)).encode()
         self.revision = joined_at(TxnResponse.decode(self._channel.unary(methods.TXN, join)))
         request = predecessors_request(self.key, self.revision, queue=self._name, limit=1)
         ahead = self._predecessors(request)
@@ -110,7 +110,7 @@ def watch_key(channel: Channel, key: bytes) -> None:
 
 def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
     """Yield the election's current leader and value, then every change. Raises WatchLost."""
-    leader = first_place(name)
+    leader = first_waiter(name)
     while True:
         found = read(channel, leader)
         assert found.header is not None

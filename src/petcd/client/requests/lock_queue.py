@@ -1,7 +1,7 @@
 """Builds the requests for the waiter queue of locks and elections.
 
 Keys here are full keys, including the namespace, because the messages are built by
-`petcd.wire.queue_requests` and `petcd.wire.queue_position`, which `etcdctl` also uses.
+`petcd.wire.lock_queue` and `petcd.wire.queue_position`, which `etcdctl` also uses.
 """
 
 from __future__ import annotations
@@ -16,15 +16,15 @@ from petcd.client.requests.view import View
 from petcd.client.results import KeyValue
 from petcd.wire.hot_client import pair_of
 from petcd.wire.kv import PutRequest, RangeResponse, TxnResponse
+from petcd.wire.lock_queue import first_waiter, join_request, joined_at
 from petcd.wire.queue_position import Predecessors, decode_predecessors, predecessors_request
-from petcd.wire.queue_requests import first_place, joined_at, joining
 
 V = TypeVar("V")
 
 
 def join(key: bytes, value: bytes, lease_id: int) -> Call[int]:
     """Create a waiter key unless it exists. The result is its create revision. Idempotent."""
-    request = joining(PutRequest(key=key, value=value, lease=lease_id)).encode()
+    request = join_request(PutRequest(key=key, value=value, lease=lease_id)).encode()
     return Call(methods.TXN, request, _joined, what=_queue(key))
 
 
@@ -44,7 +44,7 @@ def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Cal
 
 def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
     """Find the oldest waiter key, or None if there is none, and the revision of the read."""
-    request = first_place(name).encode()
+    request = first_waiter(name).encode()
     what = f"leader of {to_text(name)!r:.80}"
     return Call(methods.RANGE, request, partial(_leader, view), True, what)
 

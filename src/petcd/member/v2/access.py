@@ -20,9 +20,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from petcd.auth import AuthRefused, AuthStore, Identity
+from petcd.auth import AuthError, AuthStore, Identity
 from petcd.auth.errors import PermissionDenied
-from petcd.auth.rights import Rights
+from petcd.auth.permissions import Permissions
 from petcd.member.v2 import paths
 from petcd.member.v2.nodes import Event, Node
 from petcd.member.v2.view import V2View, path_in_log
@@ -31,7 +31,7 @@ from petcd.wire.v2request import Request
 
 
 class V2Access:
-    """Permission checks for v2 requests. Each check raises an auth error if access is denied."""
+    """Permission checks for v2 requests. Each check raises AuthError if access is denied."""
 
     __slots__ = ("_users", "_view")
 
@@ -39,28 +39,30 @@ class V2Access:
         self._users = users
         self._view = view
 
-    def _rights(self, who: Identity) -> Rights:
+    def _permissions(self, who: Identity) -> Permissions:
         users = self._users
-        return users.rights(*who) if who.user else users.guest_rights(who.revision)
+        return users.permissions(*who) if who.user else users.guest_permissions(who.revision)
 
     # -- reading ------------------------------------------------------------------------------
 
     def check_read(self, who: Identity, path: bytes) -> None:
         """Check permission to read the node that is currently at `path`."""
-        rights = self._rights(who)
+        permissions = self._permissions(who)
         if self._is_file(path):
-            is_allowed = rights.may_read(path)
+            is_allowed = permissions.may_read(path)
         elif self._view.is_directory(path):
-            is_allowed = rights.may_read(*keys_below(path))
+            is_allowed = permissions.may_read(*keys_below(path))
         else:
-            is_allowed = rights.may_read(path) or rights.may_read(paths.below(path))
+            is_allowed = permissions.may_read(path) or permissions.may_read(paths.below(path))
         _refuse_unless(is_allowed)
 
     def check_watch(self, who: Identity, path: bytes, recursive: bool) -> None:
         """Check permission to watch `path`, and everything under it if `recursive`."""
-        rights = self._rights(who)
+        permissions = self._permissions(who)
         is_wide = recursive or path == paths.ROOT
-        _refuse_unless(rights.may_read(*keys_below(path)) if is_wide else rights.may_read(path))
+        _refuse_unless(
+            permissions.may_read(*keys_below(path)) if is_wide else permissions.may_read(path)
+        )
 
     # -- rechecking earlier requests ---------------------------------------------------------------
 
@@ -86,14 +88,16 @@ class V2Access:
         return Event(event.action, _without_value(node), prev and _without_value(prev), event.index)
 
     def _may_read_now(self, who: Identity, path: bytes) -> bool:
-        return self._holds_now(who, lambda now: _refuse_unless(self._rights(now).may_read(path)))
+        return self._holds_now(
+            who, lambda now: _refuse_unless(self._permissions(now).may_read(path))
+        )
 
     def _holds_now(self, who: Identity, check: Callable[[Identity], None]) -> bool:
         users = self._users
         if users.enabled:
             try:
                 check(Identity(who.user, users.revision))
-            except AuthRefused:
+            except AuthError:
                 return False
         return True
 
@@ -103,7 +107,7 @@ class V2Access:
         """Check permission to apply an encoded v2 Request. Can also raise DecodeError."""
         plain = parse_plain_set(body)
         if plain is not None:
-            _refuse_unless(self._rights(who).may_write(plain[0]))
+            _refuse_unless(self._permissions(who).may_write(plain[0]))
             return
         request = Request.decode(body)
         if request.Method == "SYNC":
@@ -111,17 +115,17 @@ class V2Access:
             return
         path = path_in_log(request.Path)
         if path is not None:  # The view rejects all other paths.
-            _refuse_unless(self._may_write(self._rights(who), path, request))
+            _refuse_unless(self._may_write(self._permissions(who), path, request))
 
-    def _may_write(self, rights: Rights, path: bytes, request: Request) -> bool:
+    def _may_write(self, permissions: Permissions, path: bytes, request: Request) -> bool:
         if request.Method == "POST":
-            return rights.may_write(self._view.next_in_order(path))
+            return permissions.may_write(self._view.next_in_order(path))
         if self._is_file(path) or not (request.Dir or self._view.is_directory(path)):
             reads = request.PrevValue or request.PrevIndex or request.Refresh
-            return rights.may_write(path) and (not reads or rights.may_read(path))
+            return permissions.may_write(path) and (not reads or permissions.may_read(path))
         if request.Recursive or request.Expiration:
-            return rights.may_write(*keys_below(path))
-        return rights.may_write(path) or rights.may_write(paths.below(path))
+            return permissions.may_write(*keys_below(path))
+        return permissions.may_write(path) or permissions.may_write(paths.below(path))
 
     def _is_file(self, path: bytes) -> bool:
         return path != paths.ROOT and self._view.store.has(path)

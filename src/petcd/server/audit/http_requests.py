@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Any, Final, NamedTuple
 
-from petcd.api.http import Door
+from petcd.api.http import PrefixHandler
 from petcd.api.v2 import keys
 from petcd.api.v2.callers import basic_credentials
 from petcd.api.v2.form import URLENCODED, BadEscape, Form, unescape_path
@@ -100,7 +100,7 @@ def named_user(request: HttpRequest) -> str:
 class AuditedHandler:
     """Wraps an HTTP handler and records its requests in the audit log."""
 
-    def __init__(self, handler: Door, log: AuditLog) -> None:
+    def __init__(self, handler: PrefixHandler, log: AuditLog) -> None:
         self._handler = handler
         self._log = log
 

@@ -35,13 +35,13 @@ class LoginBatcher:
         self._responses: deque[Step] = deque()
         self._responding = SlicedWork(loop, self._respond)
 
-    def gather(self, propose: Step) -> None:
+    def batch_proposal(self, propose: Step) -> None:
         """Call `propose` immediately, or with the next batch if a batch was just proposed."""
         self._entries.append(propose)
         if not self._is_batching:
             self._propose()
 
-    def spread(self, respond: Step) -> None:
+    def pace_response(self, respond: Step) -> None:
         """Call `respond` in the next event loop iteration, or later during a burst."""
         self._responses.append(respond)
         self._responding.start()

@@ -49,7 +49,7 @@ class JwtProvider:
         self._jws = PyJWS(algorithms=[keys.method])
         self._verified: OrderedDict[str, _Verified] = OrderedDict()
 
-    def letters(self) -> str:
+    def random_part(self) -> str:
         """Return an empty string, because a JWT needs nothing in the Raft entry."""
         return ""
 

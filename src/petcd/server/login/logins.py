@@ -33,7 +33,7 @@ class Logins:
             cost=config.bcrypt_cost,
         )
         batcher = LoginBatcher(environment.loop, environment.stopwatch_s)
-        self.gather, self.spread = batcher.gather, batcher.spread
+        self.batch_proposal, self.pace_response = batcher.batch_proposal, batcher.pace_response
         unsigned = SimpleTokenProvider(environment, member) if config.issues_tokens else NoTokens()
         self._tokens: Tokens = signed or unsigned
 
@@ -41,9 +41,9 @@ class Logins:
         """Verify the login's password, and call `login.checked` with the result now or later."""
         self._checks.check(login)
 
-    def letters(self) -> str:
+    def random_part(self) -> str:
         """Return the random part of a new simple token, or an empty string for other providers."""
-        return self._tokens.letters()
+        return self._tokens.random_part()
 
     def issue(self, user: str, login: Login) -> str:
         """Return the token for an applied login entry. Raises LoginFailed if none can be issued."""

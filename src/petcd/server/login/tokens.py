@@ -22,7 +22,7 @@ PAIRS: Final = 12
 class Tokens(Protocol):
     """The interface of a token provider."""
 
-    def letters(self) -> str:
+    def random_part(self) -> str:
         """Return the random string for a login's Raft entry, or "" if the provider needs none."""
         ...
 
@@ -38,7 +38,7 @@ class Tokens(Protocol):
 class NoTokens:
     """The token provider for an empty --auth-token. Clients must use certificates instead."""
 
-    def letters(self) -> str:
+    def random_part(self) -> str:
         """Return an empty string, so that no member stores a token for the login."""
         return ""
 
@@ -59,7 +59,7 @@ class SimpleTokenProvider:
         self._now_s = environment.loop.time
         self._randrange = environment.randrange
 
-    def letters(self) -> str:
+    def random_part(self) -> str:
         """Return 24 random letters for a new token."""
         number = self._randrange(len(_PAIRS) ** PAIRS)
         pairs = []

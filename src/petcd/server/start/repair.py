@@ -200,7 +200,7 @@ async def repair(
     finally:
         with suppress(FileNotFoundError):
             os.unlink(path)
-    return put_in_place(data_dir)
+    return update_waiter(data_dir)
 
 
 # -- peers -----------------------------------------------------------------------------------------
@@ -386,7 +386,7 @@ def _begin_anew(directory: str, log: WholeLog, position: Position) -> None:
         wal.close()
 
 
-def put_in_place(data_dir: DataDir) -> str:
+def update_waiter(data_dir: DataDir) -> str:
     """Atomically replace the database with the staged one, and return the corrupt file's path.
 
     Only the first corrupt database is retained. Otherwise a faulty disk and a supervisor that keeps

@@ -19,7 +19,9 @@ class Rig:
         self.batcher = LoginBatcher(self.loop, lambda: self.worked_s)
 
     def propose(self, number: int) -> None:
-        self.batcher.gather(lambda: self.seen.append((round(self.loop.now - 100.0, 3), number)))
+        self.batcher.batch_proposal(
+            lambda: self.seen.append((round(self.loop.now - 100.0, 3), number))
+        )
 
     def answer(self, name: str) -> None:
         self.seen.append(name)
@@ -52,10 +54,10 @@ def test_a_large_crowd_goes_in_groups_and_nobody_is_left_behind(rig: Rig) -> Non
 
 def test_between_the_answers_to_a_crowd_others_have_their_turn(rig: Rig) -> None:
     for name in "abcdefg":
-        rig.batcher.spread(lambda name=name: rig.answer(name))
+        rig.batcher.pace_response(lambda name=name: rig.answer(name))
     rig.loop.call_soon(rig.seen.append, "other")
     rig.loop.pass_by(0.0)
     assert rig.seen == ["a", "b", "c", "other", "d", "e", "f", "g"]
-    rig.batcher.spread(lambda: rig.answer("later"))
+    rig.batcher.pace_response(lambda: rig.answer("later"))
     rig.loop.pass_by(0.0)
     assert rig.seen[-1] == "later"

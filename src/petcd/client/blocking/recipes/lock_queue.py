@@ -26,8 +26,8 @@ from petcd.client.blocking.watches import Watch
 from petcd.client.codecs import to_bytes, to_text
 from petcd.client.requests import lock_queue
 from petcd.client.transactions import Comparison, Key
+from petcd.wire.lock_queue import waiter_key
 from petcd.wire.queue_position import Predecessors
-from petcd.wire.queue_requests import place_of
 
 TTL_S = 10
 """Default lease TTL: how long waiters stay blocked after a holder dies."""
@@ -108,7 +108,7 @@ class Waiter:
 
     def _wait_with_lease(self, lease: Lease, until: float) -> Ownership | None:
         """Join the queue under `lease` and wait. Return None on lease loss or timeout."""
-        key = place_of(self._context.raw.key(self._queue.name), lease.id)
+        key = waiter_key(self._context.raw.key(self._queue.name), lease.id)
         before = self._context.raw.key(self._queue.before)
         since = self._context.send(
             lock_queue.join(key, self._value, lease.id), self._request_deadline(until)

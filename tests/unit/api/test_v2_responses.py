@@ -2,7 +2,7 @@
 
 from types import SimpleNamespace
 
-from petcd.api.v2.answers import PORTION_BYTES, WHOLE_BYTES_MAX, Answers
+from petcd.api.v2.responses import PORTION_BYTES, WHOLE_BYTES_MAX, Responses
 
 
 class Client:
@@ -42,12 +42,12 @@ class Client:
             self.on_drain()
 
 
-def answers() -> Answers:
+def answers() -> Responses:
     raft = SimpleNamespace(term=1)
     membership = SimpleNamespace(cluster_id=1)
     node = SimpleNamespace(raft=raft)
     member = SimpleNamespace(membership=membership, applied_index=1, node=node)
-    return Answers(SimpleNamespace(member=member))
+    return Responses(SimpleNamespace(member=member))
 
 
 def test_a_body_of_usual_length_is_sent_whole():

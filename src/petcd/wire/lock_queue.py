@@ -23,12 +23,12 @@ from petcd.wire.kv import (
 )
 
 
-def places(name: bytes) -> tuple[bytes, bytes]:
+def waiter_range(name: bytes) -> tuple[bytes, bytes]:
     """Return the key and range end that cover all waiter keys for a name."""
     return name + b"/", name + b"0"
 
 
-def place_of(name: bytes, lease_id: int) -> bytes:
+def waiter_key(name: bytes, lease_id: int) -> bytes:
     """Return the waiter key for a lease."""
     return name + f"/{lease_id:x}".encode()
 
@@ -38,7 +38,7 @@ def created_at(key: bytes, revision: int) -> Compare:
     return Compare(key=key, target=CompareTarget.CREATE, create_revision=revision)
 
 
-def joining(put: PutRequest) -> TxnRequest:
+def join_request(put: PutRequest) -> TxnRequest:
     """Build a transaction that puts a waiter key, or reads the key if it already exists."""
     return TxnRequest(
         compare=[created_at(put.key, 0)],
@@ -48,7 +48,7 @@ def joining(put: PutRequest) -> TxnRequest:
 
 
 def joined_at(response: TxnResponse) -> int:
-    """Return the waiter key's create revision, given the response to the `joining` transaction."""
+    """Return the waiter key's create revision, given the response to `join_request`."""
     if response.succeeded:
         assert response.header is not None
         return response.header.revision
@@ -57,9 +57,9 @@ def joined_at(response: TxnResponse) -> int:
     return found.kvs[0].create_revision
 
 
-def place_before(name: bytes, revision: int, *, keys_only: bool = False) -> RangeRequest:
+def previous_waiter(name: bytes, revision: int, *, keys_only: bool = False) -> RangeRequest:
     """Build a request for the waiter immediately ahead of the one created at ``revision``."""
-    key, end = places(name)
+    key, end = waiter_range(name)
     return RangeRequest(
         key=key,
         range_end=end,
@@ -71,9 +71,9 @@ def place_before(name: bytes, revision: int, *, keys_only: bool = False) -> Rang
     )
 
 
-def first_place(name: bytes) -> RangeRequest:
+def first_waiter(name: bytes) -> RangeRequest:
     """Build a request for the oldest waiter key, which holds the lock or the leadership."""
-    key, end = places(name)
+    key, end = waiter_range(name)
     return RangeRequest(
         key=key, range_end=end, limit=1, sort_order=SortOrder.ASCEND, sort_target=SortTarget.CREATE
     )

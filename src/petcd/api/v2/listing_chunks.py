@@ -25,10 +25,10 @@ OPEN, LEAF, CLOSE = 0, 1, 2
 NONE: Final = -1
 
 # A chunk with several fragments is split in two when it exceeds either limit.
-CHUNK_PIECES_MAX: Final = 512
+CHUNK_FRAGMENTS_MAX: Final = 512
 CHUNK_BYTES_MAX: Final = 256 << 10
 # A fragment's memory overhead, in addition to its order and two copies of its bytes.
-_PIECE_OVERHEAD_BYTES: Final = 80
+_FRAGMENT_OVERHEAD_BYTES: Final = 80
 # Joining costs one unit per fragment, plus one unit per this many bytes.
 _BYTES_PER_COST: Final = 1024
 
@@ -54,15 +54,14 @@ class Timed:
         return len(self.before) + len(self.after)
 
     def at(self, now_ns: int) -> bytes:
-        """Return the bytes with the TTL remaining at `now_ns` (Unix time), rounded up to seconds.
-        """
+        """Return the bytes with the TTL remaining at `now_ns` (Unix time), rounded up."""
         ttl_s = -((now_ns - self.expiration_ns) // 1_000_000_000)
         if ttl_s > 0:
             return b'%b,"ttl":%d%b' % (self.before, ttl_s, self.after)
         return self.before + self.after
 
 
-Piece = bytes | Timed
+Fragment = bytes | Timed
 
 
 def order_of(path: bytes) -> bytes:
@@ -80,44 +79,44 @@ def close_order(order: bytes) -> bytes:
 class Chunk:
     """A run of consecutive fragments, stored as three parallel lists."""
 
-    __slots__ = ("joined", "kinds", "memory_bytes", "orders", "pieces", "timed")
+    __slots__ = ("fragments", "joined", "kinds", "memory_bytes", "orders", "timed")
 
-    def __init__(self, orders: list[bytes], kinds: bytearray, pieces: list[Piece]) -> None:
+    def __init__(self, orders: list[bytes], kinds: bytearray, fragments: list[Fragment]) -> None:
         self.orders = orders
         self.kinds = kinds
-        self.pieces = pieces
+        self.fragments = fragments
         self.joined: bytes | None = None
         self.timed = 0  # the number of Timed fragments
         self.memory_bytes = 0
-        for order, piece in zip(orders, pieces, strict=True):
-            self._count(order, piece, 1)
+        for order, fragment in zip(orders, fragments, strict=True):
+            self._count(order, fragment, 1)
 
-    def _count(self, order: bytes, piece: Piece, times: int) -> None:
-        self.memory_bytes += times * (_PIECE_OVERHEAD_BYTES + len(order) + 2 * len(piece))
-        if isinstance(piece, Timed):
+    def _count(self, order: bytes, fragment: Fragment, times: int) -> None:
+        self.memory_bytes += times * (_FRAGMENT_OVERHEAD_BYTES + len(order) + 2 * len(fragment))
+        if isinstance(fragment, Timed):
             self.timed += times
 
-    def set(self, order: bytes, kind: int, piece: Piece) -> int:
+    def set(self, order: bytes, kind: int, fragment: Fragment) -> int:
         """Insert or replace the fragment at `order`. Returns the replaced kind, or NONE."""
         at = bisect_left(self.orders, order)
         before = NONE
         if at < len(self.orders) and self.orders[at] == order:
             before = self.kinds[at]
-            self._count(order, self.pieces[at], -1)
-            self.pieces[at] = piece
+            self._count(order, self.fragments[at], -1)
+            self.fragments[at] = fragment
             self.kinds[at] = kind
         else:
             self.orders.insert(at, order)
             self.kinds.insert(at, kind)
-            self.pieces.insert(at, piece)
-        self._count(order, piece, 1)
+            self.fragments.insert(at, fragment)
+        self._count(order, fragment, 1)
         self.joined = None
         return before
 
     def cut(self, low: int, high: int) -> Chunk:
         """Remove the fragments in the index range [low, high), and return them as a new chunk."""
-        gone = Chunk(self.orders[low:high], self.kinds[low:high], self.pieces[low:high])
-        del self.orders[low:high], self.kinds[low:high], self.pieces[low:high]
+        gone = Chunk(self.orders[low:high], self.kinds[low:high], self.fragments[low:high])
+        del self.orders[low:high], self.kinds[low:high], self.fragments[low:high]
         self.memory_bytes -= gone.memory_bytes
         self.timed -= gone.timed
         self.joined = None
@@ -125,10 +124,10 @@ class Chunk:
 
     def join(self, now_ns: int) -> int:
         """Build `joined`, and return the cost."""
-        pieces, kinds = self.pieces, self.kinds
+        fragments, kinds = self.fragments, self.kinds
         texts: list[bytes] = []
-        for piece in pieces:
-            texts.append(piece if isinstance(piece, bytes) else piece.at(now_ns))
+        for fragment in fragments:
+            texts.append(fragment if isinstance(fragment, bytes) else fragment.at(now_ns))
         if kinds.count(LEAF) == len(kinds):
             self.joined = b",".join(texts)
         else:
@@ -137,10 +136,10 @@ class Chunk:
                 spaced.append(_BETWEEN[kinds[at - 1] * 3 + kinds[at]])
                 spaced.append(texts[at])
             self.joined = b"".join(spaced)
-        return len(pieces) + self.memory_bytes // _BYTES_PER_COST
+        return len(fragments) + self.memory_bytes // _BYTES_PER_COST
 
 
-class Pieces:
+class Fragments:
     """The fragments of one listing, sorted by order and divided into chunks."""
 
     __slots__ = ("_chunks", "_firsts", "memory_bytes")
@@ -152,15 +151,15 @@ class Pieces:
 
     # -- changing -----------------------------------------------------------------------------
 
-    def put(self, order: bytes, kind: int, piece: Piece) -> int:
+    def put(self, order: bytes, kind: int, fragment: Fragment) -> int:
         """Insert or replace the fragment at `order`. Returns the replaced kind, or NONE."""
         at = bisect_right(self._firsts, order) - 1
         chunk = self._chunks[at]
         self.memory_bytes -= chunk.memory_bytes
-        before = chunk.set(order, kind, piece)
+        before = chunk.set(order, kind, fragment)
         self.memory_bytes += chunk.memory_bytes
         count = len(chunk.orders)
-        if count > CHUNK_PIECES_MAX or (chunk.memory_bytes > CHUNK_BYTES_MAX and count > 1):
+        if count > CHUNK_FRAGMENTS_MAX or (chunk.memory_bytes > CHUNK_BYTES_MAX and count > 1):
             upper = chunk.cut(count // 2, count)
             self._chunks.insert(at + 1, upper)
             self._firsts.insert(at + 1, upper.orders[0])

@@ -8,7 +8,7 @@ from collections.abc import Callable, Generator
 from petcd.api.service_host import Host
 
 
-class RightsChanges:
+class PermissionChanges:
     """Runs `steps` after each change to users or roles, but only while authentication is enabled.
 
     `steps` returns a generator that checks every open stream once and yields periodically.
@@ -19,20 +19,20 @@ class RightsChanges:
         self._users = host.member.applier.users
         self._steps = steps
         self._revision, self._enabled = self._users.revision, self._users.enabled
-        self._is_looking = False
+        self._is_checking = False
 
-    def look(self) -> None:
+    def refresh(self) -> None:
         """Start a check if users or roles have changed. Call this after every Raft cycle."""
         users = self._users
         is_known = users.revision == self._revision and users.enabled == self._enabled
-        if is_known or self._is_looking:
+        if is_known or self._is_checking:
             return
         self._revision, self._enabled = users.revision, users.enabled
         if users.enabled:
-            self._is_looking = True
-            self._host.drive(self._steps(), self._looked, None)
+            self._is_checking = True
+            self._host.drive(self._steps(), self._checked, None)
 
-    def _looked(self, context: None, outcome: object) -> None:
+    def _checked(self, context: None, outcome: object) -> None:
         assert not isinstance(outcome, Exception), outcome
-        self._is_looking = False
-        self.look()
+        self._is_checking = False
+        self.refresh()

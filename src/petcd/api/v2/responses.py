@@ -1,8 +1,8 @@
 """Writes the headers and bodies of /v2/keys responses.
 
-    X-Etcd-Cluster-Id    always present
-    X-Etcd-Index         the store's revision, or the index that an error refers to
-    X-Raft-Index, -Term  present only on success
+X-Etcd-Cluster-Id    always present
+X-Etcd-Index         the store's revision, or the index that an error refers to
+X-Raft-Index, -Term  present only on success
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ WHOLE_BYTES_MAX: Final = 2 << 20
 PORTION_BYTES: Final = 256 << 10
 
 
-class Answers:
+class Responses:
     """Writes responses. `more` always holds extra per-request headers, such as CORS headers."""
 
     __slots__ = ("_applied", "_fixed", "_member", "_of_raft", "_term")
@@ -117,6 +117,6 @@ def send_not_found(respond: HttpResponder, headers: Sequence[Header]) -> None:
     respond.send(404, [TEXT, NOSNIFF, *headers], b"404 page not found\n")
 
 
-def say(respond: HttpResponder, status: int, text: str, headers: Sequence[Header]) -> None:
+def send_message(respond: HttpResponder, status: int, text: str, headers: Sequence[Header]) -> None:
     """Send a JSON message. All v2 endpoints except /v2/keys report errors in this format."""
     respond.send(status, [JSON, *headers], b'{"message":%b}' % quote_json(text.encode()))

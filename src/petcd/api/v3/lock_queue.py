@@ -26,7 +26,7 @@ from typing import Any, Final
 
 from petcd.api.errors import UNAVAILABLE, UNKNOWN, status_of
 from petcd.api.service_host import Host
-from petcd.api.v3.inner_calls import Refused, Resume, Waits, ask
+from petcd.api.v3.inner_calls import CallError, Resume, Waits, inner_call
 from petcd.api.v3.key_changes import KeyChanges
 from petcd.api.v3.kv import KvService
 from petcd.api.v3.lease import LeaseService
@@ -47,13 +47,13 @@ from petcd.wire.kv import (
     TxnResponse,
 )
 from petcd.wire.lease import LeaseGrantRequest, LeaseGrantResponse, LeaseRevokeRequest
-from petcd.wire.queue_requests import (
+from petcd.wire.lock_queue import (
     created_at,
+    join_request,
     joined_at,
-    joining,
-    place_before,
-    place_of,
-    places,
+    previous_waiter,
+    waiter_key,
+    waiter_range,
 )
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
@@ -69,22 +69,22 @@ class Queues:
         self.host = host
         self.kv = KvService(host)
         self.leases = LeaseService(host)
-        self.waiting: set[QueuePlace] = set()
+        self.waiting: set[Waiter] = set()
 
     def lease_or_new(self, call: LastingCall, lease_id: int) -> Waits:
         """Return `lease_id`, or the ID of a newly granted lease if `lease_id` is 0."""
         if lease_id:
             return lease_id
         request = LeaseGrantRequest(TTL=LEASE_TTL_S)
-        granted: bytes = yield ask(call, self.leases.grant, request)
+        granted: bytes = yield inner_call(call, self.leases.grant, request)
         return LeaseGrantResponse.decode(granted).ID
 
     def txn(self, call: LastingCall, request: TxnRequest) -> Waits:
         """Run a transaction and return its response."""
-        answer: bytes = yield ask(call, self.kv.txn, request)
-        return TxnResponse.decode(answer)
+        response: bytes = yield inner_call(call, self.kv.txn, request)
+        return TxnResponse.decode(response)
 
-    def put_in_place(self, call: LastingCall, revision: int, put: PutRequest) -> Waits:
+    def update_waiter(self, call: LastingCall, revision: int, put: PutRequest) -> Waits:
         """Update the value of a waiter key that was created at `revision`.
 
         Returns the response header, or None if that key no longer exists.
@@ -92,16 +92,16 @@ class Queues:
         request = TxnRequest(
             compare=[created_at(put.key, revision)], success=[RequestOp(request_put=put)]
         )
-        answer: TxnResponse = yield from self.txn(call, request)
-        return answer.header if answer.succeeded else None
+        response: TxnResponse = yield from self.txn(call, request)
+        return response.header if response.succeeded else None
 
     def close(self) -> None:
         """Fail all waiting calls immediately at shutdown. Their keys stay in the queue."""
-        for place in list(self.waiting):
-            place.end(Refused(*status_of(Stopped())))
+        for waiter in list(self.waiting):
+            waiter.end(CallError(*status_of(Stopped())))
 
 
-class QueuePlace:
+class Waiter:
     """One Lock or Campaign call and its key in the queue."""
 
     def __init__(self, queues: Queues, call: LastingCall, name: bytes, lease_id: int) -> None:
@@ -114,9 +114,9 @@ class QueuePlace:
         self._call = call
         self._has_own_lease = lease_id == 0
         self._name = name
-        self._end: Refused | None = None
+        self._end: CallError | None = None
         self._resume: Resume | None = None
-        call.on_cancel = lambda: self.end(_Left())
+        call.on_cancel = lambda: self.end(_ClientLeft())
 
     # -- the steps --------------------------------------------------------------------------------
 
@@ -127,7 +127,7 @@ class QueuePlace:
         key is deleted, or its lease expires, during the wait.
         """
         call, queues = self._call, self._queues
-        yield self._may_read
+        yield self._check_read
         self.lease_id = yield from queues.lease_or_new(call, self.lease_id)
         try:
             older = yield from self._join(value, lost)
@@ -140,14 +140,14 @@ class QueuePlace:
             yield from self._leave()
             raise
 
-    def _may_read(self, resume: Resume) -> None:
+    def _check_read(self, resume: Resume) -> None:
         """Check read permission for the whole queue, because a waiter observes the other keys."""
         host = self._queues.host
         check_range = host.member.applier.access.check_range
         if host.callers.are_checked:
             host.callers.admit(
                 self._call,
-                lambda who: check_range(who, *places(self._name)),
+                lambda who: check_range(who, *waiter_range(self._name)),
                 lambda: resume(None),
                 resume,
             )
@@ -156,32 +156,32 @@ class QueuePlace:
 
     def _join(self, value: bytes | None, lost: str) -> Waits:
         """Create the key, unless the lease is already in the queue. Returns the predecessor."""
-        self.key = place_of(self._name, self.lease_id)
+        self.key = waiter_key(self._name, self.lease_id)
         put = PutRequest(key=self.key, value=value or b"", lease=self.lease_id)
-        joined: TxnResponse = yield from self._queues.txn(self._call, joining(put))
+        joined: TxnResponse = yield from self._queues.txn(self._call, join_request(put))
         self.joined = self.header = joined.header
         self.revision = joined_at(joined)
         if not joined.succeeded:
             found = joined.responses[0].response_range
             assert found is not None
             if value not in (None, found.kvs[0].value):
-                is_there = yield from self._queues.put_in_place(self._call, self.revision, put)
+                is_there = yield from self._queues.update_waiter(self._call, self.revision, put)
                 if not is_there:
-                    raise Refused(UNKNOWN, lost)
-        return (yield from self._older(lost))
+                    raise CallError(UNKNOWN, lost)
+        return (yield from self._predecessor(lost))
 
     def _wait(self, older: tuple[bytes, int, int], lost: str) -> Waits:
         """Wait until no older key is left."""
-        place: tuple[bytes, int, int] | None = older
+        waiter: tuple[bytes, int, int] | None = older
         self._queues.waiting.add(self)
         try:
-            while place is not None:
-                yield from self._deletion(place)
-                place = yield from self._older(lost)
+            while waiter is not None:
+                yield from self._wait_for_deletion(waiter)
+                waiter = yield from self._predecessor(lost)
         finally:
             self._queues.waiting.discard(self)
 
-    def _older(self, lost: str) -> Waits:
+    def _predecessor(self, lost: str) -> Waits:
         """Return the predecessor's (key, create revision, store revision), or None.
 
         A local read is sufficient: the local store has this waiter's key, so any older key that it
@@ -192,27 +192,29 @@ class QueuePlace:
         host = self._queues.host
         mine = host.member.store.get(self.key)
         if mine is None or decode_kv_meta(mine)[0] != self.revision:
-            raise Refused(UNKNOWN, lost)
-        request = place_before(self._name, self.revision, keys_only=True)
+            raise CallError(UNKNOWN, lost)
+        request = previous_waiter(self._name, self.revision, keys_only=True)
         steps = host.member.store.range_steps(request)
         try:
             found: RangeResult = yield lambda resume: host.drive(steps, _without_context, resume)
         except StoreReplaced:
-            return (yield from self._older(lost))
+            return (yield from self._predecessor(lost))
         if not found.kvs:
             return None
         key, created, *_ = decode_kv_key_meta(found.kvs[0])
         return key, created, found.revision
 
-    def _deletion(self, place: tuple[bytes, int, int]) -> Waits:
+    def _wait_for_deletion(self, waiter: tuple[bytes, int, int]) -> Waits:
         """Wait until the predecessor's key or this waiter's key is deleted, or the call ends."""
-        changes = KeyChanges(self._queues.hub, self._queues.host, lambda _: self._go_on())
-        for key in (place[0], self.key):
+        changes = KeyChanges(self._queues.hub, self._queues.host, lambda _: self._proceed())
+        for key in (waiter[0], self.key):
             changes.watch(
-                WatchCreateRequest(key=key, start_revision=place[2] + 1, filters=[FilterType.NOPUT])
+                WatchCreateRequest(
+                    key=key, start_revision=waiter[2] + 1, filters=[FilterType.NOPUT]
+                )
             )
         try:
-            yield self._keep
+            yield self._suspend
         finally:
             changes.close()
         if self._end is not None:
@@ -220,26 +222,28 @@ class QueuePlace:
 
     def _confirm(self, lost: str) -> Waits:
         """Confirm the key with a linearizable read, in case its lease expired unnoticed."""
-        answer: bytes = yield ask(self._call, self._queues.kv.range, RangeRequest(key=self.key))
-        found = RangeResponse.decode(answer)
+        response: bytes = yield inner_call(
+            self._call, self._queues.kv.range, RangeRequest(key=self.key)
+        )
+        found = RangeResponse.decode(response)
         if not found.kvs or found.kvs[0].create_revision != self.revision:
-            raise Refused(UNKNOWN, lost)
+            raise CallError(UNKNOWN, lost)
         self.header = found.header
 
-    # -- the end ----------------------------------------------------------------------------------
+    # -- clean-up---------------------------------------------------------------------------------
 
-    def end(self, reason: Refused) -> None:
+    def end(self, reason: CallError) -> None:
         """Stop waiting, and fail the call with `reason`."""
         if self._end is None:
             self._end = reason
-            self._go_on()
+            self._proceed()
 
-    def _keep(self, resume: Resume) -> None:
+    def _suspend(self, resume: Resume) -> None:
         self._resume = resume
         if self._end is not None:
-            self._go_on()
+            self._proceed()
 
-    def _go_on(self) -> None:
+    def _proceed(self) -> None:
         resume, self._resume = self._resume, None
         if resume is not None:
             resume(None)
@@ -249,8 +253,10 @@ class QueuePlace:
         queues = self._queues
         try:
             if self._has_own_lease:
-                yield ask(self._call, queues.leases.revoke, LeaseRevokeRequest(ID=self.lease_id))
-            elif isinstance(self._end, _Left) and self.revision:
+                yield inner_call(
+                    self._call, queues.leases.revoke, LeaseRevokeRequest(ID=self.lease_id)
+                )
+            elif isinstance(self._end, _ClientLeft) and self.revision:
                 yield from self._delete_while_waiting()
         except Exception:  # the key is deleted when its lease expires
             return
@@ -258,7 +264,7 @@ class QueuePlace:
     def _delete_while_waiting(self) -> Generator[Any, Any, None]:
         """Delete this waiter's key, but only while an older key exists."""
         self._end = None
-        while (older := (yield from self._older(""))) is not None:
+        while (older := (yield from self._predecessor(""))) is not None:
             delete = DeleteRangeRequest(key=self.key)
             request = TxnRequest(
                 compare=[created_at(self.key, self.revision), created_at(older[0], older[1])],
@@ -269,7 +275,7 @@ class QueuePlace:
                 return
 
 
-class _Left(Refused):
+class _ClientLeft(CallError):
     """The client canceled the call or disconnected."""
 
     def __init__(self) -> None:

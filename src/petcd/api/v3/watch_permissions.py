@@ -9,15 +9,15 @@ with, even if that user's token has since expired. etcd, by contrast, never canc
 from collections.abc import Generator
 
 from petcd.api.errors import status_of
-from petcd.api.rights_changes import RightsChanges
+from petcd.api.permission_changes import PermissionChanges
 from petcd.api.service_host import Host
-from petcd.auth import AuthRefused, Identity
+from petcd.auth import AuthError, Identity
 from petcd.mvcc.watch_stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 
 # Watches checked per time slice, which takes a few tenths of a millisecond.
-WATCHES_A_SLICE = 250
+WATCHES_PER_SLICE = 250
 
 
 def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
@@ -25,27 +25,27 @@ def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
     return request.key or b"\0", request.range_end
 
 
-class WatchRights:
+class WatchPermissions:
     """Rechecks the permissions of one service's watch streams."""
 
     def __init__(self, host: Host) -> None:
         self.streams: dict[WatchStream, Call] = {}
         self._host = host
         self._users = host.member.applier.users
-        self.look = RightsChanges(host, self._steps).look
+        self.refresh = PermissionChanges(host, self._steps).refresh
 
     def _steps(self) -> Generator[None, None, None]:
-        looked_at = 0
+        checked = 0
         for stream, call in list(self.streams.items()):
             for watch_id, key, end in stream.ranges():
-                reason = self._why_end(call, key, end)
+                reason = self._cancel_reason(call, key, end)
                 if reason:
                     stream.cancel(watch_id, reason)
-                looked_at += 1
-                if looked_at % WATCHES_A_SLICE == 0:
+                checked += 1
+                if checked % WATCHES_PER_SLICE == 0:
                     yield
 
-    def _why_end(self, call: Call, key: bytes, end: bytes) -> str:
+    def _cancel_reason(self, call: Call, key: bytes, end: bytes) -> str:
         """Return the reason to cancel a watch, or "" if the watch is still permitted."""
         if not self._users.enabled:
             return ""
@@ -54,6 +54,6 @@ class WatchRights:
             who: Identity = call.identity or call.context or self._host.callers.who(call)
             now = Identity(who.user, self._users.revision)
             self._host.member.applier.access.check_range(now, key, end)
-        except AuthRefused as refusal:
-            return status_of(refusal)[1]
+        except AuthError as rejection:
+            return status_of(rejection)[1]
         return ""

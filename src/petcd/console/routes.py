@@ -56,7 +56,7 @@ _OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
 ELSEWHERE: Final = "the console answers its own pages only: open it at the address that serves it"
 
 
-class ConsoleDoor:
+class ConsoleRoutes:
     """Handles requests under /console.
 
     `router` provides the console's methods, and `pages` checks the host and origin. If
@@ -77,10 +77,10 @@ class ConsoleDoor:
         self._pages = pages
         self._message_bytes_max = message_bytes_max
         self._routes: dict[str, Route] = {}
-        for path, (name, request, answer) in _OWN_REQUESTS.items():
+        for path, (name, request, response) in _OWN_REQUESTS.items():
             method = router.find(name)
             if method is not None:
-                self._routes[path] = Route(method, shape_of(request), shape_of(answer))
+                self._routes[path] = Route(method, shape_of(request), shape_of(response))
 
     def paths(self) -> list[str]:
         """Return the paths that are served, except for the static files."""

@@ -7,7 +7,7 @@ from petcd.auth.key_ranges import OPEN_END, KeyRanges, Range, range_of
 from petcd.wire.auth import Permission, PermissionType
 
 
-class Rights:
+class Permissions:
     """A user's permissions. `is_root` allows everything, including changes to users and roles."""
 
     __slots__ = ("_read", "_write", "is_root")

@@ -7,8 +7,8 @@ import pytest
 from petcd.api.errors import UNAVAILABLE, UNKNOWN
 from petcd.api.v3.election import ElectionService
 from petcd.api.v3.lock import LockService
+from petcd.api.v3.lock_queue import LEASE_TTL_S, Queues
 from petcd.api.v3.observation import Observations
-from petcd.api.v3.queue_place import LEASE_TTL_S, Queues
 from petcd.transport.router import Router
 from petcd.wire import election as e
 from petcd.wire.hot import internal_request
