@@ -1,9 +1,10 @@
-"""petcd and the real etcd side by side: `./dev bench`.
+"""Benchmarks that compare petcd with etcd: `./dev bench`. This package is not shipped.
 
-Both servers are started in turn by the same code with the same flags, on fresh data directories of
-the same disk, and get the same bytes over the wire. Nothing here imports the server: it sees the
-two only through their ports and through /proc. Not shipped.
+The same code starts both servers one after the other, with the same flags and with fresh data
+directories on the same disk, and sends both the same bytes. The benchmarks do not import the
+server. They observe it only through its ports and /proc.
 
-`connection` is a light gRPC client, `servers` starts and watches the two programs, one module per
-kind of load measures, `measures` says what is wanted, `report` prints.
+`connection` is a lightweight gRPC client, `servers` starts and monitors the servers, `measures`
+defines the metrics and their targets, and `report` prints the results. Each kind of workload has
+its own module.
 """

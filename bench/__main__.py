@@ -1,4 +1,4 @@
-"""The command line of the bench: see `./dev bench --help`."""
+"""The command-line interface of the benchmarks. Run `./dev bench --help` for its options."""
 
 import argparse
 import fcntl

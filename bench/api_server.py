@@ -1,10 +1,12 @@
-"""One API server of Kubernetes, as its store sees it: transactions, lists and watches.
+"""Simulates the requests that one Kubernetes API server sends to etcd.
 
-Every write is a transaction that compares the key's last revision (0: there is none); updates and
-deletions read the key if it has another one. Lists come in pages, all at the revision of the first.
-Watches are by prefix, go on from a revision, and want previous values.
+Every write is a transaction that compares the key's mod revision, where 0 means that the key does
+not exist. If the comparison fails, updates and deletes read the key instead. Lists are paginated,
+with all pages at the revision of the first page. Watches cover a prefix, start at a given revision,
+and request previous values.
 
-Objects are not decoded, or the bench would be what is measured: their first bytes are counted.
+Objects are not decoded, because decoding would dominate the measurement. They are counted by their
+first bytes.
 """
 
 import asyncio

@@ -1,8 +1,8 @@
-"""Calls of one Python client, timed: `python client_calls.py NAME PORT CALLS`.
+"""Times the requests of one Python client: `python client_calls.py NAME PORT CALLS`.
 
-For each line `put` or `get` that it reads, it makes so many calls and prints how many that is a
-second. `petcd` and `etcd3` wait for each call, `petcd-async` and `aetcd` keep `IN_FLIGHT` calls
-under way.
+For each `put` or `get` line on stdin, the script sends CALLS requests and prints the requests per
+second. `petcd` and `etcd3` wait for each response. `petcd-async` and `aetcd` keep `IN_FLIGHT`
+requests in flight.
 """
 
 import asyncio

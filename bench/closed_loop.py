@@ -1,7 +1,7 @@
-"""Our own load generator: a number of calls in flight, and the next one sent on each answer.
+"""A closed-loop load generator: each response triggers the next request.
 
-It serves the loads that h2load cannot send: calls that differ from each other (mixed load, a
-million keys) and header blocks that change the HPACK table (clients in Go).
+It produces the workloads that h2load cannot send: requests that differ from each other (the mixed
+and million-key workloads), and header blocks that modify the HPACK table, as Go clients send.
 """
 
 import asyncio

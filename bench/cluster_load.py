@@ -1,4 +1,4 @@
-"""Loads on three members: at the leader, at a follower, and reads of both kinds."""
+"""Workloads for a three-member cluster: puts and both kinds of read, at leader and follower."""
 
 from collections.abc import Callable
 

@@ -1,4 +1,4 @@
-"""Several servers as one cluster: starting them together, and asking who leads."""
+"""Starts several servers as one cluster and finds the leader."""
 
 import asyncio
 import contextlib

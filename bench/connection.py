@@ -1,18 +1,21 @@
-"""A gRPC client just light enough not to be the bottleneck: one HTTP/2 connection, asyncio.
+"""A minimal asyncio gRPC client on one HTTP/2 connection, fast enough not to be the bottleneck.
 
     connection = await connect(port)
-    reply = await connection.call(RANGE, body)               # one unary call
-    connection.send_request(block, body, done)               # the same in a load loop, by callback
-    stream = connection.open_stream(WATCH, on_message)       # a stream both ways
+    reply = await connection.call(RANGE, body)               # a unary call
+    connection.send_request(block, body, done)               # a unary call with a callback
+    stream = connection.open_stream(WATCH, on_message)       # a bidirectional stream
 
-Requests are header blocks that were encoded beforehand: `static_block` makes one that never
-changes the HPACK table; whoever changes the table (as Go's clients do) hands over blocks in the
-right order. Replies are parsed just as far as needed: a message's bytes and the grpc-status.
+Request headers are pre-encoded blocks. `static_block` builds a block that never modifies the HPACK
+table. A caller that modifies the table, as Go clients do, must pass its blocks in order. Responses
+are parsed only far enough to extract the message bytes and the grpc-status.
 
-Writes of one turn leave together. Flow control is kept for what is sent; for what is received the
-windows are opened to their maximum at once, and the connection's is topped up each gibibyte.
+All writes of one event-loop iteration are sent together. Sending obeys flow control. The receive
+windows are opened to their maximum at the start, and the connection window is refilled after each
+gibibyte.
 
-Not done: TLS, padding, CONTINUATION, priorities, GOAWAY (a server stops only when told to).
+Not supported: TLS, padding, CONTINUATION, priorities and GOAWAY (a server stops only when the
+benchmark stops it).
+
 Source: RFC 9113, RFC 7541, gRPC over HTTP/2.
 """
 

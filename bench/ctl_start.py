@@ -1,4 +1,4 @@
-"""`etcdctl get`, from the start of the process to its end: each server's own program against it."""
+"""Times `etcdctl get` from process start to exit, using each server's own etcdctl."""
 
 import asyncio
 import os

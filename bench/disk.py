@@ -1,6 +1,6 @@
-"""What the disk itself costs: appending 300 bytes and fdatasync, over and over.
+"""Measures the disk's latency by repeatedly appending 300 bytes and calling fdatasync.
 
-No put that is acknowledged after it is on disk can be faster than this.
+This latency is a lower bound for any put that is durable before it is acknowledged.
 """
 
 import os

@@ -1,9 +1,9 @@
-"""How much CPU others used while a load was measured: what makes two runs differ most.
+"""Measures the CPU use of other processes during a benchmark, the main cause of variance.
 
-The real etcd wants every core, petcd one; on a small machine another program's load harms the two
-unequally, and the ratio with them. So each run says how much it was disturbed: the machine's busy
-time less that of the bench, its load generators and its servers, as a share of one core. The
-kernel's own threads (disk, network) count as others; a few per cent are theirs.
+etcd uses all cores and petcd uses one, so on a small machine, background load slows them unequally
+and distorts their ratio. Each run therefore reports the background load as a fraction of one core:
+the machine's busy time minus the CPU time of the benchmark, its load generators and its servers.
+Kernel threads for disk and network count as background load, and account for a few percent.
 """
 
 import os

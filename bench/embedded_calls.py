@@ -1,5 +1,8 @@
-"""Run by `embedded_server`: prints the seconds until a `petcd.Server` has taken its first put, and
-those that 200 emptied servers take, as JSON."""
+"""The script that `embedded_server` runs. It prints two durations in seconds, as JSON.
+
+The first is the time until a new `petcd.Server` has completed a put. The second is the time to
+clear the server 200 times.
+"""
 
 import json
 from statistics import median

@@ -1,4 +1,4 @@
-"""petcd.Server, the server inside a program, in a process of its own. etcd has nothing like it."""
+"""Benchmarks the embedded `petcd.Server` in a separate process. There is no etcd comparison."""
 
 import json
 from pathlib import Path

@@ -1,10 +1,10 @@
-"""How long nobody can write when the leader dies: killed under load, again and again.
+"""Measures failover time by repeatedly killing the leader under load.
 
-    writers   at every member, a few puts in flight each; whoever fails goes on with the next
-    pulses    from the kill on, a new put at each survivor every 10 ms, until one is answered
+    writers   keep a few puts in flight at each member; a failed put is followed by the next
+    pulses    after the kill, send a put to each survivor every 10 ms until one succeeds
 
-The wait is from the kill to the first answer of a put that was sent after it. Timers are the
-defaults: 100 ms heartbeats, 1 s election time-out.
+Failover time runs from the kill to the first response to a put that was sent after the kill. The
+timers have their defaults: a 100 ms heartbeat interval and a 1 s election timeout.
 """
 
 import asyncio

@@ -1,7 +1,8 @@
-"""Makes etcd3's generated modules anew for the protobuf that is installed beside it.
+"""Regenerates the stubs of the etcd3 package for the installed protobuf version.
 
-The package has those of 2018, which no current protobuf loads. They hold the descriptions of the
-messages, of which protoc makes new ones: `python fresh_stubs.py FOLDER_OF_ETCD3`.
+The package ships stubs from 2018, which current protobuf versions cannot load. The old stubs
+contain the message descriptors, from which protoc generates new stubs. Usage: `python
+fresh_stubs.py ETCD3_DIRECTORY`.
 """
 
 import ast

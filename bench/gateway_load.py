@@ -1,4 +1,4 @@
-"""The JSON gateway by h2load over HTTP/1.1: one key written, one key read."""
+"""Benchmarks single-key puts and ranges on the JSON gateway, using h2load over HTTP/1.1."""
 
 import base64
 import json

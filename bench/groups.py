@@ -1,4 +1,4 @@
-"""The groups of loads that can be asked for by name; each runs on one fresh server at a time."""
+"""The named benchmark groups. Each group runs against one fresh server at a time."""
 
 import asyncio
 from collections.abc import Awaitable, Callable

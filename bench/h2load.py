@@ -1,8 +1,8 @@
-"""Throughput and latency by h2load, the load generator of nghttp2: C, one thread, one body.
+"""Measures throughput and latency with h2load, nghttp2's single-threaded load generator.
 
-h2load takes any answer for a success, so each load proves that the work was done: puts by the
-revision, ranges by the bytes that came back. Its own summary has no percentiles, they come from its
-log of single requests.
+h2load sends one fixed request body and counts any response as a success. Each workload therefore
+verifies the work: puts by the revision, and ranges by the number of bytes received. h2load's
+summary has no percentiles, so they are computed from its per-request log.
 """
 
 import asyncio

@@ -1,14 +1,15 @@
-"""What a Kubernetes cluster asks of its store, all at the same time.
+"""Simulates the concurrent requests that a Kubernetes cluster sends to etcd.
 
-    3 API servers --+-- 1,000 watches each, one for each kind of object
-                    +-- 60 pods at a time each: created, updated 3 times, deleted, and an event
-                    |   about each that hangs on a lease with a thousand others
-                    +-- one of them lists all pods again and again, in pages of 500
-    a node that renews its Lease object --> how long until its API server is sent the event?
+    3 API servers --+-- 1,000 watches each, one per object type
+                    +-- 60 concurrent pods each: created, updated 3 times and deleted, with one
+                    |   event per pod, attached to a lease shared with 1,000 other events
+                    +-- one API server repeatedly lists all pods, in pages of 500
+    a node renews its Lease object --> measure the delay until its API server gets the watch event
 
-Writes follow each other at once; lists and renewals have a rhythm of their own. All work is
-checked: comparisons must hold, lists be complete, revisions count the writes, each API server get
-every watch event, and events go with their leases.
+Writes are sent back to back, while lists and renewals follow their own schedules. All work is
+verified: comparisons must succeed, lists must be complete, the revision must match the number of
+writes, each API server must receive every watch event, and events must be deleted with their
+leases.
 """
 
 import asyncio

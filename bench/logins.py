@@ -1,9 +1,9 @@
-"""A thousand clients that log in once a second, and another client's puts beside them.
+"""Measures one client's put latency while 1,000 other clients each log in once per second.
 
-The clients are a process of their own, keep their connections, and share a few users, whose
-passwords each server compares for the first time before anything is measured. Puts are made one at
-a time with a short pause between them: first before any of the clients has logged in, then while
-all do. What logins leave behind them counts as theirs.
+The login clients run in a separate process, keep their connections open, and share a few users.
+Each server verifies those users' passwords once before the measurement. Puts are sent one at a time
+with a short pause, first before the clients log in and then while they all do. Any delayed work
+that the logins cause counts as part of their cost.
 """
 
 import asyncio

@@ -1,9 +1,9 @@
-"""Long values: what they cost to write, to read, to watch, to compact, and in memory.
+"""Measures the cost of large values: writes, reads, watches, compaction and memory.
 
-    every key is written twice -> RSS -> restart -> RSS -> ranges of a key
-    -> whatever reads all of it or half, with the longest wait of others meanwhile
+    write every key twice -> RSS -> restart -> RSS -> single-key ranges
+    -> operations that read all or half of the data, with the longest stall of other requests
 
-Each length has a fresh server of its own.
+Each value size uses a fresh server.
 """
 
 import asyncio

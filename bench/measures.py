@@ -1,7 +1,8 @@
-"""What is measured, in which unit, and what is wanted of it: the one table behind every report.
+"""The table of metrics, with their units and targets, from which every report is generated.
 
-A wanted value is petcd's figure divided by etcd's from the same run, or petcd's own figure for a
-`Bound.OWN` measure. For `Better.MORE` it is the least allowed, for `Better.LESS` the most.
+A target applies to petcd's result divided by etcd's result from the same run, or to petcd's own
+result for a `Bound.OWN` metric. The target is a minimum for `Better.MORE` and a maximum for
+`Better.LESS`.
 """
 
 from enum import Enum

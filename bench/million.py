@@ -1,10 +1,10 @@
-"""The store with a million keys: loading, memory, restart, a page of a prefix, and stalls.
+"""Benchmarks a store with a million keys: loading, memory, restart, pagination and stalls.
 
-    load in transactions of 100 puts -> RSS -> restart -> RSS -> page of a prefix
-    -> stalls while: idle, the whole range is read, the store is hashed, a snapshot streams
-    -> every key is written again, so that there are a million revisions to compact -> stalls
+    load in transactions of 100 puts -> RSS -> restart -> RSS -> read one page of a prefix
+    -> measure stalls while idle, reading all keys, hashing and streaming a snapshot
+    -> rewrite every key -> measure stalls while compacting a million revisions
 
-The keys come in a scattered order that is the same each time.
+Keys are written in a fixed, scattered order.
 """
 
 import asyncio

@@ -1,6 +1,7 @@
-"""`etcdctl check perf` by the real etcdctl: writes at a fixed rate for a minute.
+"""Runs etcd's own `etcdctl check perf`, which writes at a fixed rate for one minute.
 
-Its loads: s 150 writes/s by 50 clients, m 1,000 by 200, l 8,000 by 500, xl 15,000 by 1,000.
+The workloads, in writes per second and clients, are s (150, 50), m (1,000, 200), l (8,000, 500) and
+xl (15,000, 1,000).
 """
 
 import re

@@ -1,7 +1,7 @@
-"""Ports for servers that start later, or are down for a while: nobody else takes them meanwhile.
+"""Reserves ports for servers that start later or are temporarily stopped.
 
-They lie below those that the system gives out by itself (32768 and up on Linux). Processes that
-run side by side claim each by a lock on its byte of one file, which ends with the process.
+The ports are below the ephemeral range, which starts at 32768 on Linux. A process reserves a port
+by locking that port's byte in a shared file. The lock is released when the process exits.
 """
 
 import fcntl

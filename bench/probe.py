@@ -1,9 +1,9 @@
-"""How long does the server leave a small request waiting? `python -m bench.probe PORT`.
+"""Measures how long a server stalls small requests: `python -m bench.probe PORT`.
 
-A process of its own, so that what the bench does meanwhile (taking in a million keys) cannot delay
-it. It asks for one key every millisecond without waiting for answers: a server that stalls for 80
-ms shows 80 requests that took long, the first of them about 80 ms. It says `ready`, runs until its
-standard input closes, then prints one JSON line.
+The probe is a separate process, so that the benchmark's own work, such as receiving a million keys,
+cannot delay it. It requests one key every millisecond without waiting for responses. An 80 ms stall
+therefore shows up as 80 slow requests, the first of which takes about 80 ms. The probe prints
+`ready`, runs until stdin closes, then prints one JSON line.
 """
 
 import asyncio

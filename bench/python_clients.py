@@ -1,11 +1,11 @@
-"""petcd's Python clients beside those that people use with etcd, on the same server in one run.
+"""Compares petcd's Python clients with other etcd clients, on the same server in one run.
 
-The others are installed into a folder of their own, `.cache/bench-clients`, and never into the
-environment of petcd. Where they cannot be had petcd's are measured alone. The server does not sync
-its disk: that would be most of each put, whoever asks for it.
+The other clients are installed in `.cache/bench-clients`, never in petcd's environment. If they
+cannot be installed, only petcd's clients are measured. The server runs without fsync, which would
+otherwise dominate each put for every client.
 
-Two clients take short turns, and each turn is compared with the other's next to it: the speed of a
-shared machine changes by half from one second to the next.
+Two clients alternate in short rounds, and each round is compared with the adjacent round of the
+other client, because a shared machine's speed can change by 50% from one second to the next.
 """
 
 import asyncio

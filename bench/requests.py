@@ -1,6 +1,7 @@
-"""The bytes that are sent: paths, keys, and message bodies, ready made for loads of thousands.
+"""Pre-encoded method paths, keys and request bodies for high-rate workloads.
 
-A key has 24 bytes; a value has 256 bytes in single puts and 64 in the million keys.
+Keys are 24 bytes long. Values are 256 bytes in single puts and 64 bytes in the million-key
+workload.
 """
 
 from petcd.wire.kv import (

@@ -1,6 +1,6 @@
-"""The v2 API by h2load over HTTP/1.1: one key read, one key written, a directory listed.
+"""Benchmarks the v2 API with h2load over HTTP/1.1: get a key, set a key, list a directory.
 
-Each load proves that the work was done: writes by the index, reads by the bytes that came back.
+Each workload verifies the work: writes by the index, and reads by the number of bytes received.
 """
 
 import asyncio

@@ -1,10 +1,10 @@
-"""Watch fan-out: one put, a thousand watchers; events delivered a second.
+"""Measures watch fan-out: events delivered per second when 1,000 watchers watch one key.
 
-    10 connections x 10 streams x 10 watchers on one key <- puts of that key, a few ahead
+    10 connections x 10 streams x 10 watchers on one key <- puts to that key, a few in flight
 
-Receiving must cost next to nothing, or the client would be what is measured: once the watchers
-stand, the bytes that arrive are not parsed; a mark inside the value is counted. Every event must
-arrive: the load ends when puts x watchers of them are in, and fails when they do not come.
+Receiving must be cheap, or the client would be the bottleneck. Once the watches are established,
+incoming bytes are not parsed; the client only counts a marker in the value. The workload finishes
+when puts x watchers events have arrived, and fails if any are missing.
 """
 
 import asyncio

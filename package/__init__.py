@@ -1,11 +1,11 @@
-"""Debian and RPM packages (`./dev package`); see docs/getting-started/installation.md.
+"""Builds Debian and RPM packages (`./dev package`); see docs/getting-started/installation.md.
 
-    tree.py         what both packages install, in a folder as in /
-    environment.py  the part below /usr/lib/petcd: petcd, what it needs, its commands
-    man_pages.py    pages for man, made from the commands' own help
-    scripts.py      what runs on the machine when a package comes and goes
-    deb.py, rpm.py  the two formats
-    trial.py        both in a Debian that is made for it
+    tree.py         the file tree that both packages install
+    environment.py  /usr/lib/petcd: petcd, its dependencies and its commands
+    man_pages.py    man pages, generated from the commands' help
+    scripts.py      the scripts that run on installation, upgrade and removal
+    deb.py, rpm.py  the two package formats
+    trial.py        tests both packages in a fresh Debian system
 
-The same wheel, environment and date give the same bytes.
+Builds are reproducible: the same wheel, environment and date produce the same bytes.
 """

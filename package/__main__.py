@@ -1,4 +1,4 @@
-"""`./dev package`: makes a .deb and an .rpm of a wheel, and tries them if asked to."""
+"""`./dev package`: builds a .deb and an .rpm from a wheel, and optionally tests them."""
 
 from __future__ import annotations
 

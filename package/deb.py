@@ -1,4 +1,4 @@
-"""The package for Debian and its relatives. Source: deb-control(5), the Debian Policy."""
+"""Builds the package for Debian and its derivatives. Source: deb-control(5), the Debian Policy."""
 
 from __future__ import annotations
 

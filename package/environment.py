@@ -1,8 +1,8 @@
-"""/usr/lib/petcd: a virtual environment with petcd and everything that it needs.
+"""Builds /usr/lib/petcd, a virtual environment with petcd and its dependencies.
 
-What petcd needs is copied from the environment that this runs in, so the versions are those that
-the tests ran with, and neither making nor installing a package needs a network. Extension modules
-fit one version of Python, so the package needs that of this process: /usr/bin/python3.11 or so.
+Dependencies are copied from the current environment. Their versions are therefore the tested ones,
+and neither building nor installing a package needs a network. Extension modules work with only one
+Python version, so the package depends on the version that built it, such as /usr/bin/python3.11.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The package for Fedora, Red Hat and their relatives. Source: rpm's manual, rpm-spec(5)."""
+"""Builds the package for Fedora, Red Hat and derivatives. Source: rpm's manual, rpm-spec(5)."""
 
 from __future__ import annotations
 

@@ -1,16 +1,17 @@
-"""What runs on the machine when a package comes, changes and goes.
+"""The maintainer scripts that run when a package is installed, upgraded or removed.
 
-    first installation   makes the user; starts nothing, now or at the next boot: the settings that
-                         found a cluster are read once, and data of another etcd may be there
-    upgrade              restarts the member if it runs, since Python reads some modules late
-    removal              stops it; settings and data stay
+    first installation   creates the user, but neither starts nor enables the service: bootstrap
+                         settings are read only once, and an etcd data directory may already exist
+    upgrade              restarts a running member, because Python imports some modules lazily
+    removal              stops the member, and keeps its configuration and data
 
-The data of an etcd that was there before: petcd refuses to start on them until it is asked to. Red
-Hat's are where petcd's settings look, Debian's are not: a link leads there.
+petcd does not start on an existing etcd data directory until the operator requests a take-over. Red
+Hat's data directory is at the path that petcd's configuration uses. Debian's is not, so the script
+creates a symlink to it.
 
-dpkg runs its scripts for another root, too, and says so in DPKG_ROOT. rpm has no such variable, and
-tells by a number how many versions will be there: $1 is 1 at the first installation, 0 at the last
-removal.
+dpkg can run scripts for another root directory, which it passes in DPKG_ROOT. rpm has no such
+variable. rpm passes the number of versions that will remain installed in $1: 1 on first
+installation and 0 on final removal.
 """
 
 FORGET = """\

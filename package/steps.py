@@ -1,5 +1,4 @@
-"""Lines on stderr that tell what is done and how long it took, like those of `./dev`, which is one
-file and imports nothing from the checkout."""
+"""Prints each build step and its duration to stderr, in the format that `./dev` uses."""
 
 from __future__ import annotations
 

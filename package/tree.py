@@ -1,10 +1,12 @@
-"""What a package installs, in a folder that stands for /.
+"""Builds the file tree that a package installs, in a staging directory that represents /.
 
-usr/lib/petcd/                   petcd with everything that it needs (environment.py)
-usr/bin/                         links to its commands
-usr/lib/systemd/system/          the unit, as `petcd render` writes it
-etc/etcd/etcd.conf               the settings of a member on its own, likewise
+```
+usr/lib/petcd/                   petcd and its dependencies (environment.py)
+usr/bin/                         symlinks to petcd's commands
+usr/lib/systemd/system/          the systemd unit, as `petcd render` writes it
+etc/etcd/etcd.conf               a single-member configuration, as `petcd render` writes it
 usr/share/                       man pages, completion for bash, zsh and fish, the licence
+```
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Both packages in a Debian that is made for it: `./dev package --try`, as root.
+"""Tests both packages in a fresh Debian system: `./dev package --try`, run as root.
 
-    installing    takes the place of Debian's etcd without a network, and starts nothing at boot
-    its data      petcd refuses them, and goes on with them when asked
-    upgrading     keeps settings that were changed; removing and purging keep the data
-    the .rpm      unpacked there, serves the same data
+    installation  replaces Debian's etcd without a network, and does not enable the service
+    etcd's data   petcd rejects the data directory until a take-over is requested
+    upgrade       keeps modified configuration; removal and purge keep the data
+    the .rpm      serves the same data when unpacked in that system
 
-There is no systemd in it: members start as their unit starts them, by the settings in /etc/etcd.
+The system has no systemd. Members are started as the unit would start them, with the configuration
+in /etc/etcd.
 """
 
 from __future__ import annotations

@@ -1,1 +1,1 @@
-"""Simulation and replay: what tests petcd without being shipped with it."""
+"""Deterministic simulation and trace replay for testing petcd. This package is not shipped."""

@@ -1,12 +1,14 @@
-"""`./dev sim`: simulated clusters from a seed, judged.
+"""`./dev sim`: simulates clusters from a seed and checks the results.
 
-./dev sim                          one world of two simulated minutes from seed 1
-./dev sim --seed 7                 the same from seed 7
-./dev sim --seeds 100 --hours 8    100 worlds from seeds 1 to 100, 8 simulated hours together
+```
+./dev sim                          one run of two simulated minutes, with seed 1
+./dev sim --seed 7                 one run with seed 7
+./dev sim --seeds 100 --hours 8    100 runs with seeds 1 to 100, 8 simulated hours in total
 ./dev sim --seeds 5000 --hours 500 --jobs 2 --log FILE
-                                   a campaign that can be stopped, and goes on where FILE ends
-./dev sim --museum                 every known defect is switched on, and must be found
-./dev sim --bug "stale log wins"   one of them; an unknown name gives the list
+                                   a campaign that can be stopped, and resumes from FILE
+./dev sim --museum                 enable each seeded bug in turn; all must be detected
+./dev sim --bug "stale log wins"   one seeded bug; an unknown name prints the list
+```
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
-"""The administrator of a simulated cluster: members come and go, the lead moves, files are copied.
+"""A simulated administrator who changes membership, transfers leadership and copies snapshots.
 
-Everything is asked for through the Cluster and Maintenance services, at any member, while faults go
-on; what is refused, or never answered, is left at that. What came of it shows in the membership:
+The administrator sends Cluster and Maintenance requests to any member while faults are injected. A
+request that is rejected or gets no response is not retried. The member list shows its effect:
 
-    listed and without a place    it was added: it is given a disk, and started
-    removed, and has a place      it is stopped for good
+    listed, but has no slot     the member was added: give it a disk and start it
+    has a slot, but removed     stop the member permanently
 
-So every member that was added runs sooner or later, and the quorum can always be had. A place
-whose disk was lost, or found damaged at a start, is not started again; its member is removed until
-somebody has done so.
+Every added member therefore eventually runs, and a quorum can always be reached. A slot whose disk
+was lost, or found corrupt at startup, is not restarted. The administrator keeps requesting the
+removal of its member until the removal succeeds.
 """
 
 from __future__ import annotations

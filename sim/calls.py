@@ -1,11 +1,11 @@
-"""gRPC calls without a wire: a client's connection to one run of one member.
+"""Simulated gRPC calls: a client's connection to one process of one member, without sockets.
 
     client --(delay)--> service handler in the member's process
     client <--(delay)-- reply, fail, send
 
-The handlers are those of production; what they get in place of a transport's call is a
-`ServerCall`. Bytes arrive in order on one connection, and when the member's process ends, the
-client hears of it after a while, or of nothing at all until its patience ends.
+The handlers are the production handlers. They receive a `ServerCall` in place of the transport's
+call object. Messages on one connection arrive in order. When the member's process exits, the client
+is either notified after a delay, or hears nothing until its timeout.
 """
 
 from __future__ import annotations

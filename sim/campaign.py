@@ -1,7 +1,7 @@
-"""Many worlds, one after the other or several at a time, and what came of them.
+"""Runs many simulations, sequentially or in parallel, and summarizes the results.
 
-Each world is a run of its own from its own seed, so it does not matter which process runs it. A
-failure is told with the one command that repeats it, and so is a history that stayed undecided.
+Each run depends only on its own seed, so any process can execute it. Each failure and each
+undecided history is reported with the command that reproduces it.
 """
 
 from __future__ import annotations

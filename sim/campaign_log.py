@@ -1,10 +1,11 @@
-"""The log of a long campaign: a Markdown table, one row for each slice of 50 worlds.
+"""The log of a long campaign: a Markdown table with one row per batch of 50 runs.
 
     ./dev sim --seed 1 --seeds 5000 --hours 500 --jobs 2 --log FILE
 
-What is in the log is not run again, so a campaign of hours can be stopped at any moment and go on
-later, on another machine too; only slices that were under way are lost. Each row names the commit
-that last changed what is simulated or judged, since worlds of several commits prove less.
+Logged batches are not repeated. A campaign can therefore be stopped at any time and resumed later,
+even on another machine, and loses only the batches in progress. Each row names the last commit that
+changed the simulated code or the checkers, because runs of different commits are weaker evidence
+than runs of one commit.
 """
 
 from __future__ import annotations

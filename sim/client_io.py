@@ -1,10 +1,10 @@
-"""The Python client in a simulated world: its tasks, its clock, its connections.
+"""Runs the Python client in the simulator, with simulated tasks, clock and connections.
 
-    SimClient   petcd.AsyncClient with an Io of its own process
-      SimIo     tasks are coroutines that are stepped by the events of the schedule
-        Link    a connection to one run of one member (`sim.calls`), as `petcd.client.aio` knows it
+    SimClient   a petcd.AsyncClient with an Io in its own simulated process
+      SimIo     runs tasks as coroutines that the schedule's events resume
+        Link    adapts a connection to one member process (`sim.calls`) for `petcd.client.aio`
 
-Nothing here knows asyncio or a real clock, and everything is drawn from the seed.
+This module uses neither asyncio nor a real clock. All randomness comes from the seed.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """Simulated members: the production engine in a simulated process, on a simulated disk.
 
-    Slot        a place for a member: its name, its disk, all its runs
-      run       Process, Executors, Port, Engine, services; ends with the process
+    Slot        one member across restarts: its name, its disk and all its runs
+      Run       one process lifetime: Process, Executors, Port, Engine and services
 
-A run ends by a clean stop, by kill -9 (what was written reaches the disk) or by a loss of power
-(it reaches the disk in part), between two events or in the middle of a call of the disk. What the
-slot's disk holds is all that the next run knows.
+A `Run` ends with a clean shutdown, with kill -9 (all written data reaches the disk), or with a
+power loss (only part of it does). This can happen between two events or during a disk call. The
+next `Run` knows only what is on the slot's disk.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""A starting member compares its history with the others', as with `--initial-corrupt-check`.
+"""Simulates `--initial-corrupt-check`: a starting member compares its hash with its peers.
 
-    own hash, and theirs at the same revision  ->  alike, different, or nothing to compare with
+    own hash, and the peers' hashes at the same revision  ->  equal, different or not comparable
 
-What is decided is production's (`petcd.server.corruption_check`); only the questions travel here at
-once, along links that are not cut. Values have no checksum, so only this finds a rotten one.
-Nothing tells where nobody has the same compaction, nor of a row at or below the compacted revision,
-which a hash may leave out: such harm is taken back, and the member starts once more.
+The production code (`petcd.server.corruption_check`) makes the decision. Only the requests are
+simulated: they arrive instantly, over links that are not partitioned. Values have no checksum, so
+only this check detects a corrupt value. It cannot detect corruption if no peer has the same compact
+revision, or in a row at or below the compact revision, which a hash may omit. In those cases the
+simulator undoes the corruption and restarts the member.
 """
 
 from __future__ import annotations

@@ -1,19 +1,19 @@
-"""Harm to what was synced: bits that rot, and writes that went astray.
+"""Injects corruption into data that was already synced.
 
-    rotten_bits       a few bits of the log are not what was written
-    misplaced_write   a sector still holds what it held before; what was written stands in the place
-                      of another sector, or nowhere
-    rotten_row        a bit of a row of the backend
+    rotten_bits       flips a few bits in the WAL
+    misplaced_write   a sector keeps its old content; the new content overwrites another sector
+                      or is lost
+    rotten_row        flips a bit in a backend row
 
-Whoever reads a log must notice, or be right in spite of it. What is drawn here can be noticed by
-any reader: it differs from all that a torn write may leave. So these are kept out, for they look
-like a last write that did not arrive, and a log of etcd's format has nothing that would tell:
+A WAL reader must detect the corruption or return correct data despite it. The injected corruption
+is always detectable, because it differs from anything that a torn write can leave. Two cases are
+excluded, because in etcd's WAL format they are indistinguishable from an incomplete final write:
 
-* a bit whose loss makes a zero of a byte, and a bit in a record that ends in a zero;
-* a sector of the last segment without proof behind it that it was synced: an entry, the hard state
-  that closes its batch, and one more record, for they were written later.
+* A bit flip that turns a byte into zero, or a flip in a record that ends in a zero byte.
+* A sector of the last segment that no later data proves to be synced. The proof is an entry, the
+  hard state that closes its batch, and one more record.
 
-It reads frames and types on its own: what is to be found wrong is not asked what that is.
+This module parses frames and record types itself, so that it does not rely on the code under test.
 """
 
 from __future__ import annotations

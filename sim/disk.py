@@ -1,20 +1,20 @@
-"""The disk of one simulated member: it forgets, tears, fails and fills up as the seed wants.
+"""A simulated disk that loses, tears and fails writes, and fills up, as the seed determines.
 
-What a file holds is kept as the process sees it, with a list of what was written since the last
-sync and what stood there before. A crash takes all of it back and then lets any subset through:
-whole, torn at a byte, or with some sectors and not others. Names (create, rename, remove) reach
-the disk in order, so a crash keeps the first few of those since the last sync of the directory.
+Each file stores its content as the process sees it, plus the writes since the last sync and the
+data that they replaced. A crash reverts all unsynced writes and then reapplies any subset of them:
+whole, torn at a byte, or with only some sectors. Directory operations (create, rename, remove)
+reach the disk in order, so a crash keeps a prefix of those since the last directory sync.
 
-    write ------> unsynced ---sync---> on the disk
+    write ------> unsynced ---sync---> durable
                      |
-                   crash ---> any part of it
+                   crash ---> any subset survives
 
-What was synced stays, but for `hurt`: a disk may spoil it (`sim.damage` chooses how).
+Synced data is preserved unless `hurt` corrupts it, in a way that `sim.damage` chooses.
 
-The backend's commits go to a `MemoryStore`, which is as durable as LMDB's synced transactions: a
-commit is there whole or not at all.
+Backend commits go to a `MemoryStore`. Like LMDB's synced transactions, each commit is atomic and
+durable.
 
-Source of the calls: `petcd.storage.files`.
+The disk implements the interface of `petcd.storage.files`.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
-"""Misfortunes: what befalls a simulated cluster, when, and for how long, all drawn from the seed.
+"""Fault injection. The seed determines which faults occur, when, and for how long.
 
-    Nemesis   every few seconds one of the kinds of faults that this seed has; each ends by itself
-    heal      ends all of them at once, and keeps every disk, process and link well
+    Nemesis   injects one of the seed's fault types every few seconds; each fault is temporary
+    heal      ends all faults, and keeps every disk, process and link healthy from then on
 
-Whatever happens, the system stays recoverable: a process that ends is started again by its
-supervisor, no disk is lost or damaged unless its member is replaced, and cut links are joined
-again. Several faults may overlap. All of it is noted in the history.
+The cluster always remains recoverable. A supervisor restarts any process that exits, a disk is lost
+or corrupted only if its member is replaced, and partitions heal. Faults may overlap. The history
+records every fault.
 
-A further kind is a method of `Nemesis` and a line in `FAULTS`.
+To add a fault type, add a method to `Nemesis` and an entry to `FAULTS`.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""What a world has besides keys and faults: drawn from the seed, or as the options say.
+"""Optional features of a simulation run, chosen by the seed or by the options.
 
-    quota           a backend that becomes full, and an operator who makes room
-    slow-watchers   clients of watches that stop reading for a while
-    v2              clients of API 2 with all its conditions and times to live, and its watches
-    users           clients with users whose rights change, and strangers; not together with v2
+    quota           a backend that reaches its quota, and an operator who frees space
+    slow-watchers   watch clients that temporarily stop reading
+    v2              v2 API clients that use conditional writes, TTLs and watches
+    users           clients with changing permissions, and anonymous clients; excludes v2
 
-Most worlds have three members, some one or five. What is drawn here has a random of its own, so
-that a further feature does not change the worlds that are without it.
+Most runs have three members, and some have one or five. Features are chosen with a separate random
+generator, so that adding a feature does not change the runs without it.
 
-A further feature has clients or an operator of its own, a judge, and defects in the museum that
-show what it finds.
+A new feature needs its own clients or operator, a checker, and seeded bugs that show what the
+checker detects.
 """
 
 from __future__ import annotations

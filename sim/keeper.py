@@ -1,11 +1,11 @@
-"""The operator of a cluster whose backends become full: makes room, and clears the alarm.
+"""A simulated operator who frees space and clears the NOSPACE alarm.
 
-    look ---> alarm raised? ---> compact, disarm ---> look again
-                                 now and then in a wrong order: then the alarm comes back
+    poll ---> alarm active? ---> compact, disarm ---> poll again
+                                 occasionally in the wrong order, so that the alarm returns
 
-It is one more client, at any member, with a record like all others; it goes on in fair weather,
-where `has_room` must come true. There it may leave the alarm to the members, which take it back
-when they have space again.
+The operator is an ordinary client: it uses any member, and its requests are recorded. It keeps
+running after faults have stopped, when `has_room` must become true. In that phase it may leave the
+alarm to the members, which clear it once they have space again.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""Time in the simulator: one queue of events for the whole world, one view of it for each process.
+"""Simulated time: one event queue for the whole run, and a separate view of it per process.
 
-    Schedule        global virtual time; runs the next event, never waits
-      Process       what one member sees as its event loop: its own clock, which runs a little fast
-                    or slow, may be paused (SIGSTOP), held up (a slow disk) or ended (kill -9)
-        Executor    its worker threads: work that is done after a while drawn from the seed
+    Schedule        global virtual time; runs the next event without waiting
+      Process       one member's event loop, with a clock that runs slightly fast or slow; it
+                    can be paused (SIGSTOP), blocked (slow disk) or killed (kill -9)
+        Executor    the process's worker threads; work completes after a seeded delay
 
-Laws: events of one process that are due at the same time run in the order in which they were asked
-for; a process that has ended runs nothing more; nothing here depends on the real clock. `digest`
-sums up which events ran when, so two runs of a seed can be compared.
+Invariants: a process's events that are due at the same time run in the order in which they were
+scheduled. A process that has exited runs no more events. Nothing depends on the real clock.
+`digest` summarizes which events ran when, so that two runs of one seed can be compared.
 
-It does not do: coroutines and sockets, which production code in the simulator must not need.
+Coroutines and sockets are not supported, so simulated production code must not need them.
 """
 
 from __future__ import annotations

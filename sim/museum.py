@@ -1,9 +1,9 @@
-"""Runs the museum: every exhibit of `sim.bugs` must be found within its number of worlds.
+"""Runs the seeded bugs in `sim.bugs`. Each must be detected within its allowed number of runs.
 
-An exhibit is found when a world fails with one of the laws that the exhibit breaks, and the same
-world passes without the defect. A failure with other words does not count: it may be a defect of
-its own. Worlds of an exhibit are drawn from the seed like all others; its options and its stage
-only say what is met how often.
+A bug is detected if a run fails with one of the violations expected for that bug, and the same run
+passes without the bug. A different failure does not count, because it may reveal an unrelated bug.
+The runs are generated from seeds like any others. A bug's options and stage only change how often
+certain situations occur.
 """
 
 from __future__ import annotations

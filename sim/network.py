@@ -1,15 +1,15 @@
-"""The network between simulated members: every message finds its own fate.
+"""The simulated network between members, which decides independently for each message.
 
     member --send--> Port --> Wires (a link for each direction) --event--> Port --> PeerEvents
 
-A link loses, delays, repeats and reorders as its `Weather` says, and lets nothing through while it
-is cut. Without reordering it is first in, first out, as the streams of the peer protocol are.
-What arrives is the very message, which raft promises not to change any more, and now and then one
-that went through the peer protocol's own encoding.
+A link drops, delays, duplicates and reorders messages according to its `Weather`, and delivers
+nothing while partitioned. Without reordering, a link is FIFO like the peer protocol's streams. The
+receiver usually gets the original message object, which Raft promises not to modify. Occasionally
+the message is passed through the peer protocol's encoding instead.
 
-A message that arrives as something that is none is the end of its connection: it is lost, and so
-is what follows until the receiver has dialled again. What the peer protocol's reader would take
-for another message is not tried: the protocol has no checksum, and leaves that to TCP's, as etcd's.
+A message that arrives undecodable closes its connection. That message and all later ones are lost
+until the receiver reconnects. Corruption that decodes as a different valid message is not
+simulated, because the protocol, like etcd's, has no checksum and relies on TCP's.
 """
 
 from __future__ import annotations

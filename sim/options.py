@@ -1,4 +1,4 @@
-"""All that decides a run, as it is written on the command line."""
+"""The options that determine a simulation run, and their command-line form."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Between the records of a history and etcd's messages: what is sent, what an answer means.
+"""Converts between history records and etcd's protobuf messages.
 
-`encoded` gives the method's path and the body for a request, `answer` turns a response body into
-the record and the header's revision, `refusal` tells an error that is certainly a "not done" from
-one that leaves the outcome open.
+`encoded` returns the method path and body for a request. `answer` converts a response body to a
+record and the header's revision. `refusal` distinguishes errors that guarantee that the request was
+not applied from errors that leave the outcome unknown.
 """
 
 from __future__ import annotations

@@ -1,11 +1,12 @@
-"""Compiles the simulator with mypyc, and a petcd with it; `./dev compile --sim` runs this.
+"""Compiles the simulator together with petcd using mypyc. `./dev compile --sim` runs this.
 
-The worlds are the same, event by event. Both are one unit, so that calls and attributes of the
-other cost no look-up, and more of petcd is in it than what a server has hot: a simulated member
-waits for nobody, and all that it does counts. Not compiled are the command itself, the museum,
-which patches what it shows, and the traces.
+Compiled runs are identical to interpreted runs, event by event. Both packages form one compilation
+unit, so that calls and attribute accesses between them need no lookup. The unit includes more of
+petcd than the server's hot modules, because a simulated member never waits and all its code affects
+the run time. Not compiled are the command-line interface, the seeded bugs, which patch code, and
+the trace replay.
 
-Run in a folder that holds copies of `petcd` and `sim`: `python sim/setup.py build_ext --inplace`.
+Run `python sim/setup.py build_ext --inplace` in a directory with copies of `petcd` and `sim`.
 """
 
 import runpy

@@ -1,4 +1,4 @@
-"""Between the records of a history and the Auth service: what is sent, what an answer means."""
+"""Converts between history records and the messages of the Auth service."""
 
 from __future__ import annotations
 

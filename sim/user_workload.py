@@ -1,7 +1,7 @@
-"""Clients with users: the usual requests, and those by which rights were got around elsewhere.
+"""Authenticated clients that send ordinary requests and requests known to have bypassed RBAC.
 
-They are clients as in `workload`, with another mix: transactions in transactions, ranges without an
-end, leases that others hang keys on, and what only administrators may do. API 2 is not asked.
+These are `workload` clients with a different request mix: nested transactions, open-ended ranges,
+leases with other users' keys attached, and admin-only requests. They do not use the v2 API.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Who the clients are: users with changing rights, and strangers without a name.
+"""The identities of simulated clients: users with changing permissions, and anonymous clients.
 
-    client 3 is bob    "user name is empty"     -> bob logs in       -> token, for all of bob's
-                       "invalid auth token"     -> he logs in again     clients and watches
+    client 3 is bob    "user name is empty"     -> bob logs in        -> one token for all of bob's
+                       "invalid auth token"     -> bob logs in again     clients and watches
 
-A token ends when a member that does not know it is asked: one that was restarted, or was sent a
-snapshot. `Warden` is the administrator: it founds users and roles while clients are at work, turns
-authentication on, and then gives and takes rights for as long as the world lasts.
+A token is discarded when it reaches a member that does not know it, because that member restarted
+or installed a snapshot. `Warden` is the administrator. It creates users and roles while clients are
+running, enables authentication, and then grants and revokes permissions until the run ends.
 """
 
 from __future__ import annotations

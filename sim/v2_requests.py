@@ -1,8 +1,8 @@
-"""Between the records of a history and API 2: what is sent over HTTP, what an answer means.
+"""Converts between history records and the HTTP requests and responses of the v2 API.
 
     target, method, form  <--  V2Set, V2Delete, V2Get, V2Watch        JSON  -->  V2Response, V2Error
 
-An answer comes as `status index body`, where the index is that of the head (`Connection.http`).
+A response arrives as `status index body`, with the index from its headers (`Connection.http`).
 """
 
 from __future__ import annotations

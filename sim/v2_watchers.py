@@ -1,4 +1,4 @@
-"""Watchers of API 2: long polls that come back for the next event, and streams."""
+"""Watchers for the v2 API: repeated long polls, and streams."""
 
 from __future__ import annotations
 

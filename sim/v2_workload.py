@@ -1,7 +1,8 @@
-"""Clients that speak both APIs: what they ask API 2 for, with all its conditions and times to live.
+"""Clients that use both APIs, including the v2 API's conditional writes and TTLs.
 
-They are clients as in `workload`, with another mix. Only one file is refreshed, and in one way, for
-a refresh makes a copy of a value, and what was written twice tells the judge less.
+These are `workload` clients with a different request mix. Only one key is refreshed, and always in
+the same way, because a refresh rewrites an existing value, and duplicate values give the checker
+less information.
 """
 
 from __future__ import annotations

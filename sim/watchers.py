@@ -1,10 +1,10 @@
-"""Watchers, and a record of all they were told.
+"""Simulated watchers, which record every message that they receive.
 
-    Watching       a watch that goes on at another member when its connection ends
-    SlowWatching   the same, and it stops reading for a while now and then
+    Watching       a watch that resumes on another member when its connection closes
+    SlowWatching   a `Watching` that occasionally stops reading for a while
 
-A slow one asks for what others seldom do, too: revisions of the past and of the future, events in
-fragments, and how far it is. What a member keeps for it is bounded: HELD_BYTES_MAX.
+A slow watcher also uses rare options: past and future start revisions, fragmented responses and
+progress requests. HELD_BYTES_MAX limits how much a member may buffer for it.
 """
 
 from __future__ import annotations

@@ -1,12 +1,13 @@
-"""A watcher that nothing parts from the members: it reads each revision where it is applied first.
+"""An observer that reads each revision directly from the first member that applies it.
 
-    member 1   ... 17 18 19          after each step of a member its store is asked for
-    member 2   ... 17                what nobody had before: here 18 and 19, and of
-    witness    ... 17 18 19          member 2 nothing when it gets there
+    member 1   ... 17 18 19          after each step of a member, the witness reads the new
+    member 2   ... 17                revisions from its store: here 18 and 19 from member 1,
+    witness    ... 17 18 19          and nothing from member 2 when it catches up
 
-An answer that was lost leaves open whether the request was done. Clients' watchers tell of most
-revisions, but they are cut off, slow, or look elsewhere; the witness was there. It is evidence for
-the judge, which still has to find a request for each change, and an order for all of them.
+When a response is lost, the client does not know whether its request was applied. Client watches
+reveal most revisions, but they can be partitioned, slow, or limited to other keys. The witness sees
+every revision. This is only evidence for the checker, which must still find a request for each
+change and a valid order for all requests.
 """
 
 from __future__ import annotations

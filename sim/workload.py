@@ -1,10 +1,9 @@
-"""Clients: a mix of requests at a given rate, and a record of all they asked and saw.
+"""Simulated clients that send a mix of requests at a given rate and record every operation.
 
-    Client     one request after the other, at any member; what it is not told stays open
-
-Keys are few, so that clients meet; values are all different, so that a checker knows who wrote
-what. A request that is refused for certain, or answered, is recorded so; when the answer does not
-come in time, nobody knows, and the client goes to another member.
+Each `Client` sends one request at a time, to any member. There are few keys, so that clients
+conflict. All values are unique, so that a checker can tell which request wrote each value.
+Responses and definite rejections are recorded. After a timeout, the outcome remains unknown and the
+client switches to another member.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
-"""One simulated world from one seed: a cluster, its clients, its misfortunes, and the verdict.
+"""One simulation run from one seed: a cluster, its clients, its faults and the final checks.
 
-    safety     clients and faults together; anything may fail but the promises
-    liveness   everything is healed: within bounded time all members are alike and writes succeed
-    verdict    the checkers read the record of the whole run
+    safety     clients run while faults are injected; requests may fail, but guarantees must hold
+    liveness   all faults heal; within a time limit, all members converge and writes succeed
+    verdict    the checkers examine the history of the whole run
 
-Everything is drawn from the seed, so a failure repeats. It does not print; `sim.__main__` does.
+All randomness comes from the seed, so every failure is reproducible. This module prints nothing;
+`sim.__main__` prints the results.
 """
 
 from __future__ import annotations

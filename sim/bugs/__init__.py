@@ -1,19 +1,17 @@
-"""The museum: defects that other systems shipped, as switches on the production code.
+"""Seeded bugs: defects that other systems have shipped, as switchable patches of petcd's code.
 
     with switched("vote not persisted"):
-        World(options).run()            # fails, or the simulator is not worth its name
+        World(options).run()            # must fail, or the simulator has missed the bug
 
-Each exhibit is a small patch of one or two production functions, put in from outside and taken out
-again, in this process only. petcd has none of these defects; the museum shows that the simulator
-would find them. A patch whose target is gone or has other parameters raises `Rotten`, so that no
-exhibit can decay unnoticed.
+Each `Exhibit` temporarily patches one or two production functions, in this process only. petcd has
+none of these bugs. They show that the simulator would detect them. A patch whose target is missing
+or has different parameters raises `Rotten`, so that no seeded bug becomes stale unnoticed.
 
-    voting  reading  storing  damage  applying  watching  snapshots  membership       the rooms
-    quotas  slow_watching  v2  rights
-    exhibit   what an exhibit is                    switch   patching and taking back
+`exhibit` defines a seeded bug, and `switch` applies and reverts patches. Each of the other modules
+holds the bugs of one area. `sim.museum` runs them.
 
-`sim.museum` runs them. Sources: see each exhibit; most stand in the bug lists of etcd's robustness
-tests, in Jepsen's reports, or in the issue lists of Raft implementations.
+Each seeded bug names its source. Most come from the bug lists of etcd's robustness tests, from
+Jepsen reports, or from the issue trackers of Raft implementations.
 """
 
 from sim.bugs import (

@@ -1,4 +1,4 @@
-"""Defects of applying, of leases and of answering."""
+"""Seeded bugs in applying entries, in leases and in sending responses."""
 
 from __future__ import annotations
 

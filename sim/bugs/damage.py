@@ -1,8 +1,8 @@
-"""Defects of members whose disk was damaged after it had been synced.
+"""Seeded bugs in recovery from corruption of data that was already synced.
 
-What a member may do then has names in "Protocol-Aware Recovery for Consensus-Based Storage" (FAST
-'18): who cuts the log (Truncate) or begins with an empty one (DeleteRebuild) forgets what it had
-promised. petcd's member stops, and another one takes its place (Reconfigure).
+"Protocol-Aware Recovery for Consensus-Based Storage" (FAST '18) names the possible reactions. A
+member that truncates its WAL (Truncate) or starts with an empty WAL (DeleteRebuild) forgets its
+votes and acknowledgments. A petcd member instead stops and is replaced (Reconfigure).
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What an exhibit of the museum is."""
+"""The definition of a seeded bug."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defects of changing the members."""
+"""Seeded bugs in membership changes."""
 
 from __future__ import annotations
 

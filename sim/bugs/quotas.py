@@ -1,4 +1,4 @@
-"""Defects of a backend that becomes full."""
+"""Seeded bugs in handling a backend that reaches its quota."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defects of linearizable reads."""
+"""Seeded bugs in linearizable reads."""
 
 from __future__ import annotations
 

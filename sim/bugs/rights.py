@@ -1,4 +1,4 @@
-"""Holes in the rights of users: what etcd's advisories tell, and what is as easily forgotten."""
+"""Seeded bugs in permission checks, from etcd's security advisories and similar omissions."""
 
 from __future__ import annotations
 

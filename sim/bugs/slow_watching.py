@@ -1,4 +1,4 @@
-"""Defects that watchers meet who stop reading, ask how far they are, or want fragments."""
+"""Seeded bugs that affect slow watchers, progress requests and fragmented watch responses."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defects of snapshots between members, of compaction, and of a disk that comes back empty."""
+"""Seeded bugs in snapshot transfer, in compaction, and in restarting with an empty disk."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defects of the write-ahead log and of the backend on disk."""
+"""Seeded bugs in the WAL and in the on-disk backend."""
 
 from __future__ import annotations
 

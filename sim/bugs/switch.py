@@ -1,7 +1,7 @@
-"""Replacing functions of the production code for a while.
+"""Temporarily replaces production functions.
 
-A patch names its target exactly. It is refused when the target does not exist, or when the
-replacement has other parameters: then the code has changed and the exhibit must be looked at.
+A patch names its target exactly. The patch is rejected if the target does not exist or has
+different parameters than the replacement, which means that the seeded bug needs updating.
 """
 
 from __future__ import annotations

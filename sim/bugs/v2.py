@@ -1,4 +1,4 @@
-"""Defects of API 2: of its times to live, its conditions and its watches."""
+"""Seeded bugs in the v2 API: TTLs, conditional writes and watches."""
 
 from __future__ import annotations
 

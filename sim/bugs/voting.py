@@ -1,4 +1,4 @@
-"""Defects of elections and of committing."""
+"""Seeded bugs in leader election and in committing entries."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Defects of watching."""
+"""Seeded bugs in watches."""
 
 from __future__ import annotations
 

@@ -1,18 +1,18 @@
-"""Checkers: what must hold of a history, of watchers, leases and hashes, and inside raft.
+"""Checkers for histories, watches, leases, hashes and Raft invariants.
 
-    history      the record that the simulator and the tests with real processes write
-    model        what etcd's KV does with one request: a sequential store with revisions
-    linear       is the history what one store could have answered?
-    silence, lineage, v2_evidence    what rules out guesses of `linear` at who made a revision
-    twins        which of these guesses are as good as each other
-    search       the same question for small histories that carry no revisions
-    watching     the guarantees of watch
-    leases       never early, not too late, not after a revoke
-    lease_ends   since when the end of each lease was wanted, as the cluster's log tells
-    hashes       equal data at equal revisions; revisions and indexes that never fall
-    invariants   Raft's laws, after every step
+    history      the record written by the simulator and by tests with real processes
+    model        the sequential specification of etcd's KV service, with revisions
+    linear       checks that a history is linearizable
+    silence, lineage, v2_evidence    evidence on which write created a revision, for `linear`
+    twins        finds interchangeable candidates in the search of `linear`
+    search       checks linearizability of small histories without revisions
+    watching     checks the watch guarantees
+    leases       checks that leases expire neither early nor late, and stay revoked
+    lease_ends   reads from the Raft log when the revocation of each lease was proposed
+    hashes       checks for equal data at equal revisions, and monotonic revisions and indexes
+    invariants   checks Raft's invariants after every step
 
-A checker returns a list of `Violation`; an empty one is a pass. None of them knows petcd's own
-code, except `invariants` and `lease_ends`, which read raft's fields and its log; so they judge any
-etcd.
+A checker returns a list of `Violation`, which is empty if the check passes. `invariants` and
+`lease_ends` read petcd's Raft state and log. The other checkers do not depend on petcd's code, so
+they work with any etcd implementation.
 """

@@ -1,16 +1,18 @@
-"""A full backend: the alarm NOSPACE, and what may and may not be done while it is raised.
+"""Checks the NOSPACE alarm, and which operations are allowed while it is active.
 
     applied index ----+---------[ alarm ]-----------+------->
     revision          r         r + 1 ... r + n: deletes only
 
-* the alarms are part of the replicated state: equal on all members at equal applied index, through
-  restarts and snapshots, and so is the revision;
-* while the alarm is raised nothing is put; what frees space is never refused;
-* nobody is refused for want of space in a world without a quota;
-* a backend does not grow much beyond its quota.
+* Alarms and the revision are replicated state. They are equal on all members at the same applied
+  index, including after restarts and snapshots.
+* While the alarm is active, no put is applied, and requests that free space are never rejected.
+* In a run without a quota, no request is rejected for lack of space.
+* A backend does not grow much beyond its quota.
 
-A write that is refused for want of space was not done, unless it was the one that used it up:
-then it is done, and refused all the same, as in etcd. `settled` finds out which of them may be.
+A write that is rejected for lack of space was not applied, unless that write exhausted the quota.
+As in etcd, such a write is applied and still returns the error. `settled` determines which writes
+may be of this kind.
+
 Source: etcd's quota and alarm appliers.
 """
 

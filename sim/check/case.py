@@ -1,7 +1,7 @@
-"""A history of requests, sorted out for the replay: who wrote which revision, who read at which.
+"""Indexes a history for replay: which operation wrote each revision, and which ones read it.
 
-What needs no replay is judged here, too: real time, and refusals that name a revision. See `linear`
-for ranks and for what is done with the open operations.
+This module also checks what needs no replay: real-time order, and errors that refer to a revision.
+`linear` explains ranks and the handling of operations with unknown outcome.
 """
 
 from __future__ import annotations

@@ -1,12 +1,11 @@
-"""What the disks of all members certainly hold of the raft logs, for `invariants`.
+"""Tracks which part of each member's Raft log is certainly on disk, for `invariants`.
 
-    wal.save(...)  ->  Durable.saved      from now on it may be there, and may be lost
-    wal.sync()     ->  Durable.synced     from now on it must survive everything
+    wal.save(...)  ->  Durable.saved      the data may be on disk, but may still be lost
+    wal.sync()     ->  Durable.synced     the data must survive any crash
+    Wal.open()     ->  Durable.resumed    the data that a restarted member found is on disk
 
-    Wal.open()     ->  Durable.resumed    what a new run has found, which is on the disk as well
-
-`RecordingWal` is the production WAL and tells its `Durable` so. A member's `Durable` outlives its
-runs; a disk that is replaced on purpose gets a new one.
+`RecordingWal` is the production WAL, extended to report these events to a `Durable`. A member keeps
+its `Durable` across restarts. A deliberately replaced disk gets a new one.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Members agree, and nobody goes back.
+"""Checks that members have the same data and that their counters never decrease.
 
-* equal hashes at equal (revision, compact revision), whichever member and whenever asked;
-* within one run of a member its revision, applied index, compact revision and term never fall;
-* over all its runs a member's term never falls: it is on disk before anybody hears of it.
+* Hashes are equal at equal (revision, compact revision), on every member and at any time.
+* Between restarts, a member's revision, applied index, compact revision and term never decrease.
+* A member's term never decreases, even across restarts, because it is persisted before it is sent.
 
-A member that restarts may apply again what its backend had not synced, so its revision and applied
-index may begin lower than they ended. That nothing acknowledged is lost is `linear`'s business.
+A restarted member may reapply entries that its backend had not synced, so its revision and applied
+index may start lower than before. `linear` checks that no acknowledged write is lost.
 """
 
 from __future__ import annotations

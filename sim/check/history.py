@@ -1,31 +1,33 @@
-"""The record of what clients asked and saw, in memory and as JSON lines.
+"""Records the requests and responses of clients, in memory and as JSON Lines.
 
     history = History()
     op = history.begin(client=1, session=7, member=2, time_s=0.51, request=Put(b"k", b"v"))
-    history.end(op, 0.53, PutResponse(None), revision=5)     # it was answered
-    history.end(op, 0.53, Refused("no leader"))              # it was surely not done
-    ... and never ended: nobody knows                        # time-out, lost connection, crash
+    history.end(op, 0.53, PutResponse(None), revision=5)     # the request succeeded
+    history.end(op, 0.53, Refused("no leader"))              # it was certainly not applied
+    ... no call of `end`: the outcome is unknown             # timeout, lost connection, crash
 
-Law of outcomes: an operation without a response may have happened at any time after its call, or
-never. Whoever records must leave an operation open when in doubt (deadline, cancelled, connection
-lost, "request timed out", "leader changed", stopped member), and may call it `Refused` only when
-the request certainly never takes effect (a validation error, a refusal that apply returned).
+An operation without a response is "open": it may have taken effect at any time after its call, or
+never. The recorder must leave an operation open when in doubt (deadline, cancellation, lost
+connection, "request timed out", "leader changed", stopped member). It may record `Refused` only if
+the request can never take effect (a validation error, or an error returned by apply).
 
 Fields of an operation:
-* `client`: one logical thread; its operations do not overlap, except by its own wish.
-* `session`: one connection to one run of one member. A reconnect, or a restart of the member,
-  begins a new session. Within a session no answer may be older than an earlier one.
-* `member`: the id or number of the member that was asked (0: not known).
-* `call_s`, `return_s`: one clock for all clients. The call is noted before anything is sent, the
-  return after everything has arrived, so that the interval contains the truth.
-* `revision`: the header's revision (0: none came).
 
-A watcher is one watch from its creation to its end; a client that watches on after a broken
-connection is another watcher that names the first in `resumes`. Its messages are kept as they
-came: created, events, progress, compacted, cancelled.
+* `client`: one logical thread. Its operations do not overlap, unless it overlaps them on purpose.
+* `session`: one connection to one process of one member. A reconnect or a member restart starts a
+  new session. Within a session, no response may be older than an earlier response.
+* `member`: the ID or number of the member that received the request, or 0 if unknown.
+* `call_s`, `return_s`: times on one clock that all clients share. The call is recorded before
+  anything is sent and the return after everything has arrived, so the interval contains the effect.
+* `revision`: the revision in the response header, or 0 if there was none.
 
-As JSON lines every record is a list that begins with its kind. Bytes are strings that begin with
-"=", in Latin-1. It does not record what members think; `invariants` looks at them directly.
+A watcher is one watch from its creation to its end. A client that resumes a watch after a lost
+connection is a new watcher, which names the previous watcher in `resumes`. A watcher's messages are
+stored in order of arrival: created, events, progress, compacted, cancelled.
+
+In JSON Lines, each record is a list that starts with its kind. Bytes are Latin-1 strings prefixed
+with "=". The history does not record the members' internal state, which `invariants` reads
+directly.
 """
 
 from __future__ import annotations

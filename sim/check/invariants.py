@@ -1,24 +1,24 @@
-"""Raft's laws, looked at after every step of every member, and before every message leaves.
+"""Checks Raft's invariants after every step of every member, and before every message is sent.
 
-    election safety       one leader in a term at most                            (Raft figure 3)
-    votes                 a member votes once in a term, also across crashes; whoever leads was
-                          voted for by a majority                                          (5.2)
-    log matching          an entry (index, term) is the same everywhere, and so is the one before
-                          it; a leader only appends                                        (5.3)
-    leader completeness   a new leader's log holds all that was committed before it        (5.4)
-    commitment            what a leader commits is of its term, and on the disks of a majority of
-                          its voters                                              (5.4.2, 10.2.1)
+    election safety       there is at most one leader per term                    (Raft figure 3)
+    votes                 a member votes at most once per term, even across crashes; a leader
+                          has the votes of a majority                                      (5.2)
+    log matching          entries with equal (index, term) are identical on all members, and so
+                          are their predecessors; a leader only appends                    (5.3)
+    leader completeness   a new leader's log contains all previously committed entries     (5.4)
+    commitment            a leader commits only an entry of its own term that is on disk at a
+                          majority of its voters                                  (5.4.2, 10.2.1)
     state machine safety  no two members commit different entries at one index             (5.4.3)
-    promises              a vote or an acknowledgement that is sent is on disk      (figure 2, 3.8)
-    memory                what was synced is there after a restart; term and vote never go back
-    order                 applied <= committed <= last; terms rise along a log; the commit index
-                          never falls within a run
-    configuration         all members have the same one at the same index, and it is that of their
-                          list of members; a leader has one change under way at most       (4.1)
+    promises              a vote or acknowledgment is on disk before it is sent     (figure 2, 3.8)
+    memory                synced data survives a restart; term and vote never regress
+    order                 applied <= committed <= last; terms never decrease along a log; the
+                          commit index never decreases between restarts
+    configuration         all members have the same configuration at the same index, and it
+                          matches their member list; a leader has at most one pending change (4.1)
 
-Numbers are sections of the Raft paper and of the dissertation. A look costs O(what is new): of a
-member's log only what came since the last look is read. The disks' part comes from `durable`.
-The first broken law raises `Broken`; there is no going on behind it.
+The numbers refer to sections of the Raft paper and dissertation. A check reads only the log entries
+added since the previous check. `durable` supplies the on-disk state. The first violation raises
+`Broken` and stops the run.
 """
 
 from __future__ import annotations

@@ -1,11 +1,13 @@
-"""All checkers of a history in their order: what one finds out is evidence for the next.
+"""Runs all checkers on a history, in order. Each checker's results are evidence for later ones.
 
-refusals ---> alarms --|  alarms raised
-watchers saw ----> linear ----> what happened ----> watching, alarms, v2_judge
-                      |-------> leases that ended -> leases
-members' users, what happened --------------------> rights
-hashes, members ----------------------------------> hashes
-the log of the cluster -> linear, leases
+```
+rejected requests ---> alarms ---> linear
+watch events ----> linear ----> replayed changes ----> watching, alarms, v2_judge
+                      |-------> ended leases --------> leases
+members' auth state, replayed changes ---------------> rights
+hashes, member states -------------------------------> hashes
+the Raft log ----------------------------------------> linear, leases
+```
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""When leases were ended, as the log of the cluster tells: evidence that clients cannot have.
+"""Reads from the Raft log when each lease was revoked, which clients cannot observe.
 
-    a member's log      ... | revoke 7 | ...     first seen when some member had taken a step
-    committed           ... | revoke 7 |         lease 7 ends, which was wanted in that step
+    a member's log      ... | revoke 7 | ...     the entry first appears after some member's step
+    committed           ... | revoke 7 |         lease 7 is revoked, as proposed in that step
 
-Whether a client or the leader asked for it, the end of a lease is an entry of the log. So this
-tells of each lease, also of one without keys, since when its end was wanted, where clients only see
-keys that are gone and have to guess why.
+Every lease ends through a log entry, whether a client revoked it or the leader expired it. The log
+therefore shows when the revocation was proposed, even for a lease without keys. Clients see only
+that keys were deleted, and have to infer why.
 """
 
 from __future__ import annotations

@@ -1,20 +1,20 @@
-"""Leases: never early, not too late, not after a revoke.
+"""Checks that leases expire neither early nor late, and that revoked leases stay revoked.
 
-    grant or renewal called at c, returned at r; time to live T
+    a grant or renewal is called at c and returns at r; the TTL is T
        c            r                  c + T                    r + T + slack
     ---+============+------------------+------------------------+------------>
-                     it must be alive  |  it may end            |  it must have ended
+               the lease must be alive |  it may expire         |  it must have expired
 
-* never early: the lease lives T after the renewal, which happened after its call; so it may not be
-  seen to have ended before c + T. Clocks of members may run fast by `drift`.
-* not too late: once nothing disturbs the members (after `calm_since_s`), a lease that nobody
-  renewed for T and `slack_s` (for an election, which extends leases, and for the revoke's way
-  through the log) has no keys. What is not known to have failed counts as a renewal.
-* what is attached after a revoke had returned is attached to nothing.
+* Not early: a lease lives for T after its renewal, which happens after the call. It must not be
+  observed as expired before c + T. Member clocks may run fast by `drift`.
+* Not late: once faults have stopped (after `calm_since_s`), a lease that was not renewed for T plus
+  `slack_s` has no keys. The slack covers an election, which extends leases, and the replication of
+  the revocation. A renewal counts unless it is known to have failed.
+* No key can be attached to a lease after its revocation has returned.
 
-That a lease ended is told by the log where somebody looks into it (`lease_ends`), else by the
-removal of its keys (a revision that nobody else made, found by `linear`), and by refusals. A change
-of leader may give a lease more time, never less.
+The end of a lease is taken from the Raft log if available (`lease_ends`). Otherwise it is inferred
+from rejected requests and from the deletion of its keys, which `linear` finds as a revision that no
+request created. A leader change may extend a lease but never shortens it.
 """
 
 from __future__ import annotations

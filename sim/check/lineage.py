@@ -1,15 +1,17 @@
-"""What is certain of each key, and how many writes of unknown outcome that needs: evidence for
-`linear`.
+"""Derives from each key's known versions which open writes must have happened, for `linear`.
+
+A gap is a revision that no acknowledged write created.
 
     k at 12, version 4    k put at 20    k at 30, version 7     between 12 and 30, one gap put k
     k at 12, version 4    k put at 20    k at 30, version 6     between 12 and 30, no gap wrote k
     k at 12               k at 30, created at 25                before 25, some gap deleted k
     k at 12               no k at 30                            up to 30, some gap deleted k
 
-Certain are the writes that were answered, and those that somebody was shown. So a guess is wrong
-that does more than is missing, or leaves more to be done than there are gaps; and where as much is
-missing as there are gaps, they must write that key. This looks at each key alone: what is wrong for
-one of them is wrong for all together.
+A write is known if it was acknowledged or if a client observed it. A candidate for a gap is ruled
+out if it adds more writes than are missing, or leaves more missing writes than there are gaps. If
+the number of missing writes equals the number of gaps, every gap must write that key. Keys are
+examined separately, because a candidate that is wrong for one key is wrong for the whole history.
+
 Source: Herlihy and Wing (locality); Horn and Kroening 2015, "Faster linearizability checking via
 P-compositionality".
 """

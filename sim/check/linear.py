@@ -1,29 +1,31 @@
-"""Is a history of the KV service linearizable? A replay in the order of revisions.
+"""Checks that a history of the KV service is linearizable, by replaying it in revision order.
 
-Every response of etcd carries a revision, and every revision is the work of one write. So the
-order of what was answered is known, up to reads of one revision, which commute:
+Every etcd response carries a revision, and exactly one write creates each revision. The order of
+completed operations is therefore known, except among reads at one revision, which commute:
 
-    rank of the write that made revision r: 2r         rank of a read at revision r: 2r + 1
+    rank of the write that created revision r: 2r      rank of a read at revision r: 2r + 1
 
-    1. real time: whoever is called after another has returned has no smaller rank
-    2. sense: replayed by rank, each request gives the very response that was recorded
-    3. gaps: a revision that no answered write made is the work of one whose outcome is unknown, of
-       a lease that ended, or of a revoke (whose response tells another revision)
+    1. real time: an operation called after another has returned does not have a lower rank
+    2. responses: when replayed in rank order, each request produces the recorded response
+    3. gaps: a revision that no acknowledged write created must come from a write with unknown
+       outcome, a lease expiry, or a revocation (whose response reports another revision)
 
-A gap is filled by what was seen of its revision (in any response, or by a watcher), by what a
-watcher would have seen and did not, by the writes that each key still needs (`lineage`), by real
-time, and for the rest by search: one candidate of a kind (`twins`) after the other is tried, with a
-memo on (revision, data, candidates used). So a history without open questions costs one pass, and
-the search only what is unknown. Two branches that the memo takes for one may differ in their past,
-which some later read asks for: so when nothing fits, the data of those revisions becomes part of
-the memo, and the search begins anew.
+A gap is filled from what any response or watcher showed of its revision, from events that a watcher
+did not receive, from the writes that each key still needs (`lineage`), and from real-time order. A
+search resolves the remaining gaps. It tries one candidate of each equivalence class (`twins`),
+memoizing on (revision, data, candidates used). A history without gaps thus takes one pass, and the
+search covers only unknown outcomes. Two branches with the same memo key may differ in past
+revisions that a later read requests. If no candidate fits, the data at those revisions is therefore
+added to the memo key, and the search restarts.
 
-Serializable reads may be stale: they must equal the state at their revision, which must not lie in
-the future. And within a session no response may be older than one before.
+Serializable reads may be stale. They must match the state at their revision, which must not be in
+the future. Within a session, no response may be older than an earlier response.
 
-It does not judge refusals, except those that name revisions; nor lease times (`leases`), nor
-watchers (`watching`), though it uses what those saw. `search` is for histories without revisions.
-Source: Wing and Gong 1993 and Lowe 2017 for the search; the ranks are what etcd's header offers.
+This module does not check errors, except those that refer to a revision. It also does not check
+lease timing (`leases`) or watches (`watching`), although it uses watch events as evidence. `search`
+handles histories without revisions.
+
+Source: Wing and Gong 1993 and Lowe 2017 for the search. The ranks come from etcd's response header.
 """
 
 from __future__ import annotations

@@ -1,13 +1,14 @@
-"""What etcd's key-value store does with one request after the other: the sequential specification.
+"""The sequential specification of etcd's key-value store.
 
     model = Model()                      # empty, at revision 1
-    response, changes = model.apply(Put(b"k", b"v"))     # a write raises the revision by one
-    mark = model.mark() ... model.undo(mark)             # back again, for a search
+    response, changes = model.apply(Put(b"k", b"v"))     # a write increments the revision
+    mark = model.mark() ... model.undo(mark)             # backtrack during a search
 
-Every state since the start can be read (`revision` of a Range). Leases are known only by what is
-attached to keys: whether a lease exists is not this model's business, so `Revoke` deletes the keys
-of any lease. What API 2 does to the same keys is in `v2_model`. It is written for clarity and
-shares nothing with petcd's store, which it judges.
+A Range can read any past revision. The model knows leases only as IDs attached to keys. It does not
+track whether a lease exists, so `Revoke` deletes the keys of any lease. `v2_model` specifies the v2
+API on the same keys. The model is written for clarity and shares no code with petcd's store, which
+it is used to check.
+
 Source: the semantics of etcd's v3 KV service.
 """
 

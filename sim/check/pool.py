@@ -1,8 +1,8 @@
-"""The open operations of a history, found by what they could do now.
+"""Indexes the operations with unknown outcome by the effect that they could currently have.
 
-A long history has tens of thousands of them, most of them ends of leases and of nodes of API 2.
-Such an end writes only where its lease has keys, or its key a time to live; an operation whose
-value was seen has its one place. So few are left to be tried in a gap.
+A long history has tens of thousands of these operations, mostly expiries of leases and of v2 nodes.
+An expiry writes only while its lease has keys or its key has a TTL. An operation whose value was
+observed has a fixed revision. Few candidates therefore remain for each gap.
 """
 
 from __future__ import annotations

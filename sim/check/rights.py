@@ -1,18 +1,18 @@
-"""Nobody read or wrote what he may not, and nobody was refused what he may.
+"""Checks that every permitted request was allowed and every other request was denied.
 
-    keys      ... 17 | 18   19 | 20 ...        a write was allowed by the rights when it was applied
-    users        a   |    b    |   c           a read of 18 by those of b, unless c had come before
-                                               it was asked for
+    keys      ... 17 | 18   19 | 20 ...        a write needs permission at the time it is applied
+    users        a   |    b    |   c           a read of 18 needs permission in auth state b,
+                                               unless c took effect before the call
 
-* writes: the revision tells exactly which rights held, for transactions with all that is nested in
-  them, and for leases with the keys that hang on them;
-* reads: any rights that held at the revision of the answer will do; those that the cluster had
-  replaced before the call count for stale reads only;
-* other requests, and refusals: whatever the member went by that was asked, during the call;
-* watches: what the member that serves it went by when it sent the event, or a second before;
-* users and roles change as they were asked to, and by nothing else.
+* Writes: the revision determines exactly which permissions applied. A transaction is checked with
+  all its nested operations, and a lease with its attached keys.
+* Reads: any auth state that was current at the response's revision is acceptable. A state that the
+  cluster had replaced before the call is acceptable only for serializable reads.
+* Other requests and denials: any auth state of the serving member during the call is acceptable.
+* Watches: the serving member's auth state when it sent the event, or one second earlier, applies.
+* Users and roles change only as requested.
 
-`UsersRecord` tells what held when.
+`UsersRecord` records which auth state applied at each time.
 """
 
 from __future__ import annotations

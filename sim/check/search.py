@@ -1,17 +1,18 @@
-"""Linearizability by search, for anything with a sequential specification.
+"""Checks linearizability by search, for any object with a sequential specification.
 
     is_linearizable(calls, state, step)        one object
-    check_registers(operations)                each key on its own, by values and versions only
+    check_registers(operations)                each key separately, by values and versions only
 
-The search takes one operation after the other that may come next (it was called before any other
-remaining one had returned), asks the specification for its response, and goes back when it differs.
-What was tried is remembered as (operations done, state), so the same state is never entered twice.
-A call without a response may come anywhere after its call, or not at all.
+The search picks an operation that may come next, which is one that was called before any other
+remaining operation returned. It computes the response from the specification, and backtracks if the
+recorded response differs. Visited (operations done, state) pairs are memoized, so no state is
+explored twice. A call without a response may take effect at any time after its call, or never.
 
-Linearizability is local: a history is linearizable if it is for each object alone. So histories
-that touch one key at a time are judged key by key, and the search stays small.
+Linearizability is local: a history is linearizable if it is linearizable for each object. Histories
+of single-key operations are therefore checked key by key, which keeps the search small.
+
 Source: Wing and Gong, "Testing and Verifying Concurrent Objects"; Lowe, "Testing for
-Linearizability" (the memo); Herlihy and Wing (locality).
+Linearizability" (memoization); Herlihy and Wing (locality).
 """
 
 from __future__ import annotations

@@ -1,13 +1,12 @@
-"""What watchers were not told, though they were told of something later: evidence for `linear`.
+"""Infers from watch events which revisions did not change a key, as evidence for `linear`.
 
-    watch of k from 5:   event at 7   event at 12      revisions 5, 6 and 8 to 11 left k alone
+    watch of k from 5:   events at 7 and 12            revisions 5, 6 and 8 to 11 did not change k
+    watch of k:   event at 12 with prev_kv from 7      revisions 8 to 11 did not change k
+    watch of k:   event at 12 matches the final state  no revision after 12 changed k
 
-    watch of k:   event at 12, before it the pair of 7     revisions 8 to 11 left k alone
-    watch of k:   event at 12, and there it is in the end  what came after 12 left k alone
-
-A write whose outcome is unknown may have made a revision that nobody answered for; which one it
-was is a guess as long as nothing was seen of it. A watcher's silence rules guesses out, and so does
-what it was told of the pair before.
+A write with unknown outcome may have created a revision that no response reported. Until that
+revision is observed, `linear` has to guess the write. Events that a watcher did not receive rule
+out guesses, and so do the previous values in the events that it did receive.
 """
 
 from __future__ import annotations

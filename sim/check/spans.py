@@ -1,4 +1,4 @@
-"""Spans of revisions in which something is known not to have happened, by key."""
+"""Per-key revision ranges in which a change is known not to have happened."""
 
 from __future__ import annotations
 

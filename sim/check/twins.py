@@ -1,11 +1,13 @@
-"""Which open operations are as good as each other: symmetry for the search of `linear`.
+"""Finds interchangeable operations with unknown outcome, to reduce the search in `linear`.
 
-    Put(k, x) and Put(k, y)       open, and nobody was ever shown x or y, or asked for them
+    Put(k, x) and Put(k, y)       both outcomes unknown; no client observed or compared x or y
 
-Whoever of them fills a gap, everybody sees the same; and each fits wherever later gaps want another
-one, for what was called in time for a gap was called in time for all later ones. So a gap tries one
-of a kind, and two branches that used equally many of each kind are in the same place.
-Source: the symmetry reduction of model checking, Ip and Dill 1996.
+Clients observe the same results whichever of these operations fills a gap. Either also fits any
+later gap, because an operation that was called before one gap was called before all later gaps. The
+search therefore tries one operation per equivalence class, and treats two branches as equal if they
+used the same number of operations from each class.
+
+Source: symmetry reduction in model checking, Ip and Dill 1996.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
-"""What users and roles mean: the specification that members are held to.
+"""The specification of users, roles and permissions, against which members are checked.
 
-    users.after(change)      what an administrator's request makes of them
-    users.allow(user, needs)     whether a user may have all that a request needs
+    users.after(change)          the auth state after an administrator's request
+    users.allow(user, needs)     whether a user has all permissions that a request needs
 
-Written for clarity; it shares nothing with petcd's `auth`, which it judges.
-Source: the semantics of etcd's Auth service; what requests need is as of etcd 3.5.33.
+The model is written for clarity and shares no code with petcd's `auth` package.
+
+Source: the semantics of etcd's Auth service. The required permissions are those of etcd 3.5.33.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""What members had of users and roles, and when: evidence that clients cannot have.
+"""Records each member's auth state over time, which clients cannot observe.
 
-    the log      put 17 | grant | put 18 | revoke | ...      applied by all members in this order
-    moments             [  from 17  ][    from 18  ...       by revision of users and roles
-    member 2                 seen: the first since 4.1 s, the second since 4.3 s
+    Raft log     put 17 | grant | put 18 | revoke | ...      all members apply this order
+    moments             [  from 17  ][    from 18  ...       one per auth revision
+    member 2            has the first moment from 4.1 s, and the second from 4.3 s
 
-So it is known which rights held when a revision of the keys was made, and which ones a member knew
-at a time. Members must agree on all of it.
+The record shows which permissions applied when each key revision was created, and which permissions
+a member knew at a given time. All members must agree on the sequence.
 """
 
 from __future__ import annotations

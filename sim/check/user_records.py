@@ -1,6 +1,6 @@
-"""The records of a history that concern users and roles: logins, and what an administrator changes.
+"""The history records for logins and for changes to users and roles.
 
-Whose requests a client makes stands in `UsersRecord.user_of`.
+`UsersRecord.user_of` maps each client to its user.
 """
 
 from __future__ import annotations

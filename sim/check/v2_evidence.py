@@ -1,12 +1,12 @@
-"""What API 2 told of revisions that nobody answered for: evidence for `linear`.
+"""Evidence from the v2 API about revisions that no acknowledged write created, for `linear`.
 
-    event of k at 12, before it the node of 7      7 put k, with that value and created index, and
-                                                   watchers of 12 know what was there before
-    answer that shows the node of 7, at index 9    the same of 7, and 8 and 9 left k alone
-    watch from 5: event at 8, then at 12           5 to 7 and 9 to 11 were refreshes, or of others
+    event for k at 12 with prevNode from 7      7 put k with that value and created index, and
+                                                watchers of 12 know the previous value
+    response at index 9 with the node from 7    7 put k likewise; 8 and 9 did not change k
+    watch from 5: events at 8 and 12            5 to 7 and 9 to 11 were refreshes or other keys
 
-Of an event the action and the value are beyond doubt. The rest rules guesses out as long as there
-are others, as `silence` does: `linear` says how.
+An event's action and value are certain. Like `silence`, the other evidence rules out a candidate
+only while other candidates remain. `linear` has the details.
 """
 
 from __future__ import annotations

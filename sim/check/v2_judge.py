@@ -1,11 +1,13 @@
-"""API 2 beyond single answers: its watches, and when nodes end.
+"""Checks v2 watches and the expiry of v2 nodes.
 
-* a watch is told what happened to what it watches, from its index on: all of it, whole, in order,
-  once; a poll of that the first. Refreshes wake nobody. Error 401 needs a compaction.
-* a node ends at one time, whoever tells it; not before, by the clock of any member, unless its time
-  to live is over; and not much later, once all clocks are right. `linear` has found who was ended.
+* A watch receives every change to its keys from its start index on, complete, in order and exactly
+  once. A long poll receives the first such change. Refreshes trigger no watch. Error 401 occurs
+  only after a compaction.
+* All responses report the same expiry time for a node. The node does not expire before that time on
+  any member's clock, unless its TTL has elapsed. Once all clocks are correct, it does not expire
+  much later. `linear` determines which nodes expired.
 
-The truth is what `linear` has replayed: the events of API 3, and what API 2 made of them.
+The reference is the replay by `linear`: the v3 events, and the v2 events derived from them.
 """
 
 from __future__ import annotations

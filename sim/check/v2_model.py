@@ -1,9 +1,10 @@
-"""What API 2 does with files, on the keys of `model`: the other half of the specification.
+"""The specification of the v2 API's key operations, on top of the keys in `model`.
 
-A node is a pair. Its created index is the revision of the last `set` or `create`; `update` and
-`compareAndSwap` keep it, and API 3 knows of none, so its writes begin anew. A time to live is a
-lease of the node's own, whose id is told by the revision: who writes the node again, with either
-API, takes it off that lease.
+A node is a key-value pair. Its created index is the revision of the last `set` or `create`.
+`update` and `compareAndSwap` preserve the created index. The v3 API has no such index, so a v3
+write resets it. A TTL is a lease that belongs to one node and whose ID is derived from the
+revision. Writing the node again through either API detaches it from that lease.
+
 Source: docs/reference/v2.md, and etcd's v2 store.
 """
 

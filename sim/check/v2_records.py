@@ -1,11 +1,11 @@
-"""What clients of API 2 ask and see, as records of a history.
+"""The history records for v2 API requests and responses.
 
-    V2Set     PUT, with a value and any of ttl, prevIndex, prevValue, prevExist, refresh
-    V2Delete  DELETE, with prevIndex or prevValue
-    V2Get     GET, with quorum=true or of what the member has
+    V2Set     PUT with a value and any of ttl, prevIndex, prevValue, prevExist, refresh
+    V2Delete  DELETE with prevIndex or prevValue
+    V2Get     GET with quorum=true, or from the member's local state
 
-The answer is a V2Response or, for what API 2 calls an error and is as certain, a V2Error. Both say
-at which revision they hold: the modified index, or the index of the error.
+The result is a V2Response, or a V2Error for a v2 error with a definite outcome. Both carry the
+revision at which they apply: the modified index or the error's index.
 """
 
 from __future__ import annotations

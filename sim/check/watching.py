@@ -1,17 +1,19 @@
-"""The guarantees of watch, watcher by watcher, against what really happened.
+"""Checks the watch guarantees for each watcher against the replayed changes.
 
-    ordered      events come by ascending revision
-    unique       no event comes twice
-    reliable     no event between two that came is missing
-    atomic       the events of one revision come in one message, unless it says it is a fragment
-    resumable    a watch that begins at a revision gets everything from there on, or is told that
-                 this is compacted
-    bookmarkable a progress message at revision r comes after everything up to r
+    ordered      events arrive in ascending revision order
+    unique       no event arrives twice
+    reliable     no event is missing between two delivered events
+    atomic       the events of one revision arrive in one message, unless marked as a fragment
+    resumable    a watch that starts at a revision receives all events from that revision on,
+                 or a compaction error
+    bookmarkable a progress notification for revision r arrives after all events up to r
 
-and besides: events are what was written (key-value, previous key-value, kind), filters hold, only
-keys of the range come, and nobody who is still connected in the end is left in silence.
+The checker also verifies that each event matches the write (type, key-value and previous
+key-value), that filters and key ranges are respected, and that watchers still connected at the end
+have received their events.
 
-The truth is `linear.Verdict.changes`. Without it, only order, uniqueness and atomicity are judged.
+The reference is `linear.Verdict.changes`. Without it, only order, uniqueness and atomicity are
+checked.
 """
 
 from __future__ import annotations

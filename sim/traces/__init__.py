@@ -1,14 +1,14 @@
-"""Replays Raft traces: scripts of commands with the text expected after each of them.
+"""Replays Raft traces: scripts of commands, each followed by its expected output.
 
     campaign 1                     a command with arguments
     ----
-    INFO 1 is starting a new election at term 0     what it must print
+    INFO 1 is starting a new election at term 0     the expected output
 
-Three kinds of script share the notation: `interaction` drives a whole group of nodes and shows
-their log lines, messages and Readies; `confchange` does configuration arithmetic; `quorum` counts
-commits and votes. Commands and texts are those of the etcd raft library's own tests, so that its
-public traces and ours can be replayed by the same harness.
+Three kinds of script share this format. `interaction` drives a group of nodes and prints their log
+lines, messages and Readies. `confchange` computes configuration changes. `quorum` computes commit
+indexes and vote results. Commands and output match the tests of etcd's Raft library, so one harness
+can replay both its public traces and petcd's.
 
-    python -m sim.traces DIR              run every trace below DIR
-    python -m sim.traces --rewrite DIR    write what happens into the scripts; then read the diff
+    python -m sim.traces DIR              run every trace under DIR
+    python -m sim.traces --rewrite DIR    write the actual output into the scripts; review the diff
 """

@@ -1,7 +1,7 @@
-"""`python -m sim.traces [--rewrite] DIR ...`: replay every trace below the folders given.
+"""`python -m sim.traces [--rewrite] DIR ...`: replays every trace under the given directories.
 
-The last line counts them: `N passed, M failed`. The exit status is 0 only if some were found and
-none failed.
+The last line of output is `N passed, M failed`. The exit code is 0 only if at least one trace was
+found and none failed.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Reading numbers and truth values as the commands of a script give them."""
+"""Parses the numeric and boolean arguments of script commands."""
 
 from __future__ import annotations
 

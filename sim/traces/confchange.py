@@ -1,4 +1,4 @@
-"""Scripts about configurations: one after the other, each made from the one before.
+"""Runs configuration change scripts, in which each command modifies the previous configuration.
 
     simple                         at most one voter changes
     v1 l2
@@ -9,7 +9,7 @@
 
     enter-joint autoleave=true     leave-joint
 
-The log grows by one entry with each command, which shows in `next` of new nodes.
+Each command adds one entry to the log, which is visible in the `next` index of new nodes.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""A group of nodes in one process, stepped by hand, that writes down all it does.
+"""A group of Raft nodes in one process, stepped explicitly, that logs all its actions.
 
-Messages lie in `messages` until they are delivered or dropped; each node's storage work of the
-asynchronous kind lies in its own two queues. Nothing moves by itself. The state machine appends
-every payload to a string; the state after each entry is kept as a snapshot, and the latest is
-what a leader sends.
+Messages stay in `messages` until they are delivered or dropped. Each node's asynchronous storage
+work waits in two queues of its own. Nothing advances automatically. The state machine appends every
+payload to a string. The state after each entry is kept as a snapshot, and a leader sends the latest
+snapshot.
 """
 
 from __future__ import annotations

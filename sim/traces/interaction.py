@@ -1,7 +1,7 @@
-"""Scripts about a group of nodes: every command there is, in the order of the table at the end.
+"""Runs interaction scripts. The commands appear in the order of the table at the end.
 
-Nodes are named by their numbers, from 1. A command prints the log lines of the nodes it touches,
-and what it did; `ok` if that is nothing.
+Nodes are numbered from 1. A command prints its actions and the log lines of the affected nodes, or
+`ok` if there is no output.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Where a script's text goes: the nodes' log lines and the harness's own words."""
+"""Collects a script's output: the nodes' log lines and the harness's own messages."""
 
 from __future__ import annotations
 

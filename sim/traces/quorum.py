@@ -1,11 +1,12 @@
-"""Scripts about quorums: which index is committed, how a vote ends.
+"""Runs quorum scripts, which compute the committed index and the result of a vote.
 
-    committed cfg=(1,2,3) cfgj=(2,3,4) idx=(5,_,7,8)     `_`: nothing heard from this voter
+    committed cfg=(1,2,3) cfgj=(2,3,4) idx=(5,_,7,8)     `_`: no response from this voter
     vote cfg=(1,2,3) votes=(y,n,_)                       cfgj=zero: joint with an empty half
 
-Indexes and votes stand for the voters in the order of cfg, then those only in cfgj. Beside the
-plain result the same question is asked in other ways that must not matter (halves exchanged, joint
-with itself or with nothing, lower indexes below the committed one); a difference is printed.
+Indexes and votes are listed for the voters in cfg, then for the voters that are only in cfgj. The
+result is also computed in ways that must be equivalent: with the halves swapped, as a joint
+configuration with itself or with an empty half, and with the indexes below the committed index
+lowered. Any difference is printed.
 """
 
 from __future__ import annotations

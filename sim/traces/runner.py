@@ -1,4 +1,4 @@
-"""Finding traces below a folder, replaying them, and saying where one differs."""
+"""Finds the traces under a directory, replays them, and reports where their output differs."""
 
 from __future__ import annotations
 
