@@ -130,7 +130,7 @@ def _open_reader(
 
 
 RENDER = Command(
-    "render [options]",
+    "render",
     run,
     """
 Generates configuration files from keys and templates, and reloads the applications that use

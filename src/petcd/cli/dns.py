@@ -120,7 +120,7 @@ def _address(text: str) -> tuple[str, int]:
 
 
 DNS = Command(
-    "dns [options]",
+    "dns",
     run,
     """
 Runs a DNS server that serves A, AAAA, SRV, TXT and other records from keys, until Ctrl-C or
@@ -156,14 +156,14 @@ system resolver to forward only these zones to this server.""",
             "skydns-zones",
             STRINGS,
             ["skydns.local", "cluster.local"],
-            "zones to serve from SkyDNS keys: domains or networks (10.0.0.0/24); '' for none",
+            "SkyDNS domains or CIDR networks to serve; '' for none",
         ),
         Flag("skydns-path", STRING, "/skydns", "key prefix of SkyDNS records"),
         Flag(
             "stale",
             DURATION,
             24 * 3600 * SECOND,
-            "how long to serve the last known records during a cluster outage; 0 for no limit",
+            "time to serve stale records in an outage; 0 for no limit",
         ),
     ),
 )

@@ -41,7 +41,7 @@ LIST = Command(
     "list",
     run_list,
     """
-Lists the active alarms, each with the ID of the member that raised it.
+Lists the active alarms, each with the ID of the affected member.
 
 NOSPACE: the member's database has reached its quota, so the cluster rejects writes.
 CORRUPT: the member's data differs from the data of the other members.""",

@@ -275,7 +275,7 @@ def _memory_or_fail(session: Session, when: str) -> float:
 
 
 PERF = Command(
-    "perf [options]",
+    "perf",
     run_perf,
     f"""
 Writes keys for {PERF_S} seconds at the rate that --load selects, then deletes them.
@@ -299,7 +299,7 @@ is 1.""",
     _flags("/etcdctl-check-perf/"),
 )
 DATASCALE = Command(
-    "datascale [options]",
+    "datascale",
     run_datascale,
     """
 Writes the number of keys that --load selects as fast as possible, then deletes them. Reports

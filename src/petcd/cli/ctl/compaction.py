@@ -28,7 +28,7 @@ def run(session: Session) -> None:
 
 
 COMPACTION = Command(
-    "compaction [options] <revision>",
+    "compaction <revision>",
     run,
     """
 Discards the history before <revision>. Earlier revisions can no longer be read or watched. The

@@ -37,7 +37,7 @@ def run(session: Session) -> None:
 
 
 DELETE = Command(
-    "del [options] <key> [range_end]",
+    "del <key> [range_end]",
     run,
     """
 Deletes <key> and prints the number of deleted keys. With [range_end], deletes the keys from

@@ -54,7 +54,7 @@ def _observe(session: Session) -> None:
 
 
 ELECT = Command(
-    "elect [options] <name> [proposal]",
+    "elect <name> [proposal]",
     run,
     """
 Campaigns in the election <name>. Once elected, prints the leader key and the proposal, and remains

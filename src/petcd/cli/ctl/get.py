@@ -187,7 +187,7 @@ def run(session: Session) -> None:
 
 
 GET = Command(
-    "get [options] <key> [range_end]",
+    "get <key> [range_end]",
     run,
     """
 Prints each matching key and its value on separate lines, or nothing if no key matches. With

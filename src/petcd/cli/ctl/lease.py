@@ -132,7 +132,7 @@ REVOKE = Command(
     (("% lease revoke 694d81417a8e3f0b", "revoke a lease and delete its keys"),),
 )
 TIME_TO_LIVE = Command(
-    "timetolive <leaseID> [options]",
+    "timetolive <leaseID>",
     run_time_to_live,
     "",
     (
@@ -145,7 +145,7 @@ LIST = Command(
     "list", run_list, "", (("% lease list", "list the IDs of all leases, in hexadecimal"),)
 )
 KEEP_ALIVE = Command(
-    "keep-alive [options] <leaseID>",
+    "keep-alive <leaseID>",
     run_keep_alive,
     """
 Renews the lease each time a third of its TTL has passed. Runs until the lease expires or is

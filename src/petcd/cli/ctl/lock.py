@@ -55,7 +55,7 @@ def _run_command(session: Session, ownership: Ownership) -> None:
 
 
 LOCK = Command(
-    "lock [options] <name> [-- command [args]]",
+    "lock <name> [-- command [args]]",
     run,
     """
 Acquires the lock <name>, waiting if another client holds it. Then prints the key that represents

@@ -201,7 +201,7 @@ def _put(names: Names, key: bytes, value: bytes) -> RequestOp:
 
 
 MAKE_MIRROR = Command(
-    "make-mirror [options] <destination>",
+    "make-mirror <destination>",
     run,
     """
 Copies the keys of the cluster at --endpoints to the cluster at <destination>, then replicates

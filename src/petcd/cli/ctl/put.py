@@ -63,7 +63,7 @@ def run(session: Session) -> None:
 
 
 PUT = Command(
-    "put [options] <key> [value]",
+    "put <key> [value]",
     run,
     """
 Sets <key> to [value]. If [value] is omitted, all of stdin is used as the value. Put `--` before

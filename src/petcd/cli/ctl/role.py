@@ -177,7 +177,7 @@ GET = Command(
 )
 LIST = Command("list", run_list, "", (("% role list", "list the role names, one per line"),))
 GRANT_PERMISSION = Command(
-    "grant-permission [options] <role name> <permission type> <key> [endkey]",
+    "grant-permission <role name> <permission type> <key> [endkey]",
     run_grant_permission,
     """
 The permission type is read, write or readwrite. With [endkey], the permission covers the keys
@@ -193,7 +193,7 @@ from <key> up to, but not including, [endkey].""",
     RANGE_FLAGS,
 )
 REVOKE_PERMISSION = Command(
-    "revoke-permission [options] <role name> <key> [endkey]",
+    "revoke-permission <role name> <key> [endkey]",
     run_revoke_permission,
     """
 The key range must exactly match a granted permission. Part of a range cannot be revoked.""",

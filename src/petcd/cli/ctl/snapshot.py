@@ -277,7 +277,7 @@ revision, the number of keys in all buckets, and the size.""",
     ),
 )
 RESTORE_FLAGS = (
-    Flag("data-dir", STRING, "", "data directory to create; default <name>.etcd"),
+    Flag("data-dir", STRING, "", "data directory to create"),
     Flag("wal-dir", STRING, "", "WAL directory, if outside the data directory"),
     Flag("name", STRING, DEFAULT_NAME, "name of the restored member"),
     Flag(
@@ -310,6 +310,8 @@ RESTORE = Command(
 Creates the data directory for one member of a new cluster. Run this command once per member,
 with that member's --name and --initial-advertise-peer-urls, and with the same --initial-cluster
 and --initial-cluster-token. Then start the members.
+
+etcdutl requires --data-dir. In etcdctl, it defaults to <name>.etcd.
 
 If clients cache data by revision, as Kubernetes does, add these two flags, which must be used
 together: --bump-revision 1000000000 --mark-compacted. They cancel watches on older revisions.

@@ -66,7 +66,7 @@ def run(session: Session) -> None:
 
 
 TXN = Command(
-    "txn [options]",
+    "txn",
     run,
     """
 Reads three blocks from stdin: the comparisons, the requests to run if all comparisons are true,
@@ -82,7 +82,7 @@ quoting      plain, 'in single quotes', or "in double quotes" with escapes: \\n,
         ("% txn -i", "enter a transaction interactively"),
         (
             """printf 'ver("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | % txn""",
-            "create the key lock if it does not exist; otherwise read it",
+            'create the key "lock" if it does not exist; otherwise read it',
         ),
     ),
     FLAGS,

@@ -160,7 +160,7 @@ def run_revoke_role(session: Session) -> None:
 
 
 ADD = Command(
-    "add <user name or user:password> [options]",
+    "add <user name or user:password>",
     run_add,
     """
 Prompts for the password unless one is given. A new user has no permissions until it is granted
@@ -193,7 +193,7 @@ DELETE = Command(
     "delete <user name>", run_delete, "", (("% user delete alice", "delete the user alice"),)
 )
 GET = Command(
-    "get <user name> [options]",
+    "get <user name>",
     run_get,
     "",
     (
@@ -204,7 +204,7 @@ GET = Command(
 )
 LIST = Command("list", run_list, "", (("% user list", "list the user names, one per line"),))
 PASSWD = Command(
-    "passwd <user name> [options]",
+    "passwd <user name>",
     run_passwd,
     "",
     (

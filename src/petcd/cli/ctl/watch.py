@@ -165,7 +165,7 @@ def _execute_line(watching: Watching, text: str, env_keys: list[str]) -> None:
 
 
 WATCH = Command(
-    "watch [options] [key] [range_end] [-- command [args]]",
+    "watch [key] [range_end] [-- command [args]]",
     run,
     f"""
 Prints the event type (PUT or DELETE), the key and the value of each change, until Ctrl-C.

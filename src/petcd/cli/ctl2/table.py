@@ -24,7 +24,7 @@ GLOBAL_FLAGS = (
         "endpoints",
         STRING,
         "",
-        f'comma-separated client URLs (default: "{DEFAULT_ENDPOINTS}")',
+        f'client URLs (default: "{DEFAULT_ENDPOINTS}")',
     ),
     Flag("cert-file", STRING, "", "TLS client certificate file"),
     Flag("key-file", STRING, "", "private key file for --cert-file"),

@@ -72,7 +72,7 @@ def _show(session: Session, found: Difference, values: bool) -> None:
 
 
 DIFF = Command(
-    "diff [options] <left> <right>",
+    "diff <left> <right>",
     run,
     """
 Compares the keys and values of <left> and <right>. Each is a cluster (comma-separated HOST:PORT

@@ -79,7 +79,7 @@ def dumped_pairs(session: Session, prefix: bytes) -> Iterator[Line]:
 
 
 DUMP = Command(
-    "dump [options] [file]",
+    "dump [file]",
     run,
     """
 Exports keys, values and leases as JSON Lines, for `petcd load`, `petcd diff` and other tools. All

@@ -297,7 +297,7 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
 
 
 LOAD = Command(
-    "load [options] <file>",
+    "load <file>",
     run,
     """
 Writes the keys in <file> to a petcd or etcd cluster. <file> is the output of `petcd dump` or of
@@ -326,7 +326,7 @@ If a load is interrupted, run the same command again to resume it.""",
             "leased-keys",
             STRING,
             "fail",
-            "action for leased keys in etcdctl output: fail, skip, permanent, or a TTL (60s)",
+            "leased keys in etcdctl output: fail, skip, permanent or a TTL (60s)",
         ),
         Flag("allow-empty-values", BOOL, False, "accept etcdctl output whose values are all empty"),
     ),

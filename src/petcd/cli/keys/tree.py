@@ -132,7 +132,7 @@ def grow(
 
 
 TREE = Command(
-    "tree [options] [prefix]",
+    "tree [prefix]",
     run,
     """
 Shows keys as a tree, with the number of keys in each folder.

@@ -63,7 +63,7 @@ def revive(session: Session) -> None:
 
 
 PUSH = Command(
-    "push [options] <name> [job ...]",
+    "push <name> [job ...]",
     push,
     """
 Adds each job argument to the queue <name>. Without job arguments, adds each line of stdin.
@@ -82,7 +82,7 @@ rejects new jobs.""",
     ),
 )
 PULL = Command(
-    "pull [options] <name> [-- command [args]]",
+    "pull <name> [-- command [args]]",
     pull,
     """
 Waits for a job and runs the command with the job on its stdin. If the command exits with 0, the job

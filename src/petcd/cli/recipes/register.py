@@ -159,7 +159,7 @@ def run(session: Session) -> None:
 
 
 REGISTER = Command(
-    "register [options] <name> <address> | --file <services.yaml>",
+    "register <name> <address> | --file <services.yaml>",
     run,
     """
 Registers services until Ctrl-C or SIGTERM, then deregisters them.  Applications discover them

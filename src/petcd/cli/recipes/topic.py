@@ -61,7 +61,7 @@ def _after(session: Session) -> int | None:
 
 
 PUBLISH = Command(
-    "publish [options] <name> [message ...]",
+    "publish <name> [message ...]",
     publish,
     """
 Publishes each message argument to the topic <name>. Without message arguments, publishes each line
@@ -79,7 +79,7 @@ only that many of the newest messages are retained, regardless of their publishe
     ),
 )
 SUBSCRIBE = Command(
-    "subscribe [options] <name>",
+    "subscribe <name>",
     subscribe,
     """
 Prints each message of the topic <name> on its own line, until Ctrl-C or SIGTERM.
@@ -97,7 +97,7 @@ and pass it to --after. The subscriber then misses only messages that are no lon
     ),
 )
 PULL = Command(
-    "pull [options] <name> <group> [-- command [args]]",
+    "pull <name> <group> [-- command [args]]",
     pull,
     """
 Joins the consumer group <group>, whose workers share the messages of the topic <name>. Waits for a

@@ -43,11 +43,13 @@ TLS_FLAGS = {
 
 def run(session: Session) -> None:
     if len(session.args) != 1:
-        raise CommandError(BAD_ARGUMENTS, "take-over requires exactly one argument, the data-dir")
+        raise CommandError(
+            BAD_ARGUMENTS, "take-over requires exactly one argument, the data directory"
+        )
     data_dir, wal_dir = session.args[0], session.flags.string("wal-dir")
     try:
         if not needs_take_over(data_dir):
-            raise CommandError(ERROR, f"{data_dir} has no data of an etcd server")
+            raise CommandError(ERROR, f"{data_dir} does not contain an etcd member's data")
         tls_lines = _check_tls(session)
         if session.flags.boolean("dry-run"):
             _print_plan(session, plan(data_dir, wal_dir), data_dir, tls_lines)

@@ -94,7 +94,7 @@ def test_a_dry_run_tells_and_changes_nothing(etcds: tuple[Path, dict[str, Any]])
     assert digests(directory) == before
     assert etcdutl("take-over", directory)[0] == 0
     code, _, errors = etcdutl("take-over", directory)
-    assert code == 1 and "has no data of an etcd server" in errors
+    assert code == 1 and "does not contain an etcd member's data" in errors
 
 
 @pytest.mark.parametrize("in_one_step", [True, False])
