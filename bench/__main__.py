@@ -30,21 +30,42 @@ def options(arguments: list[str]) -> argparse.Namespace:
     names = [group.name for group in GROUPS]
     parser = argparse.ArgumentParser(
         prog="./dev bench",
-        description="Puts the same load on petcd and on the real etcd, in turn, and compares.",
+        description=(
+            "Runs the same workloads against petcd and etcd, one after the other, and "
+            "compares the results."
+        ),
         epilog="groups: " + "; ".join(f"{group.name}: {group.meaning}" for group in GROUPS),
     )
-    parser.add_argument("names", nargs="*", metavar="GROUP", help="only these groups")
-    parser.add_argument("--only", action="append", default=[], metavar="GROUP", help="the same")
-    parser.add_argument("--quick", action="store_true", help="a fifth of the load, one round")
-    parser.add_argument("--repeat", type=int, metavar="N", help="rounds of the short groups")
-    parser.add_argument("--keys", type=int, metavar="N", help="instead of a million")
-    parser.add_argument("--server", choices=SERVERS, help="only this one")
+    parser.add_argument("names", nargs="*", metavar="GROUP", help="run only these benchmark groups")
+    parser.add_argument(
+        "--only",
+        action="append",
+        default=[],
+        metavar="GROUP",
+        help="run only this group; can be repeated",
+    )
+    parser.add_argument(
+        "--quick", action="store_true", help="run one round with a fifth of the load"
+    )
+    parser.add_argument(
+        "--repeat", type=int, metavar="N", help="number of rounds for the short groups"
+    )
+    parser.add_argument(
+        "--keys", type=int, metavar="N", help="number of keys for the million-key group"
+    )
+    parser.add_argument("--server", choices=SERVERS, help="benchmark only this server")
     parser.add_argument(
         "--etcd", type=Path, metavar="DIR", help="compare with the etcd and etcdctl in DIR"
     )
-    parser.add_argument("--json", type=Path, metavar="FILE", help="where the figures go as JSON")
-    parser.add_argument("--plain", action="store_true", help="not the compiled petcd")
-    parser.add_argument("--readme", action="store_true", help="write the tables of the docs")
+    parser.add_argument(
+        "--json", type=Path, metavar="FILE", help="file to write the results to, as JSON"
+    )
+    parser.add_argument(
+        "--plain", action="store_true", help="benchmark petcd without mypyc compilation"
+    )
+    parser.add_argument(
+        "--readme", action="store_true", help="update the result tables in the docs"
+    )
     chosen = parser.parse_args(arguments)
     if chosen.plain:
         os.environ.pop("PETCD_COMPILED", None)
@@ -61,7 +82,7 @@ def options(arguments: list[str]) -> argparse.Namespace:
     if keys is not None and (
         keys < 1000 or keys % PutTxns.PUTS_PER_TXN or not keys % MILLION_STRIDE
     ):
-        parser.error(f"--keys must be a multiple of {PutTxns.PUTS_PER_TXN}, 1000 at least")
+        parser.error(f"--keys must be a multiple of {PutTxns.PUTS_PER_TXN} and at least 1000")
     return chosen
 
 
@@ -94,7 +115,7 @@ def alone(screen: Screen) -> Iterator[None]:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
-            screen.say("waiting for another bench to end")
+            screen.say("waiting for another benchmark to finish")
             fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 
@@ -147,7 +168,10 @@ def main(arguments: list[str]) -> int:
         print(f"bench: {error}", file=sys.stderr)
         return 1
     if os.getloadavg()[0] > 0.7:
-        screen.say(f"other work is running (load average {os.getloadavg()[0]:.1f}), figures suffer")
+        screen.say(
+            f"warning: other processes are running (load average {os.getloadavg()[0]:.1f}), "
+            "so the results may be inaccurate"
+        )
     with alone(screen):
         command = shlex.join(["./dev", "bench", *arguments])
         report = uvloop.run(bench(chosen, screen, command))

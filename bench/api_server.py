@@ -159,7 +159,11 @@ class ApiServer:
                 if answer := SUCCEEDED.match(reply):
                     send(answer[1])
                 else:
-                    why = f"grpc-status {status}" if status else "another revision was found"
+                    why = (
+                        f"grpc-status {status}"
+                        if status
+                        else "a transaction found an unexpected revision"
+                    )
                     ended.set_exception(LoadFailed(f"a write failed: {why}"))
 
             self.connection.send_request(self.block, body, done)
@@ -185,7 +189,7 @@ class ApiServer:
             self.page_times.append(time.perf_counter() - begin)
             objects = reply.count(MARK)
             if not objects:
-                raise LoadFailed("an empty page of pods")
+                raise LoadFailed("a list request returned an empty page of pods")
             answer = without_objects(reply)
             if answer.more and objects != PAGE_LIMIT:
                 raise LoadFailed(f"a page of {objects} pods")

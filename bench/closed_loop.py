@@ -94,7 +94,7 @@ class _Loop:
             self.latencies_ns.append(time.perf_counter_ns() - sent_ns)
             self.open -= 1
             if status:
-                self.fail(LoadFailed(f"a call ended with grpc-status {status}"))
+                self.fail(LoadFailed(f"a request failed with grpc-status {status}"))
             elif self.to_send:
                 self.send()
             elif not self.open and not self.finished.done():

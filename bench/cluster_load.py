@@ -47,4 +47,4 @@ async def settled(cluster: Cluster) -> None:
     """Every member must have all that was written, or the figures mean nothing."""
     revisions = [await current_revision(member) for member in cluster.members]
     if len(set(revisions)) != 1:
-        raise LoadFailed(f"members ended at the revisions {revisions}")
+        raise LoadFailed(f"members finished at different revisions: {revisions}")

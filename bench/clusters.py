@@ -78,7 +78,7 @@ class Cluster:
         begin = time.monotonic()
         while (found := await leader_of(self.members)) is None:
             if time.monotonic() - begin > LEADER_TIMEOUT_S:
-                raise ServerFailed(f"nobody leads for {LEADER_TIMEOUT_S:.0f} s")
+                raise ServerFailed(f"no leader was elected within {LEADER_TIMEOUT_S:.0f} s")
             await asyncio.sleep(POLL_S)
         return found
 

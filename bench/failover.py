@@ -81,7 +81,7 @@ async def first_answer(connections: list[Connection]) -> float:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(PULSE_S):
                 return await asyncio.shield(answered)
-    raise LoadFailed(f"no write for {GIVE_UP_S:.0f} s after the leader was killed")
+    raise LoadFailed(f"no write succeeded within {GIVE_UP_S:.0f} s after the leader was killed")
 
 
 async def write(member: Server) -> None:

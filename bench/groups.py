@@ -92,7 +92,7 @@ async def clients(kind: str, sizes: Sizes, say: Say) -> Values:
     async with running(kind) as server:
         say("put by a plain client")
         plain = await drive(server, [same_put() for _ in range(load.connections)], load)
-        say("put by a client in Go")
+        say("put with Go client headers")
         blocks = go_blocks(load.requests // load.connections, server.port)
         go = await drive(server, [go_puts(blocks) for _ in range(load.connections)], load)
         say("mixed load")
@@ -168,7 +168,7 @@ async def v2(kind: str, sizes: Sizes, say: Say) -> Values:
     if not available():
         raise LoadFailed("h2load is not installed (Debian: nghttp2-client)")
     async with running(kind, "--enable-v2") as server:
-        say("v2: a directory of 10,000 keys is written")
+        say("v2: writing a directory of 10,000 keys")
         await asyncio.to_thread(fill, server, sizes.v2_listed)
         await v2_put(server, WARM_UP.requests)
         say("v2 PUT")
@@ -248,14 +248,16 @@ def named(prefix: str, figures: Figures) -> Values:
 
 GROUPS = (
     Group("kv", "put and range of one key by h2load: 1 x 1, 10 x 20, 100 x 10", put_and_range),
-    Group("clients", "puts by a client in Go, and a mixed load", clients),
-    Group("client", "petcd's Python clients beside etcd3 and aetcd: put and get", client),
-    Group("embedded", "petcd.Server in a program: first put, emptied between tests", embedded),
+    Group("clients", "puts with the headers of a Go client, and a mixed workload", clients),
+    Group("client", "petcd's Python clients compared with etcd3 and aetcd: put and get", client),
+    Group(
+        "embedded", "embedded petcd.Server: time to first put, and to clear between tests", embedded
+    ),
     Group("tls", "put and range of one key over TLS, 10 x 20", tls),
     Group("watch", "one event to 1,000 watchers on 100 streams", watch),
     Group(
         "kubernetes",
-        "what API servers do: guarded writes of 4 kB, lists in pages, 3,000 watches, leases",
+        "Kubernetes workload: 4 kB conditional writes, paginated lists, 3,000 watches, leases",
         kubernetes,
     ),
     Group("million", "a million keys: load, memory, restart, page, stalls", million_keys, True),
@@ -267,8 +269,11 @@ GROUPS = (
     Group("gateway", "the JSON gateway, 50 connections: put and range of one key", gateway),
     Group("cluster", "three members: put and range at the leader and at a follower", cluster),
     Group(
-        "failover", "three members: the leader killed under load, until writes go", failover, True
+        "failover",
+        "three members: failover time after killing the leader under load",
+        failover,
+        True,
     ),
-    Group("login", "a lone client's puts while 1,000 clients log in each second", login),
-    Group("perf", "the real `etcdctl check perf`, s m l xl, a minute each", perf, True),
+    Group("login", "one client's put latency while 1,000 clients log in each second", login),
+    Group("perf", "etcd's `etcdctl check perf`: loads s, m, l and xl, one minute each", perf, True),
 )

@@ -141,7 +141,7 @@ async def finished(command: list[str], timeout_s: float = LOAD_TIMEOUT_S) -> str
     except TimeoutError:
         process.kill()
         await process.wait()
-        raise LoadFailed(f"{command[0]} did not end within {timeout_s:.0f} s") from None
+        raise LoadFailed(f"{command[0]} did not exit within {timeout_s:.0f} s") from None
     return output.decode(errors="replace")
 
 

@@ -76,7 +76,7 @@ class Node:
         body = only_at(self.revision, NODE) + or_read(NODE, put(NODE))
         answer = SUCCEEDED.match(await self.api_server.connection.call(TXN, body))
         if answer is None:
-            raise LoadFailed("a node's renewal found another revision")
+            raise LoadFailed("a node's lease renewal found an unexpected revision")
         self.revision = answer[1]
         async with asyncio.timeout(STALL_S):
             await seen.wait()
@@ -86,7 +86,7 @@ class Node:
 async def kubernetes_load(server: Server, pods: int, say: Callable[[str], None]) -> ClusterFigures:
     api_servers = [ApiServer(await server.connect()) for _ in range(API_SERVERS)]
     try:
-        say(f"{STANDING_PODS:,} pods are created")
+        say(f"creating {STANDING_PODS:,} pods")
         numbers = iter(range(STANDING_PODS))
         await all_write(api_servers, lambda: standing_pods(numbers))
         revision = await current_revision(server)
@@ -95,7 +95,7 @@ async def kubernetes_load(server: Server, pods: int, say: Callable[[str], None])
             await each.watch(revision + 1)
         leases = [await grant(api_servers[0]) for _ in range(0, pods, EVENTS_PER_LEASE)]
         create_events = [create_event(lease) for lease in leases]
-        say(f"{pods:,} pods come and go")
+        say(f"creating, updating and deleting {pods:,} pods")
         figures = await measured(server, api_servers, pods, create_events)
         await check_leases(api_servers[0], pods, leases)
         return figures
@@ -176,7 +176,9 @@ async def check_leases(api_server: ApiServer, events: int, leases: list[int]) ->
         await api_server.connection.call(LEASE_REVOKE, request.encode())
     left = await count_events(api_server)
     if (there, left) != (events, 0):
-        raise LoadFailed(f"{there} of {events} events were there, {left} without their leases")
+        raise LoadFailed(
+            f"{there} of {events} events were stored, and {left} outlived their leases"
+        )
 
 
 async def count_events(api_server: ApiServer) -> int:

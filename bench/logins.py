@@ -110,7 +110,7 @@ async def put(connection: Connection, block: bytes) -> None:
     connection.send_request(block, one_put(), lambda status, _: answered.set_result(status))
     connection.flush()
     if status := await answered:
-        raise LoadFailed(f"a put ended with grpc-status {status}")
+        raise LoadFailed(f"a put failed with grpc-status {status}")
 
 
 class Crowd:

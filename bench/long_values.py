@@ -83,7 +83,9 @@ def long_work(server: Server, puts: int, length: int) -> dict[str, Work]:
         async def ask(connection: Connection) -> None:
             reply = await connection.call(path, request.encode())
             if len(reply) < answers * puts // 2 * length:
-                raise LoadFailed(f"{server.kind}: all values in {len(reply)} bytes")
+                raise LoadFailed(
+                    f"{server.kind}: reading all values returned only {len(reply)} bytes"
+                )
 
         return ask
 

@@ -182,7 +182,7 @@ async def snapshot(connection: Connection) -> None:
     if status == UNIMPLEMENTED:
         raise NotOffered
     if status:
-        raise LoadFailed(f"a snapshot ended with grpc-status {status}")
+        raise LoadFailed(f"a snapshot failed with grpc-status {status}")
 
 
 async def compact_all(connection: Connection, server: Server) -> None:

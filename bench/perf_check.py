@@ -22,7 +22,7 @@ async def check_perf(server: Server, load: str) -> dict[str, float]:
     throughput = re.search(r"Throughput[^\d]*([\d.]+) writes/s", output)
     slowest = re.search(r"Slowest request took[^\d]*([\d.]+)s", output)
     if throughput is None or slowest is None:
-        raise LoadFailed(f"{server.kind}: check perf said {output[-200:]!r}")
+        raise LoadFailed(f"{server.kind}: unexpected output from check perf: {output[-200:]!r}")
     return {
         f"perf-{load}-writes": float(throughput.group(1)),
         f"perf-{load}-slowest": float(slowest.group(1)),

@@ -36,7 +36,7 @@ async def python_clients(kind: str, calls: int, say: Say) -> dict[str, float]:
     say("installing etcd3 and aetcd")
     missing = await install()
     if missing:
-        say(f"etcd3 and aetcd are left out: {missing}")
+        say(f"skipping etcd3 and aetcd: {missing}")
     imports_s = [float(await output("-c", IMPORT)) for _ in range(IMPORTS)]
     values = {"client-import": median(imports_s)}
     async with running(kind, "--unsafe-no-fsync") as server:

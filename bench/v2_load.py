@@ -63,7 +63,7 @@ def fill(server: Server, keys: int) -> None:
         answer = connection.getresponse()
         answer.read()
         if answer.status != 201:
-            raise LoadFailed(f"{server.kind}: {path} was answered with {answer.status}")
+            raise LoadFailed(f"{server.kind}: {path} returned HTTP {answer.status}")
     connection.close()
 
 

@@ -130,4 +130,4 @@ async def burst(writer: Connection, counter: _Counter, puts: int) -> None:
         writer.flush()
     await counter.reaches(start + puts * WATCHERS_IN_ALL)
     if failed:
-        raise LoadFailed(f"a put ended with grpc-status {failed[0]}")
+        raise LoadFailed(f"a put failed with grpc-status {failed[0]}")

@@ -22,8 +22,18 @@ TOOLS_TO_TRY = {"debootstrap": "debootstrap", "rpm2archive": "rpm"}
 def main() -> None:
     """Raises Failed, Unfit, or what a tool raises that fails."""
     parser = argparse.ArgumentParser(prog="./dev package", description=__doc__)
-    parser.add_argument("wheel", type=Path, nargs="?", help="without one the tools are checked")
-    parser.add_argument("--try", dest="tried", action="store_true", help="in a new Debian, as root")
+    parser.add_argument(
+        "wheel",
+        type=Path,
+        nargs="?",
+        help="wheel to package; if omitted, only checks for the required tools",
+    )
+    parser.add_argument(
+        "--try",
+        dest="tried",
+        action="store_true",
+        help="test the packages in a fresh Debian system (requires root)",
+    )
     arguments = parser.parse_args()
     check_tools(arguments.tried)
     if arguments.wheel is None:
@@ -33,11 +43,11 @@ def main() -> None:
     date = date_of_sources()
     with tempfile.TemporaryDirectory(prefix="petcd-package-") as name:
         folder = Path(name)
-        with step("collecting what the packages hold"):
+        with step("collecting the package contents"):
             contents = tree.make(folder / "tree", arguments.wheel)
-        with step("packing for Debian"):
+        with step("building the .deb"):
             for_debian = deb.build(contents, into, date)
-        with step("packing for Red Hat"):
+        with step("building the .rpm"):
             for_red_hat = rpm.build(contents, into, date)
         if arguments.tried:
             trial.run(for_debian, for_red_hat, folder)
@@ -49,11 +59,13 @@ def check_tools(tried: bool) -> None:
     needed = {**TOOLS, **(TOOLS_TO_TRY if tried else {})}
     missing = sorted({package for tool, package in needed.items() if shutil.which(tool) is None})
     if missing:
-        raise Failed(f"packages need more tools; on Debian: apt-get install {' '.join(missing)}")
+        raise Failed(
+            f"required tools are missing; on Debian, run: apt-get install {' '.join(missing)}"
+        )
     if tried and os.geteuid():
-        raise Failed("--try makes a Debian in a folder, which only root can")
+        raise Failed("--try requires root, because it bootstraps a Debian system in a directory")
     if tried and PYTHON not in trial.RELEASES:
-        raise Failed(f"--try needs a Debian with {PYTHON}, and there is none")
+        raise Failed(f"--try requires a Debian release with {PYTHON}, but none is known")
 
 
 def date_of_sources() -> int:

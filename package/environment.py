@@ -42,7 +42,7 @@ class Unfit(Exception):
 def fill(root: Path, wheel: Path) -> None:
     """Makes the environment below `root`. Raises Unfit."""
     if parse_wheel_filename(wheel.name)[3].isdisjoint(sys_tags()):
-        raise Unfit(f"{wheel.name} is not for this machine's {PYTHON}")
+        raise Unfit(f"{wheel.name} is not compatible with this machine's {PYTHON}")
     packages = root / PACKAGES
     packages.mkdir(parents=True)
     with zipfile.ZipFile(wheel) as archive:
@@ -97,7 +97,7 @@ def compile_bytecode(root: Path) -> None:
     done = compile_dir(
         root / PACKAGES, quiet=1, stripdir=root, prependdir="/", invalidation_mode=unchecked
     )
-    assert done, "a module does not compile"
+    assert done, "a module failed to compile to bytecode"
 
 
 def system_libraries(root: Path) -> tuple[int, set[str]]:

@@ -28,8 +28,8 @@ LINK_DATA = """\
     if [ -d "$DPKG_ROOT$theirs/member" ] && [ ! -e "$DPKG_ROOT$ours" ]; then
         mkdir -p "$DPKG_ROOT/var/lib/etcd"
         ln -sfn "$theirs" "$DPKG_ROOT$ours"
-        echo "petcd: $ours leads to the data of another etcd in $theirs;"
-        echo "petcd: to go on with them, write ETCD_TAKE_OVER=true into /etc/etcd/etcd.conf"
+        echo "petcd: $ours links to the existing etcd data in $theirs;"
+        echo "petcd: to convert that data, set ETCD_TAKE_OVER=true in /etc/etcd/etcd.conf"
     fi"""
 MAKE_USER = """\
     if ! grep -qs '^etcd:' "$DPKG_ROOT/etc/passwd"; then
@@ -37,9 +37,7 @@ MAKE_USER = """\
         useradd --system --gid etcd --comment "etcd member" --home-dir /var/lib/etcd \\
             --no-create-home --shell /usr/sbin/nologin ${DPKG_ROOT:+--prefix "$DPKG_ROOT"} etcd
     fi"""
-WELCOME = (
-    '    echo "petcd: settings are in /etc/etcd/etcd.conf; start: systemctl enable --now etcd"'
-)
+WELCOME = '    echo "petcd: configure /etc/etcd/etcd.conf, then run: systemctl enable --now etcd"'
 
 
 def _systemctl(words: str) -> str:
@@ -79,7 +77,7 @@ fi""",
     "postrm": f"""\
 {RELOAD}
 if [ "$1" = purge ] && [ -e "$DPKG_ROOT/var/lib/etcd" ]; then
-    echo "petcd: the data in /var/lib/etcd stays"
+    echo "petcd: the data in /var/lib/etcd was not deleted"
 fi""",
 }
 RPM = {

@@ -31,7 +31,7 @@ from petcd.cluster_files.systemd_files import CONFIG_FILE, STATE_DIR, environmen
 SETTINGS = CONFIG_FILE
 SUMMARY = "etcd in Python: a strongly consistent key-value store"
 DESCRIPTION = (
-    "petcd serves etcd's clients and tools, and brings etcd, etcdctl and etcdutl of its own."
+    "petcd works with etcd's clients and tools, and includes its own etcd, etcdctl and etcdutl."
 )
 ZSH = Path("usr/share/zsh/site-functions")
 COMPLETIONS = {
@@ -93,7 +93,8 @@ def _write_for_people(root: Path) -> None:
             _write(root / place.format(group.name), SHELLS[shell](group.name, group) + "\n")
     [licence] = (root / PACKAGES).glob("petcd-*.dist-info/licenses/LICENSE")
     others = (
-        f"\nThe other packages in /{PACKAGES} bring their licences in their .dist-info folders.\n"
+        f"\nThe licences of the other packages in /{PACKAGES} are in their .dist-info "
+        "directories.\n"
     )
     _write(root / "usr/share/doc/petcd/copyright", licence.read_text() + others)
 

@@ -81,8 +81,8 @@ class Debian:
         """Raises Failed."""
         with self.member(*AS_THE_UNIT, *flags) as log:
             if READY not in log:
-                raise Failed(f"the member does not serve: {log}")
-            _check(self.etcdctl("get", "kept") == "kept\nhere\n", "the data are not the same")
+                raise Failed(f"the member did not become ready: {log}")
+            _check(self.etcdctl("get", "kept") == "kept\nhere\n", "the data has changed")
 
 
 def _run(*command: str) -> str:
@@ -105,24 +105,27 @@ def run(deb: Path, rpm: Path, folder: Path) -> None:
         debian.make()
     with step("writing a key with Debian's etcd"):
         write_with_another_etcd(debian)
-    with step("installing petcd in its place"):
+    with step("replacing Debian's etcd with petcd"):
         install_in_its_place(debian, deb)
-    with step("going on with its data, when asked to"):
+    with step("taking over etcd's data directory on request"):
         with debian.member(*AS_THE_UNIT) as log:
-            _check("--take-over" in log and READY not in log, "petcd started on another's data")
+            _check(
+                "--take-over" in log and READY not in log,
+                "petcd started on etcd's data without a take-over",
+            )
         debian.serves_what_was_written("--take-over")
-    with step("upgrading, removing, installing again"):
+    with step("upgrading, removing and reinstalling"):
         settings = debian.settings.read_text()
         debian.install(deb)
         debian.serves_what_was_written()
         debian.run("dpkg", "--remove", "petcd")
         _check(not (debian.root / "usr/lib/petcd").exists(), "removal leaves /usr/lib/petcd")
         debian.install(deb)
-        _check(debian.settings.read_text() == settings, "the settings were changed")
+        _check(debian.settings.read_text() == settings, "the configuration was changed")
         debian.serves_what_was_written()
-    with step("purging it, and running what is in the .rpm"):
+    with step("purging the .deb and running the contents of the .rpm"):
         debian.run("dpkg", "--purge", "petcd")
-        _check(not debian.settings.exists(), "purging leaves the settings")
+        _check(not debian.settings.exists(), "the purge did not remove the configuration")
         unpack_rpm(debian, rpm)
         debian.settings.write_text(settings)
         debian.serves_what_was_written()
@@ -138,14 +141,17 @@ def write_with_another_etcd(debian: Debian) -> None:
     flags.append(f"--advertise-client-urls=http://{debian.client}")
     flags.append(f"--initial-advertise-peer-urls=http://{debian.peer}")
     with debian.member("etcd", *flags) as log:
-        _check(READY in log, f"Debian's etcd does not serve: {log}")
+        _check(READY in log, f"Debian's etcd did not become ready: {log}")
         debian.etcdctl("put", "kept", "here")
 
 
 def install_in_its_place(debian: Debian, deb: Path) -> None:
     """Then changes its settings, as an administrator would."""
     said = debian.install(deb)
-    _check("do not purge the package etcd-server" in said, "no warning of what purging deletes")
+    _check(
+        "do not purge the package etcd-server" in said,
+        "the installation did not warn about purging etcd-server",
+    )
     at_boot = debian.root / "etc/systemd/system/multi-user.target.wants/etcd.service"
     _check(not at_boot.is_symlink(), "petcd would start at the next boot")
     text = debian.settings.read_text()

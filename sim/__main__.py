@@ -43,17 +43,32 @@ def arguments(words: list[str]) -> argparse.Namespace:
         parser.add_argument(
             flag, type=type(default), default=default, help=f"{meaning} ({default})"
         )
-    parser.add_argument("--no-faults", dest="faults", action="store_false", help="fair weather")
-    parser.add_argument("--seeds", type=int, default=1, help="how many worlds (1)")
-    parser.add_argument("--hours", type=float, help="simulated hours of all worlds together")
-    parser.add_argument("--jobs", type=int, default=1, help="worlds at a time (1)")
-    parser.add_argument("--regressions", action="store_true", help="run the saved worlds instead")
-    parser.add_argument("--museum", action="store_true", help="look for all known defects")
-    parser.add_argument("--bug", action="append", metavar="NAME", help="look for this defect")
     parser.add_argument(
-        "--log", type=Path, metavar="FILE", help="keep a table of the campaign, and go on with it"
+        "--no-faults", dest="faults", action="store_false", help="do not inject faults"
     )
-    parser.add_argument("--history", metavar="FILE", help="write the history of the one world")
+    parser.add_argument(
+        "--seeds", type=int, default=1, help="number of runs, with consecutive seeds (1)"
+    )
+    parser.add_argument("--hours", type=float, help="total simulated hours across all runs")
+    parser.add_argument("--jobs", type=int, default=1, help="number of parallel runs (1)")
+    parser.add_argument(
+        "--regressions", action="store_true", help="run the saved regression seeds instead"
+    )
+    parser.add_argument(
+        "--museum", action="store_true", help="check that every seeded bug is detected"
+    )
+    parser.add_argument(
+        "--bug", action="append", metavar="NAME", help="check that this seeded bug is detected"
+    )
+    parser.add_argument(
+        "--log",
+        type=Path,
+        metavar="FILE",
+        help="log the campaign to FILE, and resume it from there",
+    )
+    parser.add_argument(
+        "--history", metavar="FILE", help="write the history of a single run to FILE"
+    )
     return parser.parse_args(words)
 
 
@@ -90,7 +105,7 @@ class Reporter:
         left_s = (time.monotonic() - self._started_s) * (1 - done) / done
         cells = int(done * BAR_CELLS)
         return (
-            f"[{'#' * cells}{'.' * (BAR_CELLS - cells)}] {summary.worlds}/{self._worlds} worlds, "
+            f"[{'#' * cells}{'.' * (BAR_CELLS - cells)}] {summary.worlds}/{self._worlds} runs, "
             f"{summary.simulated_s / 3600:.2f} h at {summary.speed:.0f}x, "
             f"{len(summary.failures)} failed, {left_s:.0f} s left"
         )
@@ -120,7 +135,7 @@ def logged_campaign(worlds: list[Options], jobs: int, path: Path) -> int:
     try:
         log = CampaignLog(path, worlds, commit_of_worlds())
     except AnotherCampaign as error:
-        print(f"./dev sim: {error}; name another file, or the same worlds", file=sys.stderr)
+        print(f"./dev sim: {error}; use another file or the original options", file=sys.stderr)
         return 2
     left = log.left()
     report = Reporter(len(left))

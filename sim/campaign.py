@@ -65,7 +65,7 @@ def run_seed(options: Options, history_path: str = "") -> Outcome:
         options,
         failure,
         details,
-        f"{world.features.text()}; {'fair weather' if nemesis is None else nemesis.text()}",
+        f"{world.features.text()}; {'no faults' if nemesis is None else nemesis.text()}",
         world.schedule.now_s,
         time.process_time() - started_s,
         world.answered,
@@ -121,10 +121,10 @@ class Summary:
         faults = ", ".join(f"{kind} {count}" for kind, count in sorted(self.faults.items()))
         per_s = self.answered / self.simulated_s if self.simulated_s else 0.0
         return [
-            f"worlds              {self.worlds}",
+            f"runs                {self.worlds}",
             f"simulated           {self.simulated_s / 3600:.2f} h",
             f"speed               {self.speed:.0f} x real time on one core",
-            f"requests answered   {self.answered} ({per_s:.0f} a simulated second)",
+            f"requests completed  {self.answered} ({per_s:.0f} per simulated second)",
             f"revisions replayed  {self.revisions}; undecided histories {self.undecided}",
             f"faults              {faults or 'none'}",
             f"violations          {len(self.failures)}",
@@ -149,7 +149,7 @@ def failure_lines(outcome: Outcome) -> list[str]:
 def undecided_line(outcome: Outcome) -> str:
     """What to tell of a world whose history the judge gave up."""
     longer = outcome.options._replace(patience=MORE_PATIENCE * outcome.options.patience)
-    return f"UNDECIDED; give the judge more time: {command_of(longer)}"
+    return f"UNDECIDED; give the checker more time: {command_of(longer)}"
 
 
 def saved_regressions() -> list[Options]:

@@ -329,7 +329,7 @@ def kinds_of(text: str) -> list[str]:
     by_name = {kind.replace("-", " "): kind for kind in FAULTS}
     unknown = [kind for kind in kinds if kind not in by_name]
     if unknown:
-        raise ValueError(f"no such kind of fault: {', '.join(unknown)}")
+        raise ValueError(f"unknown fault type: {', '.join(unknown)}")
     return [by_name[kind] for kind in kinds]
 
 

@@ -49,7 +49,7 @@ class Features(NamedTuple):
         if self.v2:
             parts.append("clients of API 2")
         if self.users:
-            parts.append("users with changing rights")
+            parts.append("users with changing permissions")
         return ", ".join(parts)
 
 
@@ -67,7 +67,7 @@ def features_of(options: Options) -> Features:
     if unknown:
         raise ValueError(f"no such feature: {', '.join(unknown)}")
     if drawn >= {"v2", USERS}:
-        raise ValueError("API 2 is not served to users: choose v2 or users")
+        raise ValueError("the features v2 and users cannot be combined: choose one")
     return Features(
         options.members or members,
         quota_bytes if "quota" in drawn else 0,

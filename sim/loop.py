@@ -86,7 +86,7 @@ class Schedule:
         while True:
             limit = self.steps + STEPS_AT_ONCE_MAX
             while ready:
-                assert self.steps < limit, f"time stands still at {self.now_s}"
+                assert self.steps < limit, f"simulated time is stuck at {self.now_s}"
                 handle = ready.popleft()
                 if handle.callback is not None:
                     self._step(handle)

@@ -42,7 +42,7 @@ class Finding(NamedTuple):
 
     def line(self) -> str:
         """For the table."""
-        found = f"found in world {self.options.seed}" if self.failure else "NOT FOUND"
+        found = f"found with seed {self.options.seed}" if self.failure else "NOT FOUND"
         rest = self.failure or "; ".join(self.others[:2])
         return f"{self.name:44} {found:18} {self.cpu_s:6.1f} s   {rest[:100]}"
 
@@ -56,7 +56,7 @@ def limited(cpu_s: float) -> Iterator[None]:
     """Raise Spinning when what is done here takes more CPU time than this."""
 
     def stop(number: int, frame: FrameType | None) -> None:
-        raise Spinning(f"the world took more than {cpu_s:g} s")
+        raise Spinning(f"the run took more than {cpu_s:g} s")
 
     before = signal.signal(signal.SIGVTALRM, stop)
     signal.setitimer(signal.ITIMER_VIRTUAL, cpu_s)
@@ -97,7 +97,7 @@ def look_for(name: str) -> Finding:
             if not without:
                 found = failure
                 break
-            failure = f"also without the defect: {without}"
+            failure = f"also fails without the bug: {without}"
         if failure:
             others.append(failure)
     cpu_s = time.process_time() - started_s
@@ -117,7 +117,7 @@ def main(names: Sequence[str], jobs: int, tell: Callable[[str], None] = print) -
     """Look for exhibits and tell of each; 1 when one was not found."""
     unknown = [name for name in names if name not in EXHIBITS]
     if unknown:
-        tell(f"no such exhibit: {', '.join(unknown)}; there are:")
+        tell(f"unknown seeded bug: {', '.join(unknown)}; choose from:")
         for name, exhibit in EXHIBITS.items():
             tell(f"  {name:44} {exhibit.source}: {exhibit.breaks}")
         return 2
@@ -127,5 +127,7 @@ def main(names: Sequence[str], jobs: int, tell: Callable[[str], None] = print) -
         tell(finding.line())
     missed = [finding.name for finding in findings if not finding.failure]
     cpu_s = sum(finding.cpu_s for finding in findings)
-    tell(f"{len(findings) - len(missed)} of {len(findings)} defects found, {cpu_s:.0f} s of CPU")
+    tell(
+        f"{len(findings) - len(missed)} of {len(findings)} seeded bugs found, {cpu_s:.0f} s of CPU"
+    )
     return 1 if missed else 0

@@ -173,7 +173,7 @@ class World:
         slot = self._by_number[process.number]
         slot.ended(process)
         if slot.deaths:
-            raise Failed(f"{slot.info.name} ended itself: {slot.deaths[0]}")
+            raise Failed(f"{slot.info.name} exited on its own: {slot.deaths[0]}")
         self.supervise(slot, self.random.uniform(*RESTART_S))
 
     def connect(self, random: Random) -> Connection | None:
@@ -298,7 +298,7 @@ class World:
         self.fair_per_s = (self.answered - answered) / FAIR_S
         rate = self.options.operations_per_s
         if self.fair_per_s < min(COMMITTED_PER_S_MIN, rate / 4):
-            raise Failed(f"void: {self.fair_per_s:.0f} answers a second in fair weather")
+            raise Failed(f"void: only {self.fair_per_s:.0f} responses per second without faults")
         self._until(schedule.now_s + LIVENESS_S, "members are not placed", self._is_placed)
         for client in self._everybody():
             client.stop()

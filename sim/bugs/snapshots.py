@@ -156,7 +156,7 @@ EXHIBITS = (
         "snapshot says less than it holds",
         "etcd's post-mortem of 3.5: snapshots against the consistent index",
         "A member that installed it applies some entries twice.",
-        (*DIVERGED, "ended itself"),
+        (*DIVERGED, "exited on its own"),
         _snapshot_says_less_than_it_holds,
         options=_FALLING_BEHIND,
     ),
@@ -198,7 +198,7 @@ EXHIBITS = (
         "revision falls after a compaction",
         "etcd-io/etcd#17780",
         "A restart behind a compaction gives revisions a second time.",
-        (*DIVERGED, "a member goes back", "ended itself"),
+        (*DIVERGED, "a member goes back", "exited on its own"),
         _revision_of_the_last_row,
         options={
             "kinds": "power-cut,power-cut-of-all",

@@ -132,7 +132,7 @@ _FORGOTTEN = (
     "WalDamaged",
     "WalSnapshotNotFound",
     "DataUnusable",
-    "ended itself",
+    "exited on its own",
 )
 
 EXHIBITS = (
@@ -140,7 +140,7 @@ EXHIBITS = (
         "applied index before the data",
         "etcd-io/etcd#13766",
         "A crash between the two loses what was applied.",
-        (*DIVERGED, "ended itself"),
+        (*DIVERGED, "exited on its own"),
         _index_before_data,
         options=_POWER,
     ),
@@ -148,7 +148,7 @@ EXHIBITS = (
         "applied index after the data",
         "etcd-io/etcd#13514, #13922, #13937",
         "A crash between the two applies entries twice.",
-        (*DIVERGED, "ended itself"),
+        (*DIVERGED, "exited on its own"),
         _index_after_data,
         options=_POWER,
     ),

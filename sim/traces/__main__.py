@@ -17,11 +17,13 @@ def main(arguments: list[str]) -> int:
     """Run the command line; returns the exit status."""
     parser = argparse.ArgumentParser(prog="traces", description="Replay Raft traces.")
     parser.add_argument("folders", nargs="+", type=Path, metavar="DIR")
-    parser.add_argument("--rewrite", action="store_true", help="write what happens into them")
+    parser.add_argument(
+        "--rewrite", action="store_true", help="replace the expected output with the actual output"
+    )
     options = parser.parse_args(arguments)
     missing = [folder for folder in options.folders if not folder.exists()]
     for folder in missing:
-        print(f"{folder}: there is no such folder", file=sys.stderr)
+        print(f"{folder}: no such directory", file=sys.stderr)
     paths = [path for folder in options.folders if folder.exists() for path in find_traces(folder)]
     if options.rewrite:
         for path in paths:

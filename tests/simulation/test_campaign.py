@@ -28,7 +28,7 @@ def test_many_worlds_keep_their_promises() -> None:
     size = ("--seeds", str(SEEDS), "--hours", str(HOURS))
     load = ("--operations-per-s", str(OPERATIONS_PER_S))
     summary = simulated("--seed", str(FIRST_SEED), *size, *load)
-    assert re.search(rf"^worlds +{SEEDS}$", summary, re.MULTILINE), summary
+    assert re.search(rf"^runs +{SEEDS}$", summary, re.MULTILINE), summary
     assert re.search(r"^violations +0$", summary, re.MULTILINE), summary
     hours = re.search(r"^simulated +([\d.]+) h$", summary, re.MULTILINE)
     assert hours and float(hours[1]) >= HOURS + SEEDS * PEACE_S / 3600, summary

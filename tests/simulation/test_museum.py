@@ -10,4 +10,4 @@ from sim.bugs import names
 @pytest.mark.timeout(TIMEOUT_S + 60)
 def test_every_known_defect_is_found() -> None:
     summary = simulated("--museum")
-    assert f"{len(names())} of {len(names())} defects found" in summary
+    assert f"{len(names())} of {len(names())} seeded bugs found" in summary

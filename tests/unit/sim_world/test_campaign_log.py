@@ -70,4 +70,4 @@ def test_a_campaign_goes_on_from_the_command_line(
     assert main(words) == 0  # at once: nothing is left to run
     assert "2 of 2 worlds" in capsys.readouterr().out and path.read_text() == written
     assert main([*words, "--seed", "5"]) == 2
-    assert "name another file" in capsys.readouterr().err
+    assert "use another file" in capsys.readouterr().err

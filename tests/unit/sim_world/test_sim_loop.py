@@ -161,5 +161,5 @@ def test_who_never_waits_is_found_out(schedule: Schedule) -> None:
         process.call_soon(again)
 
     again()
-    with pytest.raises(AssertionError, match="time stands still"):
+    with pytest.raises(AssertionError, match="simulated time is stuck"):
         schedule.run(1.0)

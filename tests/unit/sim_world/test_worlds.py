@@ -85,7 +85,7 @@ def test_the_seed_draws_members_and_features() -> None:
     assert (chosen.quota_bytes > 0, chosen.slow_watchers, chosen.v2) == (True, False, True)
     with pytest.raises(ValueError, match="no such feature: v4"):
         features_of(Options(features="v2,v4"))
-    with pytest.raises(ValueError, match="API 2 is not served to users"):
+    with pytest.raises(ValueError, match="v2 and users cannot be combined"):
         features_of(Options(features="v2,users"))
 
 
