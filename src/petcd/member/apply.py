@@ -63,7 +63,7 @@ CLUSTER_VERSION_SET: Final = 1300
 CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
-REFUSALS: Final = (MvccError, LeaseError, V2Refused, AuthError, NoSpace, ClusterCorrupt)
+REJECTIONS: Final = (MvccError, LeaseError, V2Refused, AuthError, NoSpace, ClusterCorrupt)
 # Size limit of the cache of decoded transactions between proposal and apply (larger than one
 # batch), and the overhead charged per cached transaction.
 REMEMBERED_BYTES_MAX: Final = 16 << 20
@@ -171,8 +171,8 @@ class Applier:
             else:
                 handler = self._handlers.get(field_number) or self._user_request(field_number)
                 outcome = handler(body)
-        except REFUSALS as refusal:
-            outcome = refusal
+        except REJECTIONS as rejection:
+            outcome = rejection
         except DecodeError as error:
             raise UnreadableEntry(error) from None
         if self.lessor.loosened:
@@ -206,7 +206,7 @@ class Applier:
         return outcome
 
     def _delete_range(self, body: bytes) -> Outcome:
-        self._refuse_when_corrupt()
+        self._reject_if_corrupt()
         request = DeleteRangeRequest.decode(body)
         if self._who is not None:
             self.access.check_delete(self._who, request)
@@ -230,7 +230,7 @@ class Applier:
         known = self._decoded.pop(request_id, None)
         if known is not None:
             self._decoded_bytes -= REMEMBERED_OVERHEAD_BYTES + len(known[0])
-        self._refuse_when_corrupt()
+        self._reject_if_corrupt()
         puts = parse_puts(body)
         if puts is not None:
             return self._txn_of_puts(puts)
@@ -251,14 +251,14 @@ class Applier:
         return self._charged(puts_cost(puts), self.store.txn_of_puts(puts))
 
     def _compaction(self, body: bytes) -> Outcome:
-        self._refuse_when_corrupt()
+        self._reject_if_corrupt()
         self.store.compact(CompactionRequest.decode(body).revision)
         return self.store.revision
 
     def _v2(self, body: bytes) -> Outcome:
         if self._who is not None:
             self.v2_access.check_write(self._who, body)
-        self._refuse_when_corrupt()
+        self._reject_if_corrupt()
         if self.alarms.nospace and not is_removal(body):
             raise NoSpace
         outcome = self.v2.apply(body, self.now_s)
@@ -273,14 +273,14 @@ class Applier:
         self._headroom_bytes -= cost_bytes
         return NoSpace() if self._headroom_bytes <= 0 else outcome
 
-    def _refuse_when_corrupt(self) -> None:
+    def _reject_if_corrupt(self) -> None:
         if self.alarms.corrupt:
             raise ClusterCorrupt
 
     # -- leases -------------------------------------------------------------------------------
 
     def _lease_grant(self, body: bytes) -> Outcome:
-        self._refuse_when_corrupt()
+        self._reject_if_corrupt()
         if self.alarms.nospace:
             raise NoSpace
         request = LeaseGrantRequest.decode(body)
@@ -288,7 +288,7 @@ class Applier:
         return self._charged(LEASE_OVERHEAD_BYTES, (request.ID, ttl_s, self.store.revision))
 
     def _lease_revoke(self, body: bytes) -> Outcome:
-        self._refuse_when_corrupt()
+        self._reject_if_corrupt()
         request = LeaseRevokeRequest.decode(body)
         if self._who is not None:
             self.access.check_lease(self._who, request.ID)
@@ -306,7 +306,7 @@ class Applier:
 
     # -- authentication ----------------------------------------------------------------------------
 
-    def _refuse_unless_root(self) -> None:
+    def _require_root(self) -> None:
         if self._who is not None:
             self.access.check_root(self._who)
 
@@ -320,7 +320,7 @@ class Applier:
             return lambda body: NotSupported(field_number)
 
         def apply(body: bytes) -> Outcome:
-            self._refuse_unless_root()
+            self._require_root()
             return change(self.users, body)
 
         return apply

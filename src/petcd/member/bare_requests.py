@@ -61,11 +61,11 @@ def apply_bare_request(request: Request, membership: Membership) -> bool:
 
 def bare_publication(request_id: int, request: PublishRequest) -> bytes:
     """Encode a member's attributes as a bare request that etcd before 3.5 understands."""
-    told = request.member_attributes
-    assert told is not None, request
+    published = request.member_attributes
+    assert published is not None, request
     attributes = {
-        "name": told.name,
-        "clientURLs": told.client_urls,
+        "name": published.name,
+        "clientURLs": published.client_urls,
         _PETCD_VERSION: request.petcd_version,
     }
     return Request(

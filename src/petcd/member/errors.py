@@ -1,19 +1,19 @@
 """Reasons for a member to reject a request. `api.errors` maps them to client-facing errors."""
 
 
-class RequestRefused(Exception):
+class RequestError(Exception):
     """Base class of the errors that a member returns instead of a result."""
 
 
-class NoSpace(RequestRefused):
+class NoSpace(RequestError):
     """The quota is exhausted or the NOSPACE alarm is active. Deletes and compaction still work."""
 
 
-class ClusterCorrupt(RequestRefused):
+class ClusterCorrupt(RequestError):
     """The CORRUPT alarm is active, so all writes are rejected."""
 
 
-class RequestTooLarge(RequestRefused):
+class RequestTooLarge(RequestError):
     """The encoded Raft entry would exceed `--max-request-bytes`."""
 
     def __init__(self, size_bytes: int, bytes_max: int) -> None:
@@ -22,15 +22,15 @@ class RequestTooLarge(RequestRefused):
         self.bytes_max = bytes_max
 
 
-class TooManyRequests(RequestRefused):
+class TooManyRequests(RequestError):
     """The limit on pending proposals has been reached."""
 
 
-class NoLeader(RequestRefused):
+class NoLeader(RequestError):
     """There is no leader to accept the request."""
 
 
-class TimedOut(RequestRefused):
+class TimedOut(RequestError):
     """The request was not committed in time. Its outcome is unknown."""
 
 
@@ -46,52 +46,51 @@ class ResponseLost(Exception):
     """A write was applied, but a snapshot replaced the store before its response was complete."""
 
 
-class NotLeader(RequestRefused):
+class NotLeader(RequestError):
     """The operation must run on the leader."""
 
 
-class NotEnoughStarted(RequestRefused):
+class NotEnoughStarted(RequestError):
     """The membership change would leave too few started members for a quorum."""
 
 
-class Unhealthy(RequestRefused):
+class Unhealthy(RequestError):
     """The membership change needs a healthy quorum, and this member is not connected to one."""
 
 
-class LearnerNotReady(RequestRefused):
+class LearnerNotReady(RequestError):
     """The learner lags too far behind the leader to be promoted."""
 
 
-class BadLeaderTransferee(RequestRefused):
+class BadLeaderTransferee(RequestError):
     """The target of a leadership transfer is not a voting member."""
 
 
-class TransferTimedOut(RequestRefused):
+class TransferTimedOut(RequestError):
     """The leadership transfer did not complete in time."""
 
 
-class DowngradeFormat(RequestRefused):
+class DowngradeFormat(RequestError):
     """The target version of a downgrade cannot be parsed."""
 
 
-class DowngradeTarget(RequestRefused):
+class DowngradeTarget(RequestError):
     """The cluster cannot be downgraded to the target version."""
 
 
-class NoDowngrade(RequestRefused):
+class NoDowngrade(RequestError):
     """There is no downgrade to cancel."""
 
 
-class NotServedByLearner(RequestRefused):
+class NotServedByLearner(RequestError):
     """Learners do not serve this request."""
 
 
-class V2NotWritable(RequestRefused):
-    """v2 writes are disabled because the cluster has etcd members, which store v2 data separately.
-    """
+class V2NotWritable(RequestError):
+    """v2 writes are disabled in a cluster with etcd members, which store v2 data separately."""
 
 
-class MemberTooOld(RequestRefused):
+class MemberTooOld(RequestError):
     """With authentication enabled, an old member would apply writes that other members reject.
 
     `version` is the old member's version, or "" if it does not respond. `is_found` means that
@@ -112,11 +111,11 @@ class MemberTooOld(RequestRefused):
         )
 
 
-class Stopped(RequestRefused):
+class Stopped(RequestError):
     """The member is shutting down."""
 
 
-class NotSupported(RequestRefused):
+class NotSupported(RequestError):
     """The Raft log contains a request type that this version does not know."""
 
     def __init__(self, field_number: int) -> None:

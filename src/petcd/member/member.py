@@ -93,7 +93,7 @@ class Member:
         # When this member learned of the current leader, or of the last leader if there is none.
         self.leader_since_s = 0.0
         self._last_leader_id = 0
-        self._look_at_voters()
+        self._update_sole_voter()
 
     # -- status ------------------------------------------------------------------------------------
 
@@ -165,8 +165,7 @@ class Member:
         self.node.step(message)
 
     def _is_outdated(self, change: bytes) -> bool:
-        """Return whether the leader must drop a change because the voters changed since its check.
-        """
+        """Return whether the leader must drop a change that was checked against older voters."""
         return self.is_leader and is_outdated(change, self.membership.members())
 
     def tick(self) -> None:
@@ -199,8 +198,7 @@ class Member:
         return self.node.ready() if self.node.has_ready() else None
 
     def take_urgent(self) -> list[Message]:
-        """Take the messages that a leader may send while a WAL write is pending, mainly heartbeats.
-        """
+        """Take the messages that a leader may send during a WAL write, mainly heartbeats."""
         raft = self.node.raft
         if raft.state != StateType.LEADER:
             return []
@@ -218,7 +216,7 @@ class Member:
         metadata = snapshot.metadata
         self.raft_storage.apply_snapshot(snapshot)
         self.applied_index, self.applied_term = metadata.index, metadata.term
-        self._look_at_voters()
+        self._update_sole_voter()
 
     def complete(self, ready: Ready, now_s: float) -> list[tuple[int, Outcome]]:
         """Finish a persisted Ready: store its entries and apply the committed ones.
@@ -240,18 +238,18 @@ class Member:
         applier = self.applier
         applier.begin_batch(now_s)
         outcomes: list[tuple[int, Outcome]] = []
-        place = 0
-        while place < len(entries):
-            entry = entries[place]
-            assert entry.index == self.applied_index + 1 + place, (entry.index, place)
+        position = 0
+        while position < len(entries):
+            entry = entries[position]
+            assert entry.index == self.applied_index + 1 + position, (entry.index, position)
             data = entry.data
             revision = self.store.revision
-            run = applier.apply_run(entries, place) if data and data[0] == PUT_TAG else None
+            run = applier.apply_run(entries, position) if data and data[0] == PUT_TAG else None
             if run:
                 outcomes += run
-                place += self.store.revision - revision  # Each put creates one revision.
+                position += self.store.revision - revision  # Each put creates one revision.
                 continue
-            place += 1
+            position += 1
             self.others_applied += 1
             if entry.type != NORMAL:
                 outcomes.append(self._apply_conf_change(entry))
@@ -271,15 +269,15 @@ class Member:
         change = ConfChange(wire.type, wire.node_id, wire.context or b"", wire.id)
         try:
             change_membership(self.membership, change)
-        except ChangeRefused as refusal:
+        except ChangeRefused as rejection:
             self.node.apply_conf_change(ConfChange(change.type, 0, b"", change.id))
-            return change.id, refusal
+            return change.id, rejection
         state = self.node.apply_conf_change(change)
-        self._look_at_voters()
+        self._update_sole_voter()
         save_conf_state(self._backend, state)
         return change.id, self.membership.members()
 
-    def _look_at_voters(self) -> None:
+    def _update_sole_voter(self) -> None:
         """Update `decides_alone`, which is true if this member is the only voter.
 
         A member that removed itself is not a voter, even if exactly one voter remains.
@@ -288,8 +286,7 @@ class Member:
         self.decides_alone = voters.ids() == {self.id}
 
     def _follow_leadership(self, now_s: float) -> None:
-        """Track leader changes. Only a leader expires leases, after its first commit in the term.
-        """
+        """Track leader changes. Only a leader that has committed in its term expires leases."""
         leader_id = self.leader_id
         if leader_id != self._last_leader_id:
             self._last_leader_id = leader_id

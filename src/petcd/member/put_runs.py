@@ -83,13 +83,13 @@ class PutRuns:
         revision = self._store.revision
         keys: list[bytes] = []
         values: list[bytes] = []
-        place = start
-        while place < len(entries):
-            entry = entries[place]
+        position = start
+        while position < len(entries):
+            entry = entries[position]
             data = entry.data
             if entry.type or not data or data[0] != PUT_TAG:
                 break
-            batch = self._take_batch(entries, place) if self._batches else None
+            batch = self._take_batch(entries, position) if self._batches else None
             if batch is not None and batch.cost < headroom_bytes:
                 count = len(batch.payloads)
                 outcomes.append((batch.first_id, Revisions(revision + 1)))
@@ -97,7 +97,7 @@ class PutRuns:
                 values += batch.puts.values
                 headroom_bytes -= batch.cost
                 revision += count
-                place += count
+                position += count
                 continue
             put = known.pop(data, None) if known else None
             if put is None:
@@ -111,7 +111,7 @@ class PutRuns:
                 break
             headroom_bytes -= cost
             revision += 1
-            place += 1
+            position += 1
             outcomes.append((put[0], revision))
             keys.append(key)
             values.append(value)
@@ -120,8 +120,7 @@ class PutRuns:
         return outcomes, headroom_bytes
 
     def _take_batch(self, entries: list[Entry], start: int) -> _Batch | None:
-        """Return the cached batch at `start`, if it is contiguous and none of its keys has a lease.
-        """
+        """Return the cached batch at `start`, if it is contiguous and no key has a lease."""
         batch = self._batches.pop(entries[start].data, None)
         if batch is None:
             return None

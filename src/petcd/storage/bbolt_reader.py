@@ -46,10 +46,10 @@ _META_BYTES: Final = META.size + CHECKSUM.size
 class _Walk:
     """The state of one walk: the visited pages, to detect duplicates, and the last key."""
 
-    __slots__ = ("last", "met")
+    __slots__ = ("last", "visited")
 
     def __init__(self, pages: int) -> None:
-        self.met = bytearray(pages)
+        self.visited = bytearray(pages)
         self.last = b""
 
 
@@ -114,7 +114,7 @@ class BoltFile:
         Calls `rest` periodically so that a worker thread can yield to the event loop.
         """
         walk = _Walk(self._meta.pages)
-        walk.met[:2] = b"\1\1"
+        walk.visited[:2] = b"\1\1"
         free = self._free_pages(walk)
         for _ in self._leaves(self._meta.root, walk):
             pass
@@ -129,12 +129,12 @@ class BoltFile:
         if free is None:
             return
         for number in free:
-            if not 2 <= number < self._meta.pages or walk.met[number]:
-                raise self._damaged(number, "free and in use, or freed twice")
-            walk.met[number] = 1
-        lost = walk.met.find(0)
+            if not 2 <= number < self._meta.pages or walk.visited[number]:
+                raise self._corrupt(number, "free and in use, or freed twice")
+            walk.visited[number] = 1
+        lost = walk.visited.find(0)
         if lost >= 0:
-            raise self._damaged(lost, "unreachable unfreed")
+            raise self._corrupt(lost, "unreachable unfreed")
 
     def close(self) -> None:
         """Close the file. Idempotent."""
@@ -173,13 +173,13 @@ class BoltFile:
             return None
         flags, count, page = self._page(number, walk)
         if flags != FREELIST:
-            raise self._damaged(number, f"flags {flags:#x} on the freelist")
+            raise self._corrupt(number, f"flags {flags:#x} on the freelist")
         start = PAGE.size
         if count == _COUNT_BEYOND:
             (count,) = struct.unpack_from("<Q", page, start)
             start += 8
         if start + 8 * count > len(page):
-            raise self._damaged(number, f"{count} free pages in {len(page)} bytes")
+            raise self._corrupt(number, f"{count} free pages in {len(page)} bytes")
         return list(struct.unpack_from(f"<{count}Q", page, start))
 
     # -- trees ------------------------------------------------------------------------------------
@@ -189,9 +189,9 @@ class BoltFile:
         for number, page, elements in self._leaves(self._meta.root, walk):
             for flags, name, value in self._leaf_rows(number, page, elements, walk):
                 if not flags & IS_BUCKET:
-                    raise self._damaged(number, "the root contains a value that is not a bucket")
+                    raise self._corrupt(number, "the root contains a value that is not a bucket")
                 if len(value) < BUCKET.size:
-                    raise self._damaged(number, f"a bucket header of {len(value)} bytes")
+                    raise self._corrupt(number, f"a bucket header of {len(value)} bytes")
                 yield name, value
 
     def _bucket_rows(self, value: bytes, walk: _Walk) -> Iterator[list[Row]]:
@@ -202,10 +202,10 @@ class BoltFile:
             return
         inline = value[BUCKET.size :]
         if len(inline) < PAGE.size:
-            raise self._damaged(0, f"an inline bucket of {len(inline)} bytes")
+            raise self._corrupt(0, f"an inline bucket of {len(inline)} bytes")
         _, flags, count, _ = PAGE.unpack_from(inline)
         if flags != LEAF:
-            raise self._damaged(0, f"flags {flags:#x} in an inline bucket")
+            raise self._corrupt(0, f"flags {flags:#x} in an inline bucket")
         yield self._plain_rows(0, inline, self._elements(0, inline, count), walk)
 
     def _leaves(self, root: int, walk: _Walk) -> Iterator[tuple[int, bytes, tuple[int, ...]]]:
@@ -221,32 +221,32 @@ class BoltFile:
                 low, high = elements[2::4], elements[3::4]
                 ahead += [below | above << 32 for below, above in zip(low, high, strict=True)][::-1]
             else:
-                raise self._damaged(number, f"flags {flags:#x}, {count} rows")
+                raise self._corrupt(number, f"flags {flags:#x}, {count} rows")
 
     def _page(self, number: int, walk: _Walk) -> tuple[int, int, bytes]:
         """Return (flags, count, bytes) of a page with its overflow, and mark them as visited."""
         pages, page_bytes = self._meta.pages, self._meta.page_bytes
         if not 2 <= number < pages:
-            raise self._damaged(number, f"out of bounds: {pages}")
+            raise self._corrupt(number, f"out of bounds: {pages}")
         page = self._read(number, page_bytes)
         found, flags, count, overflow = PAGE.unpack_from(page)
         end = number + overflow + 1
         if found != number or end > pages:
-            raise self._damaged(number, f"number {found}, {overflow} overflow pages")
-        if walk.met.find(1, number, end) >= 0:
-            raise self._damaged(number, "multiple references")
-        walk.met[number:end] = b"\1" * (end - number)
+            raise self._corrupt(number, f"number {found}, {overflow} overflow pages")
+        if walk.visited.find(1, number, end) >= 0:
+            raise self._corrupt(number, "multiple references")
+        walk.visited[number:end] = b"\1" * (end - number)
         return flags, count, self._read(number, (end - number) * page_bytes) if overflow else page
 
     def _read(self, number: int, length: int) -> bytes:
         page = os.pread(self._fd, length, number * self._meta.page_bytes)
         if len(page) != length:
-            raise self._damaged(number, "truncated")
+            raise self._corrupt(number, "truncated")
         return page
 
     def _elements(self, number: int, page: bytes, count: int) -> tuple[int, ...]:
         if PAGE.size + count * ELEMENT_BYTES > len(page):
-            raise self._damaged(number, f"{count} rows in {len(page)} bytes")
+            raise self._corrupt(number, f"{count} rows in {len(page)} bytes")
         return struct.unpack_from(f"<{4 * count}I", page, PAGE.size)
 
     def _plain_rows(
@@ -255,7 +255,7 @@ class BoltFile:
         rows = []
         for flags, key, value in self._leaf_rows(number, page, elements, walk):
             if flags & IS_BUCKET:
-                raise self._damaged(number, "nested buckets are not supported")
+                raise self._corrupt(number, "nested buckets are not supported")
             rows.append((key, value))
         return rows
 
@@ -270,14 +270,14 @@ class BoltFile:
             middle = start + key_bytes
             end = middle + value_bytes
             if start < before or end > length:
-                raise self._damaged(number, f"a row from {start} to {end} of {length} bytes")
+                raise self._corrupt(number, f"a row from {start} to {end} of {length} bytes")
             key = page[start:middle]
             if key <= last:
-                raise self._damaged(number, f"key {key!r} follows {last!r}")
+                raise self._corrupt(number, f"key {key!r} follows {last!r}")
             last = key
             yield flags, key, page[middle:end]
             at += ELEMENT_BYTES
         walk.last = last
 
-    def _damaged(self, number: int, why: str) -> BoltDamaged:
+    def _corrupt(self, number: int, why: str) -> BoltDamaged:
         return BoltDamaged(self.path, f"page {number}: {why}")

@@ -34,9 +34,9 @@ from petcd.storage.bbolt_page import (
     Row,
 )
 
-# An output chunk has this many pages, plus the pages of at most PIECE_ROWS further rows.
-_PIECE_PAGES: Final = 64
-PIECE_ROWS: Final = 16
+# An output chunk has this many pages, plus the pages of at most CHUNK_STEP_ROWS further rows.
+_CHUNK_PAGES: Final = 64
+CHUNK_STEP_ROWS: Final = 16
 _FRONT_PAGES: Final = 2
 
 Contents = Iterable[tuple[bytes, Iterable[Sequence[Row]]]]
@@ -62,16 +62,16 @@ class _Pages:
         return number
 
     @property
-    def are_many(self) -> bool:
+    def has_full_chunk(self) -> bool:
         """Whether enough pages are buffered for an output chunk."""
-        return self.count - self._taken >= _PIECE_PAGES
+        return self.count - self._taken >= _CHUNK_PAGES
 
     def take(self) -> bytes:
         """Return and clear the buffered pages."""
-        piece = b"".join(self._parts)
+        chunk = b"".join(self._parts)
         self._parts.clear()
         self._taken = self.count
-        return piece
+        return chunk
 
 
 class _Branch:
@@ -163,7 +163,7 @@ class _Tree:
         self._add_child(level + 1, children[0][0], page)
 
 
-class BoltPieces:
+class BoltChunks:
     """A bbolt database as a sequence of chunks, without the two leading meta pages.
 
     `buckets` yields (name, chunks of rows), sorted by name and by key. Iterate only once. After the
@@ -185,9 +185,9 @@ class BoltPieces:
         for name, chunks in self._buckets:
             bucket = _Tree(pages)
             for rows in chunks:
-                for start in range(0, len(rows), PIECE_ROWS):
-                    bucket.add(rows[start : start + PIECE_ROWS])
-                    if pages.are_many:
+                for start in range(0, len(rows), CHUNK_STEP_ROWS):
+                    bucket.add(rows[start : start + CHUNK_STEP_ROWS])
+                    if pages.has_full_chunk:
                         yield pages.take()
             root.add([(name, BUCKET.pack(bucket.finish(), 0))])
         root_page = root.finish()
@@ -208,7 +208,7 @@ def _front(root_page: int, freelist: int, pages: int) -> bytes:
 def write_bolt(
     file: BinaryIO,
     buckets: Contents,
-    expect: Callable[[int], None] = lambda piece_bytes: None,
+    expect: Callable[[int], None] = lambda chunk_bytes: None,
 ) -> int:
     """Write a bbolt database to the empty `file` and return its size in bytes.
 
@@ -216,12 +216,12 @@ def write_bolt(
     size of each chunk before it is written, and may raise to abort. Raises ValueError for unsorted
     input, and any error from writing to `file`.
     """
-    pieces = BoltPieces(buckets)
+    output = BoltChunks(buckets)
     file.seek(_FRONT_PAGES * PAGE_BYTES)
-    for piece in pieces:
-        expect(len(piece))
-        file.write(piece)
+    for chunk in output:
+        expect(len(chunk))
+        file.write(chunk)
     file.seek(0)
-    file.write(pieces.front)
+    file.write(output.front)
     file.flush()
-    return pieces.size_bytes
+    return output.size_bytes

@@ -35,17 +35,17 @@ def check_format(path: str) -> None:
     Raises DataDirNewer, DataDirUnusable.
     """
     member = os.path.join(path, "member")
-    place = member if os.path.isfile(member) else os.path.join(member, _NAME)
+    format_path = member if os.path.isfile(member) else os.path.join(member, _NAME)
     try:
-        with open(place, "rb") as file:
+        with open(format_path, "rb") as file:
             line = file.read(_LINE_BYTES_MAX).partition(b"\n")[0]
     except (FileNotFoundError, NotADirectoryError):
         return
     except OSError as error:
-        raise DataDirUnusable(path, f"{place}: {error.strerror}") from error
+        raise DataDirUnusable(path, f"{format_path}: {error.strerror}") from error
     number, _, version = line.decode(errors="replace").strip().partition(" ")
     if not (number.isascii() and number.isdigit()):
-        raise DataDirUnusable(path, f"{place} does not begin with a format number")
+        raise DataDirUnusable(path, f"{format_path} does not begin with a format number")
     if int(number) > FORMAT:
         raise DataDirNewer(path, int(number), version)
 

@@ -43,7 +43,7 @@ from petcd.storage.files import DIRECTORY_MODE, FILE_MODE, sync_directory
 
 UNFINISHED: Final = ".member.part"
 """The temporary name of `member` until a restore, backup or take-over has completed."""
-_HARMLESS: Final = frozenset(("lost+found", "fixtures", "proxy"))
+_IGNORED_NAMES: Final = frozenset(("lost+found", "fixtures", "proxy"))
 # The four bytes at offset 16 of a bbolt file's first page.
 _BOLT_MAGIC: Final = 0xED0CDAED.to_bytes(4, "little")
 _BOLT_MAGIC_AT: Final = 16
@@ -171,7 +171,7 @@ def _check_unused(path: str) -> list[str]:
     for name in sorted(os.listdir(path)):
         if name == UNFINISHED:
             raise Unfinished(path)
-        if name in _HARMLESS or name.startswith("."):
+        if name in _IGNORED_NAMES or name.startswith("."):
             continue
         if os.path.isdir(os.path.join(path, name)):
             raise DataDirForeign(

@@ -71,7 +71,7 @@ _SLEEP_S: Final = 0.0001
 _TRANSACTION_BYTES: Final = 16 << 20
 
 # LMDB errors that indicate a corrupt or incompatible file.
-_DAMAGES: Final = (
+_CORRUPTION_ERRORS: Final = (
     lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError,
 )  # fmt: skip
 # py-lmdb releases that bundle two LMDB versions write the older data format unless an environment
@@ -101,8 +101,7 @@ class Views:
         self.replaced: list[Any] = []  # The replaced file's environment, until it is closed.
 
     def close_replaced(self) -> None:
-        """Close the replaced file if it has no views. Slow for large files, so any thread may call.
-        """
+        """Close the replaced file if it has no views. Can be slow, and runs on any thread."""
         if not self.open:
             with suppress(IndexError):  # Another thread closed it first.
                 self.replaced.pop().close()
@@ -288,7 +287,7 @@ class LmdbBackend(PendingWrites):
 
     def end_defragment(self) -> None:
         """Replace the file with the compacted copy and resume commits. Raises StorageFailed."""
-        self._go_on_with(self._path + _DEFRAG)()
+        self._switch_to(self._path + _DEFRAG)()
         self._held = self._defragmenting = False
 
     def defragment(self) -> None:
@@ -320,11 +319,10 @@ class LmdbBackend(PendingWrites):
         """
         assert self._batch is None and not self._defragmenting, "replaced while it is in use"
         self.drop_pending()
-        return self._go_on_with(path)
+        return self._switch_to(path)
 
-    def _go_on_with(self, path: str) -> Callable[[], None]:
-        """Rename `path` over the database and open it. Return a function that closes the old file.
-        """
+    def _switch_to(self, path: str) -> Callable[[], None]:
+        """Rename `path` over the database and open it. Return the cleanup function."""
         self._read.abort()
         views, self._views = self._views, Views()
         views.replaced.append(self._env)
@@ -346,7 +344,7 @@ class LmdbBackend(PendingWrites):
     def _open(self) -> None:
         self._env = open_environment(self._path)
         try:
-            _fill_up(self._path, self._env)
+            _extend_to_last_page(self._path, self._env)
             with self._env.begin(write=True) as txn:
                 self._databases = {name: self._env.open_db(name, txn=txn) for name in BUCKETS}
             # Sync anything a killed process left in the page cache, since it now counts as durable.
@@ -419,10 +417,10 @@ def _slices(keys: list[bytes], size: int) -> Iterable[list[bytes]]:
 def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator[Row] | None:
     """Return an iterator over the stored rows from `start`, or None if there are none."""
     cursor = txn.cursor(database)
-    if not cursor.set_range(long_keys.place_of(start) if bucket in NAMED else start):
+    if not cursor.set_range(long_keys.stored_key(start) if bucket in NAMED else start):
         return None
     stored: Iterator[Row] = cursor.iternext(True, True)
-    return long_keys.whole_rows(stored, start) if bucket in NAMED else stored
+    return long_keys.unpacked_rows(stored, start) if bucket in NAMED else stored
 
 
 def _may_be_large(txn: Any, database: Any) -> bool:
@@ -472,7 +470,7 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
             )
         except lmdb.MemoryError:
             continue
-        except _DAMAGES as error:
+        except _CORRUPTION_ERRORS as error:
             raise BackendDamaged(path, str(error)) from error
         except lmdb.Error as error:  # For example, no permission or no free file descriptors.
             raise DataDirUnusable(path, str(error)) from error
@@ -497,7 +495,7 @@ def _make_lock_file(path: str) -> None:
         raise DataDirUnusable(path, error.strerror or str(error)) from error
 
 
-def _fill_up(path: str, env: Any) -> None:
+def _extend_to_last_page(path: str, env: Any) -> None:
     """Extend the file to cover its last page. Raises OSError.
 
     Trailing pages can be missing because they were never written or because the file was truncated.

@@ -100,7 +100,7 @@ class _Walk:
         meta = self._newest_meta()
         last, _ = _ENDS.unpack_from(self._pages, meta + _ENDS_AT)
         if last > self._length // self._page_bytes + _UNWRITTEN_MAX:
-            raise self._damaged(meta, f"the last page number {last} is out of range")
+            raise self._corrupt(meta, f"the last page number {last} is out of range")
         self._seen = bytearray(last + 1)
         self._seen[0] = self._seen[1] = 1
         self._tree(meta + _MAIN_AT)
@@ -110,19 +110,19 @@ class _Walk:
         self._tree(meta + _FREE_PAGES_AT, free)
         self._free_pages(free)
 
-    def _damaged(self, offset: int, why: str) -> BackendDamaged:
+    def _corrupt(self, offset: int, why: str) -> BackendDamaged:
         page = offset // self._page_bytes if self._page_bytes else 0
         return BackendDamaged(self._path, f"page {page} is corrupt: {why}")
 
     def _newest_meta(self) -> int:
         """Return the offset of the meta page that LMDB will use."""
         if self._length < _HEAD_BYTES + _ENDS_AT + _ENDS.size:
-            raise self._damaged(0, "the file ends inside its header")
+            raise self._corrupt(0, "the file ends inside its header")
         self._page_bytes = self._meta(0)
         if self._length < 2 * self._page_bytes or self._meta(self._page_bytes) != self._page_bytes:
-            raise self._damaged(self._page_bytes, "the two meta pages differ")
+            raise self._corrupt(self._page_bytes, "the two meta pages differ")
         transactions = [
-            _ENDS.unpack_from(self._pages, place + _ENDS_AT)[1] for place in (0, self._page_bytes)
+            _ENDS.unpack_from(self._pages, row_at + _ENDS_AT)[1] for row_at in (0, self._page_bytes)
         ]
         return 0 if transactions[0] >= transactions[1] else self._page_bytes
 
@@ -132,9 +132,9 @@ class _Walk:
         magic, version, _, _ = _META.unpack_from(self._pages, offset + _HEAD_BYTES)
         page_bytes: int = _TREE.unpack_from(self._pages, offset + _FREE_PAGES_AT)[0]
         if (number, kind, magic, version) != (offset and 1, _META_PAGE, _MAGIC, _VERSION):
-            raise self._damaged(offset, "not an LMDB meta page")
+            raise self._corrupt(offset, "not an LMDB meta page")
         if page_bytes not in _PAGE_BYTES:
-            raise self._damaged(offset, f"invalid page size {page_bytes}")
+            raise self._corrupt(offset, f"invalid page size {page_bytes}")
         return page_bytes
 
     # -- trees --------------------------------------------------------------------------------
@@ -144,12 +144,12 @@ class _Walk:
 
         For the free list tree, pass `values` to collect the offsets of the page lists.
         """
-        _, flags, depth, *told = _TREE.unpack_from(self._pages, record)
-        root = told.pop()
+        _, flags, depth, *recorded = _TREE.unpack_from(self._pages, record)
+        root = recorded.pop()
         # The flags of the free list tree also include the environment's flags.
         wanted = 0 if values is None else flags & ~0xFF | _INTEGER_KEYS
         if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
-            raise self._damaged(record, "invalid tree record")
+            raise self._corrupt(record, "invalid tree record")
         found = [0, 0, 0, 0]  # branches, leaves, overflow pages, rows
         level = [] if root == _NO_PAGE else [root]
         while depth:
@@ -163,8 +163,8 @@ class _Walk:
                     found[1] += 1
                     self._leaf(number, found, values)
             level = below
-        if found != told:
-            raise self._damaged(record, f"tree counts are {found}, but the record has {told}")
+        if found != recorded:
+            raise self._corrupt(record, f"tree counts are {found}, but the record has {recorded}")
 
     def _enter(self, number: int, kind: int) -> tuple[int, tuple[int, ...], int]:
         """Validate a page header. Return the page's offset, its row offsets and `upper`."""
@@ -172,52 +172,52 @@ class _Walk:
         page_bytes = self._page_bytes
         own, has, lower, upper = _PAGE.unpack_from(self._pages, offset)
         if own != number or has != kind:
-            raise self._damaged(offset, f"its header has page number {own} and type {has:#x}")
+            raise self._corrupt(offset, f"its header has page number {own} and type {has:#x}")
         if lower & 1 or not _HEAD_BYTES < lower <= upper <= page_bytes:
-            raise self._damaged(offset, f"invalid bounds: lower {lower}, upper {upper}")
+            raise self._corrupt(offset, f"invalid bounds: lower {lower}, upper {upper}")
         count = (lower - _HEAD_BYTES) // 2
-        places = unpack_from(f"<{count}H", self._pages, offset + _HEAD_BYTES)
-        if len(set(places)) != count:
-            raise self._damaged(offset, "two rows have the same offset")
-        return offset, places, upper
+        row_offsets = unpack_from(f"<{count}H", self._pages, offset + _HEAD_BYTES)
+        if len(set(row_offsets)) != count:
+            raise self._corrupt(offset, "two rows have the same offset")
+        return offset, row_offsets, upper
 
     def _claim(self, number: int, count: int) -> int:
         """Mark `count` pages as used and return the offset of the first."""
         seen, page_bytes = self._seen, self._page_bytes
         if number + count > len(seen) or (number + count) * page_bytes > self._length:
-            raise self._damaged(number * page_bytes, "it is past the end of the file")
+            raise self._corrupt(number * page_bytes, "it is past the end of the file")
         for each in range(number, number + count):
             if seen[each]:
-                raise self._damaged(each * page_bytes, "it is referenced twice")
+                raise self._corrupt(each * page_bytes, "it is referenced twice")
             seen[each] = 1
         return number * page_bytes
 
     def _branch(self, number: int) -> list[int]:
         """Validate a branch page and return the numbers of its child pages."""
-        offset, places, upper = self._enter(number, _BRANCH)
+        offset, row_offsets, upper = self._enter(number, _BRANCH)
         below: list[int] = []
         filled = 0
         last = self._page_bytes - _ROW_BYTES
-        for place in places:
-            if not upper <= place <= last:
-                raise self._damaged(offset, f"invalid row offset {place}")
-            low, high, key_bytes = _ROW.unpack_from(self._pages, offset + place)
+        for row_at in row_offsets:
+            if not upper <= row_at <= last:
+                raise self._corrupt(offset, f"invalid row offset {row_at}")
+            low, high, key_bytes = _ROW.unpack_from(self._pages, offset + row_at)
             below.append(low | high << 32)
             filled += _ROW_BYTES + key_bytes + (key_bytes & 1)
         if filled != self._page_bytes - upper:
-            raise self._damaged(offset, f"{filled} bytes of rows do not match upper {upper}")
+            raise self._corrupt(offset, f"{filled} bytes of rows do not match upper {upper}")
         return below
 
     def _leaf(self, number: int, found: list[int], values: list[int] | None) -> None:
-        offset, places, upper = self._enter(number, _LEAF)
+        offset, row_offsets, upper = self._enter(number, _LEAF)
         filled = 0
         last = self._page_bytes - _ROW_BYTES
         unpack, pages = _ROW.unpack_from, self._pages
-        for place in places:
-            if not upper <= place <= last:
-                raise self._damaged(offset, f"invalid row offset {place}")
-            size, kind, key_bytes = unpack(pages, offset + place)
-            value = offset + place + _ROW_BYTES + key_bytes
+        for row_at in row_offsets:
+            if not upper <= row_at <= last:
+                raise self._corrupt(offset, f"invalid row offset {row_at}")
+            size, kind, key_bytes = unpack(pages, offset + row_at)
+            value = offset + row_at + _ROW_BYTES + key_bytes
             if kind:
                 size = self._special(offset, value, size, kind, found)
             taken = _ROW_BYTES + key_bytes + size
@@ -225,30 +225,30 @@ class _Walk:
             if values is not None:
                 values.append(self._large_value(value) if kind else value)
         if filled != self._page_bytes - upper:
-            raise self._damaged(offset, f"{filled} bytes of rows do not match upper {upper}")
-        found[3] += len(places)
+            raise self._corrupt(offset, f"{filled} bytes of rows do not match upper {upper}")
+        found[3] += len(row_offsets)
 
     def _special(self, offset: int, value: int, size: int, kind: int, found: list[int]) -> int:
         """Validate a row that holds a large value or a subtree. Return the value's in-page size."""
         inside = _NUMBER.size if kind == _LARGE_VALUE else _TREE.size
         if value + inside > offset + self._page_bytes:
-            raise self._damaged(offset, "a row extends past the end of the page")
+            raise self._corrupt(offset, "a row extends past the end of the page")
         if kind == _SUBTREE and size == _TREE.size:
             self._subtrees.append(value)
         elif kind == _LARGE_VALUE:
             found[2] += self._overflow(offset, _NUMBER.unpack_from(self._pages, value)[0], size)
         else:
-            raise self._damaged(offset, f"invalid row of type {kind:#x} and {size} bytes")
+            raise self._corrupt(offset, f"invalid row of type {kind:#x} and {size} bytes")
         return inside
 
     def _overflow(self, offset: int, number: int, size: int) -> int:
         """Validate the overflow pages of a large value and return their count."""
         page_bytes = self._page_bytes
         if (number + 1) * page_bytes > self._length:
-            raise self._damaged(offset, f"overflow page {number} is past the end of the file")
+            raise self._corrupt(offset, f"overflow page {number} is past the end of the file")
         own, kind, count = _LARGE.unpack_from(self._pages, number * page_bytes)
         if own != number or kind != _OVERFLOW or not size <= count * page_bytes - _HEAD_BYTES:
-            raise self._damaged(
+            raise self._corrupt(
                 number * page_bytes, f"invalid overflow run: {size} bytes on {count} pages"
             )
         self._claim(number, count)
@@ -262,15 +262,14 @@ class _Walk:
     # -- free pages ---------------------------------------------------------------------------
 
     def _free_pages(self, lists: list[int]) -> None:
-        """Check that no free page is in use or listed twice. A list is a count, then page numbers.
-        """
+        """Check that no free page is in use or listed twice. Each list starts with its count."""
         seen = self._seen
         for offset in lists:
             (count,) = _NUMBER.unpack_from(self._pages, offset)
             end = offset + _NUMBER.size * (count + 1)
             if end > self._length:
-                raise self._damaged(offset, f"a free list of {count} pages is too long")
+                raise self._corrupt(offset, f"a free list of {count} pages is too long")
             for number in unpack_from(f"<{count}Q", self._pages, offset + _NUMBER.size):
                 if number >= len(seen) or seen[number]:
-                    raise self._damaged(offset, f"free page {number} is in use or out of range")
+                    raise self._corrupt(offset, f"free page {number} is in use or out of range")
                 seen[number] = 1

@@ -2,7 +2,7 @@
 
 LMDB registers the reader in its lock file, so a running member does not reuse the pages being read.
 A member that starts later creates a new lock file and does not know about earlier readers. Their
-reads are then unreliable, so they raise ReadingDisturbed.
+reads are then unreliable, so they raise ReadInterrupted.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from petcd.storage.errors import (
 from petcd.storage.lmdb_backend import LOCK, LmdbView, Views, open_environment
 
 
-class ReadingDisturbed(StorageError):
+class ReadInterrupted(StorageError):
     """The member started, or its database was replaced, during the read."""
 
     def __init__(self, path: str) -> None:
@@ -64,7 +64,7 @@ class LmdbReader:
         return value
 
     def buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
-        """Yield each bucket's name and chunks of rows. Raises BackendDamaged, ReadingDisturbed."""
+        """Yield each bucket's name and chunks of rows. Raises BackendDamaged, ReadInterrupted."""
         view = LmdbView(self._path, self._txn, self._databases, Views())
         for name in BUCKETS:
             yield name, self._undisturbed(view.scan_chunks(name, b"", None))
@@ -77,7 +77,7 @@ class LmdbReader:
 
     def _check_registration(self) -> None:
         if _identity(self._path + LOCK) != self._lock:
-            raise ReadingDisturbed(self._path)
+            raise ReadInterrupted(self._path)
 
     def close(self) -> None:
         """End the transaction and unregister the reader."""

@@ -25,7 +25,7 @@ _MARK: Final = b"\0"
 _LENGTHS: Final = Struct("<II")
 
 
-def place_of(key: bytes) -> bytes:
+def stored_key(key: bytes) -> bytes:
     """Return the LMDB key under which `key` is stored."""
     return key[:KEY_BYTES_MAX]
 
@@ -41,26 +41,26 @@ def pack(rows: list[Row]) -> bytes:
     return b"".join(parts)
 
 
-def unpack(place: bytes, stored: bytes) -> list[Row]:
+def unpack(prefix: bytes, stored: bytes) -> list[Row]:
     """Decode a stored value into its rows, given its LMDB key."""
     if not stored.startswith(_MARK):
-        return [(place, stored)]
+        return [(prefix, stored)]
     rows: list[Row] = []
     at = len(_MARK)
     while at < len(stored):
         rest_bytes, value_bytes = _LENGTHS.unpack_from(stored, at)
         middle = at + _LENGTHS.size + rest_bytes
         rest, at = stored[at + _LENGTHS.size : middle], middle + value_bytes
-        rows.append((place + rest, stored[middle:at]))
+        rows.append((prefix + rest, stored[middle:at]))
     return rows
 
 
 def find(key: bytes, stored: bytes) -> bytes | None:
     """Return the value of `key` within the packed value `stored`, or None."""
-    return dict(unpack(place_of(key), stored)).get(key)
+    return dict(unpack(stored_key(key), stored)).get(key)
 
 
-def whole_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
+def unpacked_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
     """Unpack `stored`, which begins at the LMDB key of `start`, and yield the rows from `start`."""
     for row in stored:
         if len(row[0]) < KEY_BYTES_MAX:
@@ -81,17 +81,17 @@ def shortened(overlay: Overlay, stored: Callable[[bytes], bytes | None]) -> Over
     short.ordered = False
     short.deletes = {key: None for key in overlay.deletes if len(key) < KEY_BYTES_MAX}
     short.puts = {key: value for key, value in overlay.puts.items() if len(key) < KEY_BYTES_MAX}
-    for place, group in groupby(long, place_of):
-        before = stored(place)
-        rows = {} if before is None else dict(unpack(place, before))
+    for prefix, group in groupby(long, stored_key):
+        before = stored(prefix)
+        rows = {} if before is None else dict(unpack(prefix, before))
         for key in group:
             rows.pop(key, None)
             if key in overlay.puts:
                 rows[key] = overlay.puts[key]
         if rows:
-            short.puts[place] = pack(sorted(rows.items()))
+            short.puts[prefix] = pack(sorted(rows.items()))
         else:
-            short.deletes[place] = None
+            short.deletes[prefix] = None
     return short
 
 
@@ -101,8 +101,8 @@ def shortened_chunks(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
     for rows in chunks:
         short: list[Row] = []
         for row in rows:
-            if together and place_of(row[0]) != place_of(together[0][0]):
-                short.append((place_of(together[0][0]), pack(together)))
+            if together and stored_key(row[0]) != stored_key(together[0][0]):
+                short.append((stored_key(together[0][0]), pack(together)))
                 together = []
             if len(row[0]) < KEY_BYTES_MAX:
                 short.append(row)
@@ -110,4 +110,4 @@ def shortened_chunks(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
                 together.append(row)
         yield short
     if together:
-        yield [(place_of(together[0][0]), pack(together))]
+        yield [(stored_key(together[0][0]), pack(together))]

@@ -73,8 +73,8 @@ class PendingWrites:
         """Buffer puts of `keys`, which must be in ascending order, with their `values`."""
         overlay = self._active[bucket]
         if len(keys) == 1 or keys[0] <= overlay.last:
-            for place, key in enumerate(keys):
-                self.put(bucket, key, values[place])
+            for position, key in enumerate(keys):
+                self.put(bucket, key, values[position])
             return
         overlay.last = keys[-1]
         overlay.puts.update(zip(keys, values, strict=True))
@@ -89,8 +89,7 @@ class PendingWrites:
         self.pending += 1
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
-        """Yield the rows with ``start <= key < end`` in key order. A `limit` of 0 means no limit.
-        """
+        """Yield the rows with ``start <= key < end`` in key order. A `limit` of 0 means all."""
         first = min(limit, CHUNK_ROWS) if limit else _FIRST_ROWS
         rows = flatten(self._chunks(bucket, start, end, first, CHUNK_ROWS))
         return islice(rows, limit) if limit else rows

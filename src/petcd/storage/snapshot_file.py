@@ -28,7 +28,7 @@ from petcd.slices import SLICE_BYTES
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED, View
 from petcd.storage.bbolt_page import BoltDamaged
 from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.bbolt_writer import BoltPieces, write_bolt
+from petcd.storage.bbolt_writer import BoltChunks, write_bolt
 
 META: Final = b"meta"
 # Member-local keys: the WAL start position (`member.meta`) and the flag that the v2 notes are
@@ -70,7 +70,7 @@ class DigestWrong(BoltDamaged):
 
 
 def write_snapshot(
-    view: View, file: BinaryIO, expect: Callable[[int], None] = lambda piece_bytes: None
+    view: View, file: BinaryIO, expect: Callable[[int], None] = lambda chunk_bytes: None
 ) -> int:
     """Write the contents of `view` to an empty file and return the size in bytes.
 
@@ -80,9 +80,9 @@ def write_snapshot(
     return write_bolt(file, _exported(view), expect)
 
 
-def snapshot_pieces(view: View) -> BoltPieces:
+def snapshot_chunks(view: View) -> BoltChunks:
     """Return the snapshot file of `view` as chunks that are generated lazily."""
-    return BoltPieces(_exported(view))
+    return BoltChunks(_exported(view))
 
 
 def _exported(view: View) -> Iterator[Bucket]:

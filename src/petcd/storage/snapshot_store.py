@@ -328,7 +328,7 @@ def settle(
     was installed. Raises BackendDamaged, StorageFailed, OSError.
     """
     path = os.path.join(directory, STAGED)
-    installed = os.path.exists(path) and _is_state(path, database, applied, recorded())
+    installed = os.path.exists(path) and _is_recorded(path, database, applied, recorded())
     if installed:
         replace_database(path, database)
     for name in os.listdir(directory):
@@ -337,7 +337,7 @@ def settle(
     return installed
 
 
-def _is_state(
+def _is_recorded(
     staged: str, database: str, applied: Callable[[Backend], int], recorded: Collection[int]
 ) -> bool:
     """Return whether the WAL continues from the staged database.

@@ -19,7 +19,7 @@ from collections.abc import Iterator
 
 from petcd.storage.backend import View
 from petcd.storage.errors import CopyFailed
-from petcd.storage.snapshot_file import snapshot_pieces
+from petcd.storage.snapshot_file import snapshot_chunks
 
 
 class SnapshotStream:
@@ -32,11 +32,11 @@ class SnapshotStream:
 
         The stream takes ownership of the view, unless this raises BackendDamaged.
         """
-        pieces = snapshot_pieces(view)
-        for _ in pieces:
+        chunks = snapshot_chunks(view)
+        for _ in chunks:
             pass
-        self.front = pieces.front
-        self.size_bytes = pieces.size_bytes
+        self.front = chunks.front
+        self.size_bytes = chunks.size_bytes
         self._view = view
         self._lock = threading.Lock()
         self._closed = False
@@ -44,14 +44,14 @@ class SnapshotStream:
     def open(self, mode: str = "rb") -> StreamReader:
         """Open the stream like `Path.open`. Each reader starts at the beginning."""
         assert mode == "rb", mode
-        return StreamReader(self, iter(snapshot_pieces(self._view)))
+        return StreamReader(self, iter(snapshot_chunks(self._view)))
 
-    def next_of(self, pieces: Iterator[bytes]) -> bytes:
+    def next_chunk(self, chunks: Iterator[bytes]) -> bytes:
         """Return the next chunk, or b"" at the end. Raises CopyFailed if the stream is closed."""
         with self._lock:
             if self._closed:
                 raise CopyFailed("snapshot", "the transfer was aborted")
-            return next(pieces, b"")
+            return next(chunks, b"")
 
     def close(self) -> None:
         """Close the view. Idempotent."""
@@ -63,23 +63,23 @@ class SnapshotStream:
 class StreamReader:
     """One sequential pass over a stream, for one thread at a time."""
 
-    __slots__ = ("_offset", "_piece", "_pieces", "_stream")
+    __slots__ = ("_chunk", "_chunks", "_offset", "_stream")
 
-    def __init__(self, stream: SnapshotStream, pieces: Iterator[bytes]) -> None:
+    def __init__(self, stream: SnapshotStream, chunks: Iterator[bytes]) -> None:
         self._stream = stream
-        self._pieces = pieces
-        self._piece = stream.front
+        self._chunks = chunks
+        self._chunk = stream.front
         self._offset = 0  # Read position in the current chunk.
 
     def read(self, size: int) -> bytes:
         """Read `size` bytes, or fewer at the end. Raises CopyFailed, BackendDamaged."""
         parts = []
         while size:
-            if self._offset == len(self._piece):
-                self._piece, self._offset = self._stream.next_of(self._pieces), 0
-                if not self._piece:
+            if self._offset == len(self._chunk):
+                self._chunk, self._offset = self._stream.next_chunk(self._chunks), 0
+                if not self._chunk:
                     break
-            part = self._piece[self._offset : self._offset + size]
+            part = self._chunk[self._offset : self._offset + size]
             self._offset += len(part)
             size -= len(part)
             parts.append(part)

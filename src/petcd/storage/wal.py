@@ -62,8 +62,8 @@ SEGMENT_BYTES: Final = 64_000_000
 # Preallocation of a spare starts when 1/_SPARE_AT of the active segment's space is used.
 _SPARE_AT: Final = 2
 # Once the preallocated space is used up, check for (and request) a spare every this many bytes.
-_LOOK_BYTES: Final = 1 << 20
-_CUT_NAME: Final = "1.tmp"
+_SPARE_CHECK_BYTES: Final = 1 << 20
+_NEW_SEGMENT_NAME: Final = "1.tmp"
 _LOST_AND_FOUND: Final = "lost+found"  # Present on a dedicated disk.
 
 
@@ -71,6 +71,7 @@ class Wal:
     """A WAL that is open for appending. Use ``create`` or ``open`` to get one."""
 
     __slots__ = (
+        "_check_at",
         "_crc",
         "_directory",
         "_failed",
@@ -79,7 +80,6 @@ class Wal:
         "_is_torn",
         "_last_index",
         "_limit",
-        "_look_at",
         "_metadata",
         "_offset",
         "_owes_sync",
@@ -116,7 +116,7 @@ class Wal:
         self._crc = 0
         self._offset = 0  # End of the last record in the active segment.
         self._limit = 0  # End of the active segment's preallocated space, or 0.
-        self._look_at = 0
+        self._check_at = 0
         self._last_index = 0
         self._released = 0  # segments[:released] may be purged; 0 <= released < len(segments)
         self._state = HardState()
@@ -152,7 +152,7 @@ class Wal:
             if not name.endswith(".tmp") and name != _LOST_AND_FOUND:
                 raise WalExists(directory, name)
         segment = Segment(0, 0)
-        temporary = os.path.join(directory, _CUT_NAME)
+        temporary = os.path.join(directory, _NEW_SEGMENT_NAME)
         try:
             disk.make_directory(directory)
             file = disk.create(temporary)
@@ -273,8 +273,8 @@ class Wal:
         try:
             self._file.sync()
             self._owes_sync = False
-            if self._offset >= self._look_at and not self._is_torn:
-                self._look_ahead()
+            if self._offset >= self._check_at and not self._is_torn:
+                self._prepare_or_rotate()
         except OSError as error:
             raise self._fail(error) from error
 
@@ -293,9 +293,9 @@ class Wal:
 
     def release_to(self, index: int) -> None:
         """Allow purging the segments before `index`, except the one that contains `index` - 1."""
-        for place, segment in enumerate(self._segments):
+        for position, segment in enumerate(self._segments):
             if segment.index >= index:
-                self._released = max(self._released, place - 1)
+                self._released = max(self._released, position - 1)
                 return
         self._released = max(self._released, len(self._segments) - 1)
 
@@ -354,7 +354,7 @@ class Wal:
         self._crc = crc
         self.bytes_written += len(data)
 
-    def _look_ahead(self) -> None:
+    def _prepare_or_rotate(self) -> None:
         """Request a spare when preallocated space runs low, and rotate when it is used up.
 
         A segment that has reached the full size is always rotated. A smaller segment is rotated
@@ -362,21 +362,21 @@ class Wal:
         """
         offset, limit = self._offset, self._limit
         if offset >= self._segment_bytes or (offset >= limit and self._spare.ready):
-            self._cut()
+            self._rotate()
             return
         if not self._spare.wanted:
             self._spare.wanted = True
             if self._worker is not None:
                 self._worker.wake()
-        again = limit if offset < limit else offset + _LOOK_BYTES
-        self._look_at = min(again, self._segment_bytes)
+        again = limit if offset < limit else offset + _SPARE_CHECK_BYTES
+        self._check_at = min(again, self._segment_bytes)
 
-    def _cut(self) -> None:
+    def _rotate(self) -> None:
         """Rotate from the active segment, which must be synced, to a new one."""
         self._file.truncate(self._offset)
         spare = self._spare.take()
         if spare is None:
-            temporary = os.path.join(self._directory, _CUT_NAME)
+            temporary = os.path.join(self._directory, _NEW_SEGMENT_NAME)
             file, limit = self._files.create(temporary), 0
         else:
             file, limit, temporary = spare, self._segment_bytes, self._spare.path
@@ -406,7 +406,7 @@ class Wal:
         file.sync()
         self._file, self._crc = file, crc
         self._offset, self._limit = len(head), limit
-        self._look_at = limit // _SPARE_AT
+        self._check_at = limit // _SPARE_AT
 
     def _resume(self, reader: WalReader) -> None:
         """Continue appending at the position where the reader stopped."""
@@ -414,7 +414,7 @@ class Wal:
         self._offset = reader.end
         self._is_torn = reader.replay.torn_bytes > 0
         self._limit = reader.end if self._is_torn else reader.last_size
-        self._look_at = self._limit // _SPARE_AT
+        self._check_at = self._limit // _SPARE_AT
         self._last_index = reader.last_index
         self._state = reader.replay.hard_state
 

@@ -45,10 +45,10 @@ FIRST_SEGMENT_BYTES: Final = 8 << 20
 # ms at 1 GB/s.
 SLICE_BYTES: Final = 256 << 10
 # After each slice, the thread sleeps for the slice's duration multiplied by (REST_TIMES + WAL bytes
-# per second / REST_LOG_BYTES). An idle WAL gets its spare within two seconds. Under full load, when
+# per second / REST_WAL_BYTES). An idle WAL gets its spare within two seconds. Under full load, when
 # zeroing would cost more disk time than it saves, few spares are created.
 REST_TIMES: Final = 3
-REST_LOG_BYTES: Final = 1_000_000
+REST_WAL_BYTES: Final = 1_000_000
 SPARE_NAME: Final = "0.tmp"
 
 _ZEROS: Final = bytes(SLICE_BYTES)
@@ -93,13 +93,12 @@ class SpareSegment:
         return self._file is not None and self._filled >= self._size
 
     def step(self) -> bool:
-        """Write and sync one slice. Return False if there is nothing to do. Never raises OSError.
-        """
+        """Write and sync one slice. Return False if idle or on failure. Never raises OSError."""
         with self._lock:
             if not self.wanted or self.ready:
                 return False
             try:
-                self._leave_room()
+                self._check_free_space()
                 if self._file is None:
                     self._file = self._files.create(self.path)
                     self._filled = 0
@@ -130,7 +129,7 @@ class SpareSegment:
                 self._file = None
                 self._files.remove(self.path)
 
-    def _leave_room(self) -> None:
+    def _check_free_space(self) -> None:
         """Raise ENOSPC if the optional spare would take space that the WAL and backend may need."""
         if self._files.free_bytes(self._directory) < 2 * self._size - self._filled:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
@@ -150,14 +149,14 @@ class SpareSegment:
 class SpareThread:
     """A background thread that runs `SpareSegment.step` when woken.
 
-    `log_bytes` returns the total bytes written to the WAL, and is called on the background thread.
+    `wal_bytes` returns the total bytes written to the WAL, and is called on the background thread.
     """
 
-    __slots__ = ("_event", "_log_bytes", "_spare", "_stop", "_worker")
+    __slots__ = ("_event", "_spare", "_stop", "_wal_bytes", "_worker")
 
-    def __init__(self, spare: SpareSegment, log_bytes: Callable[[], int]) -> None:
+    def __init__(self, spare: SpareSegment, wal_bytes: Callable[[], int]) -> None:
         self._spare = spare
-        self._log_bytes = log_bytes
+        self._wal_bytes = wal_bytes
         self._event = threading.Event()
         self._stop = False
         self._worker: threading.Thread | None = None
@@ -181,11 +180,11 @@ class SpareThread:
         while not self._stop:
             self._event.wait()
             self._event.clear()
-            started_s, log_bytes = perf_counter(), self._log_bytes()
+            started_s, wal_bytes = perf_counter(), self._wal_bytes()
             rate = 0.0
             while not self._stop and self._spare.step():
                 took_s = perf_counter() - started_s
-                self._event.wait(took_s * (REST_TIMES + rate / REST_LOG_BYTES))
-                now_s, now_bytes = perf_counter(), self._log_bytes()
-                rate = (now_bytes - log_bytes) / (now_s - started_s)
-                started_s, log_bytes = now_s, now_bytes
+                self._event.wait(took_s * (REST_TIMES + rate / REST_WAL_BYTES))
+                now_s, now_bytes = perf_counter(), self._wal_bytes()
+                rate = (now_bytes - wal_bytes) / (now_s - started_s)
+                started_s, wal_bytes = now_s, now_bytes

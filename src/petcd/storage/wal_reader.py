@@ -92,7 +92,7 @@ class WalReader:
     __slots__ = (
         "_file",
         "_has_metadata",
-        "_term_there",
+        "_term_at_start",
         "batch_start",
         "crc",
         "directory",
@@ -121,19 +121,19 @@ class WalReader:
         self.matched = start is None
         self._file = ""
         self._has_metadata = False
-        self._term_there = 0  # Term of the WAL's entry at the start index, or 0 if none.
+        self._term_at_start = 0  # Term of the WAL's entry at the start index, or 0 if none.
 
     def read(self, segments: list[Segment]) -> None:
         """Read `segments`, the last of which may have a torn tail.
 
         Raises WalDamaged, WalSnapshotNotFound, OSError.
         """
-        for place, segment in enumerate(segments):
+        for position, segment in enumerate(segments):
             self._file = os.path.join(self.directory, segment.name)
             data = self.files.read(self._file)
-            walk = SegmentWalk(data, self.crc if place else None)
-            headed = self._take(walk)
-            self._judge(walk, headed, place == len(segments) - 1)
+            walk = SegmentWalk(data, self.crc if position else None)
+            has_header = self._take(walk)
+            self._check_end(walk, has_header, position == len(segments) - 1)
             self.crc = walk.crc or 0
         if not self.matched:
             raise WalSnapshotNotFound(self.directory, self.start_index, self.start_term)
@@ -142,18 +142,18 @@ class WalReader:
             why = f"committed up to {self.replay.hard_state.commit}, but entries end at {known}"
             raise WalDamaged(self._file, self.end, why)
 
-    def _judge(self, walk: SegmentWalk, headed: bool, last: bool) -> None:
+    def _check_end(self, walk: SegmentWalk, has_header: bool, last: bool) -> None:
         """Raise WalDamaged for corruption after the last valid record. A header cannot be torn."""
         content = content_end(walk.data)
         damage = walk.fault
-        if last and headed:
+        if last and has_header:
             damage = damage_at(
                 walk.data, walk.end, content, walk.fault, is_unpadded=walk.is_unpadded
             )
-        elif content > walk.end or not headed:
+        elif content > walk.end or not has_header:
             damage = damage or "zeros instead of a record"
         if damage:
-            raise self._damaged(walk.end, damage)
+            raise self._corrupt(walk.end, damage)
         self.end, self.last_size = walk.end, len(walk.data)
         if last:
             self.last_batch = walk.data[self.batch_start : walk.end]
@@ -162,7 +162,7 @@ class WalReader:
     def _take(self, walk: SegmentWalk) -> bool:
         """Add a segment's records to the replay. Return False if its header is incomplete."""
         offset = self.batch_start = 0
-        headed = closed = False
+        has_header = closed = False
         entries, start = self.replay.entries, self.start_index
         try:
             for offset, kind, data in walk.records():
@@ -172,13 +172,13 @@ class WalReader:
                     entry_type, term, index, payload = parse_raft_entry(data)
                     limit = self.replay.hard_state.term + _TERM_JUMP
                     if entry_type > EntryType.CONF_CHANGE_V2 or not 0 < term <= limit:
-                        raise self._damaged(offset, f"an entry of type {entry_type}, term {term}")
+                        raise self._corrupt(offset, f"an entry of type {entry_type}, term {term}")
                     if index > start:
-                        self._make_place(offset, term, index)
+                        self._truncate_for(offset, term, index)
                         entries.append(Entry(entry_type, term, index, payload))
                     else:
                         entries.clear()
-                        self._term_there = term if index == start else 0
+                        self._term_at_start = term if index == start else 0
                     self.last_index = index
                 elif kind == STATE:
                     closed = True
@@ -187,34 +187,34 @@ class WalReader:
                     self._take_snapshot(parse_snapshot(data))
                 elif kind == METADATA:
                     self._take_metadata(data, offset)
-                    headed = True
+                    has_header = True
                 else:
-                    raise self._damaged(offset, f"record of unknown type {kind}")
-                if not headed:
-                    raise self._damaged(offset, "the segment does not start with metadata")
+                    raise self._corrupt(offset, f"record of unknown type {kind}")
+                if not has_header:
+                    raise self._corrupt(offset, "the segment does not start with metadata")
         except DecodeError as error:
-            raise self._damaged(offset, f"unreadable record: {error}") from None
-        return headed
+            raise self._corrupt(offset, f"unreadable record: {error}") from None
+        return has_header
 
-    def _make_place(self, offset: int, term: int, index: int) -> None:
+    def _truncate_for(self, offset: int, term: int, index: int) -> None:
         """Drop the entries that the entry (`term`, `index`) replaces, and check its predecessor."""
         entries = self.replay.entries
-        place = index - self.start_index - 1
-        if place < len(entries):
-            del entries[place:]
-        elif place > len(entries):
+        position = index - self.start_index - 1
+        if position < len(entries):
+            del entries[position:]
+        elif position > len(entries):
             before = self.start_index + len(entries)
-            raise self._damaged(offset, f"entry {index} follows entry {before}")
+            raise self._corrupt(offset, f"entry {index} follows entry {before}")
         term_before = entries[-1].term if entries else 0
         if term < term_before:
-            raise self._damaged(offset, f"entry {index} of term {term} follows term {term_before}")
+            raise self._corrupt(offset, f"entry {index} of term {term} follows term {term_before}")
 
     def _take_state(self, data: bytes, offset: int) -> None:
         before, state = self.replay.hard_state, parse_hard_state(data)
         if state.term < before.term or state.commit < before.commit:
-            raise self._damaged(offset, f"{state} follows {before}")
+            raise self._corrupt(offset, f"{state} follows {before}")
         if encode_hard_state(state) != data:
-            raise self._damaged(offset, "a hard state has unexpected fields")
+            raise self._corrupt(offset, "a hard state has unexpected fields")
         self.replay.hard_state = state
 
     def _take_snapshot(self, snapshot: SnapshotRecord) -> None:
@@ -223,16 +223,16 @@ class WalReader:
         if snapshot.index == self.start_index:
             if snapshot.term != self.start_term:
                 raise WalSnapshotNotFound(self.directory, self.start_index, self.start_term)
-            if not self.matched and self._term_there not in (0, snapshot.term):
+            if not self.matched and self._term_at_start not in (0, snapshot.term):
                 self.replay.entries.clear()
             self.matched = True
 
     def _take_metadata(self, data: bytes, offset: int) -> None:
         if self._has_metadata and data != self.replay.metadata:
-            raise self._damaged(offset, "metadata differs from earlier segments")
+            raise self._corrupt(offset, "metadata differs from earlier segments")
         self.replay.metadata, self._has_metadata = data, True
 
-    def _damaged(self, offset: int, why: str) -> WalDamaged:
+    def _corrupt(self, offset: int, why: str) -> WalDamaged:
         return WalDamaged(self._file, offset, why)
 
 

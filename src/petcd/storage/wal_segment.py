@@ -71,12 +71,12 @@ def select_segments(segments: list[Segment], index: int, directory: str) -> list
     Starts with the last segment whose first index is at most `index`. No later segment may be
     missing. Earlier gaps are harmless leftovers of a purge.
     """
-    for place in range(len(segments) - 1, -1, -1):
-        if segments[place].index <= index:
+    for position in range(len(segments) - 1, -1, -1):
+        if segments[position].index <= index:
             break
     else:
         raise WalNotFound(directory, f"no segment contains index {index}")
-    chosen = segments[place:]
+    chosen = segments[position:]
     for before, after in itertools.pairwise(chosen):
         if after.sequence != before.sequence + 1:
             raise WalNotFound(directory, f"no segment between {before.name} and {after.name}")
@@ -84,8 +84,7 @@ def select_segments(segments: list[Segment], index: int, directory: str) -> list
 
 
 def frame_at(data: bytes, offset: int) -> tuple[int, int]:
-    """Return (record size, padding) of the frame at `offset`. The padding is -1 if it is invalid.
-    """
+    """Return (record size, padding) of the frame at `offset`. Invalid padding gives -1."""
     (frame,) = _frame_at(data, offset)
     return frame & SIZE_MASK, _PADDING_OF.get(frame >> 56, -1)
 
@@ -95,7 +94,7 @@ def frame_is_sound(size: int, padding: int) -> bool:
     return 0 < size <= RECORD_BYTES_MAX and padding >= 0 and (size + padding) & 7 == 0
 
 
-def frame_was_sound(size: int, padding: int) -> bool:
+def frame_is_valid_unpadded(size: int, padding: int) -> bool:
     """Return whether etcd before 3.0, which did not pad records, could have written this frame."""
     return 0 < size <= RECORD_BYTES_MAX and padding == 0
 
@@ -146,7 +145,9 @@ class SegmentWalk:
             stop = start + size
             if padding:
                 padded, self.is_unpadded = True, False
-            if not frame_is_sound(size, padding) and (padded or not frame_was_sound(size, padding)):
+            if not frame_is_sound(size, padding) and (
+                padded or not frame_is_valid_unpadded(size, padding)
+            ):
                 self.fault = f"invalid frame: size {size}, padding {padding}"
                 return
             if stop + padding > limit:

@@ -29,7 +29,7 @@ from typing import Final
 from google_crc32c import extend
 
 from petcd.storage.wal_record import CRC, ENTRY, FRAME_BYTES, STATE
-from petcd.storage.wal_segment import frame_at, frame_is_sound, frame_was_sound
+from petcd.storage.wal_segment import frame_at, frame_is_sound, frame_is_valid_unpadded
 from petcd.wire.hot import DecodeError, parse_wal_record
 
 SECTOR_BYTES: Final = 512
@@ -76,7 +76,7 @@ def _is_torn(data: bytes, offset: int, content: int, is_unpadded: bool) -> bool:
 
 
 def _is_sound(size: int, padding: int, is_unpadded: bool) -> bool:
-    return frame_is_sound(size, padding) or (is_unpadded and frame_was_sound(size, padding))
+    return frame_is_sound(size, padding) or (is_unpadded and frame_is_valid_unpadded(size, padding))
 
 
 def _has_zero_sector(data: bytes, start: int, stop: int) -> bool:
@@ -96,10 +96,10 @@ def _may_start_record(head: bytes, size: int) -> bool:
     """
     if head[:1] != b"\x08" or head[2:3] not in (b"\x10", b""):
         return False
-    pos = _behind_varint(head, 3)
+    pos = _varint_end(head, 3)
     if pos >= len(head):
         return True
-    after = _behind_varint(head, pos + 1)
+    after = _varint_end(head, pos + 1)
     if head[pos] != 0x1A or after > len(head):
         return head[pos] == 0x1A
     inner = 0
@@ -108,7 +108,7 @@ def _may_start_record(head: bytes, size: int) -> bool:
     return after + inner == size
 
 
-def _behind_varint(head: bytes, pos: int) -> int:
+def _varint_end(head: bytes, pos: int) -> int:
     """Return the position after the varint at `pos`, or past the end if `head` ends inside it."""
     while pos < len(head) and head[pos] >= 128:
         pos += 1
@@ -121,7 +121,7 @@ def _synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
     While frames are intact they give the record boundaries, so a client's value cannot be mistaken
     for WAL records. After the first missing frame, a record may start anywhere.
     """
-    while pos := _behind_record(data, end, is_unpadded):
+    while pos := _record_end(data, end, is_unpadded):
         if pos + FRAME_BYTES > len(data):
             return 0
         proof, walked = _follow_chain(data, pos, is_unpadded)
@@ -145,7 +145,7 @@ def _synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
         pos += 1
 
 
-def _behind_record(data: bytes, pos: int, is_unpadded: bool) -> int:
+def _record_end(data: bytes, pos: int, is_unpadded: bool) -> int:
     """Return the offset after the record whose frame is at `pos`, or 0 for an invalid frame."""
     if pos + FRAME_BYTES > len(data):
         return 0

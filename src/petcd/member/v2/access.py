@@ -54,13 +54,13 @@ class V2Access:
             is_allowed = permissions.may_read(*keys_below(path))
         else:
             is_allowed = permissions.may_read(path) or permissions.may_read(paths.below(path))
-        _refuse_unless(is_allowed)
+        _deny_unless(is_allowed)
 
     def check_watch(self, who: Identity, path: bytes, recursive: bool) -> None:
         """Check permission to watch `path`, and everything under it if `recursive`."""
         permissions = self._permissions(who)
         is_wide = recursive or path == paths.ROOT
-        _refuse_unless(
+        _deny_unless(
             permissions.may_read(*keys_below(path)) if is_wide else permissions.may_read(path)
         )
 
@@ -89,7 +89,7 @@ class V2Access:
 
     def _may_read_now(self, who: Identity, path: bytes) -> bool:
         return self._holds_now(
-            who, lambda now: _refuse_unless(self._permissions(now).may_read(path))
+            who, lambda now: _deny_unless(self._permissions(now).may_read(path))
         )
 
     def _holds_now(self, who: Identity, check: Callable[[Identity], None]) -> bool:
@@ -107,7 +107,7 @@ class V2Access:
         """Check permission to apply an encoded v2 Request. Can also raise DecodeError."""
         plain = parse_plain_set(body)
         if plain is not None:
-            _refuse_unless(self._permissions(who).may_write(plain[0]))
+            _deny_unless(self._permissions(who).may_write(plain[0]))
             return
         request = Request.decode(body)
         if request.Method == "SYNC":
@@ -115,7 +115,7 @@ class V2Access:
             return
         path = path_in_log(request.Path)
         if path is not None:  # The view rejects all other paths.
-            _refuse_unless(self._may_write(self._permissions(who), path, request))
+            _deny_unless(self._may_write(self._permissions(who), path, request))
 
     def _may_write(self, permissions: Permissions, path: bytes, request: Request) -> bool:
         if request.Method == "POST":
@@ -141,6 +141,6 @@ def _without_value(node: Node) -> Node:
     return Node(node.path, None, False, node.modified, node.created, node.expiration_ns)
 
 
-def _refuse_unless(is_allowed: bool) -> None:
+def _deny_unless(is_allowed: bool) -> None:
     if not is_allowed:
         raise PermissionDenied

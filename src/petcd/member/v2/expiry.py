@@ -21,11 +21,11 @@ LEASE_TTL_S_MAX: Final = 9_000_000_000
 EXPIRATION_NS_MIN: Final = 946_684_800 * _NS_PER_S
 
 
-def lease_ttl_s(expiration_ns: int, asked_ns: int) -> int:
-    """Return the TTL for a node's lease. `asked_ns` is the time of the request, or 0 if unknown."""
-    if asked_ns <= 0:
+def lease_ttl_s(expiration_ns: int, requested_ns: int) -> int:
+    """Return the TTL for a node's lease. `requested_ns` is the request time, or 0 if unknown."""
+    if requested_ns <= 0:
         return LEASE_TTL_S_MAX
-    left_s = -((asked_ns - expiration_ns) // _NS_PER_S)
+    left_s = -((requested_ns - expiration_ns) // _NS_PER_S)
     return min(max(left_s, 0) + LEASE_GRACE_S, LEASE_TTL_S_MAX)
 
 

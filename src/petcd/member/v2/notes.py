@@ -74,7 +74,7 @@ class Note:
         return [*(directory + b"/" for directory in paths.ancestors(self.path)), self.key]
 
     @property
-    def says_something(self) -> bool:
+    def differs_from_default(self) -> bool:
         """Whether the note differs from the defaults for a revision without a note."""
         return bool(
             self.action not in (nodes.SET, nodes.DELETE)
@@ -129,7 +129,7 @@ class Notes:
 
     def put(self, revision: int, note: Note, proves: bool = False) -> None:
         """Write a note, unless it only has default values and is not needed to identify markers."""
-        if proves or note.says_something:
+        if proves or note.differs_from_default:
             self._newest = max(self._newest, revision)
             self._backend.put(BUCKET, revision.to_bytes(8, "big"), note.encode())
 

@@ -51,8 +51,7 @@ def ancestors(path: bytes) -> list[bytes]:
 
 
 def below(directory: bytes) -> bytes:
-    """Return the key prefix of a directory's contents. Except for the root, it is the marker key.
-    """
+    """Return a directory's key prefix, which is also its marker key except for the root."""
     return ROOT if directory == ROOT else directory + b"/"
 
 
@@ -74,7 +73,7 @@ def is_hidden_from(watched: bytes, path: bytes) -> bool:
     return b"/_" in path[0 if watched == ROOT else len(watched) :]
 
 
-def lies_below(path: bytes, directory: bytes) -> bool:
+def is_below(path: bytes, directory: bytes) -> bool:
     """Return whether `path` is strictly inside `directory`, at any depth."""
     return path != directory and path.startswith(below(directory))
 

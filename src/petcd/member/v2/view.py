@@ -78,8 +78,7 @@ class V2View:
         self.load()
 
     def load(self) -> None:
-        """Rebuild the in-memory state from the notes: v2 leases, their expiry, and hidden markers.
-        """
+        """Rebuild the v2 lease expiry times and the hidden markers from the notes."""
         self.expiries.clear()
         self.notes.load()
         note_old_markers(self.store, self.notes, self._backend)
@@ -267,7 +266,7 @@ class V2View:
         value: bytes,
         is_dir: bool,
         expiration_ns: int,
-        asked_ns: int,
+        requested_ns: int,
         refresh: bool,
     ) -> Event:
         """Create a node and its parent directories, replacing any file at `path`."""
@@ -282,7 +281,7 @@ class V2View:
             if not self.store.has(marker)
         ]
         note = Note(action, path, is_dir, 0, expiration_ns, refresh)
-        lease = self._grant(revision, expiration_ns, asked_ns)
+        lease = self._grant(revision, expiration_ns, requested_ns)
         puts.append((note.key, b"" if is_dir else value, lease))
         self._write([path] if is_dir and prev is not None else [], puts, note)
         node = Node(path, None if is_dir else value, is_dir, revision, revision, expiration_ns)
@@ -371,13 +370,13 @@ class V2View:
             self._expire(lease)
             self.end_lost_leases()
 
-    def end_lease(self, lease: int, is_alone: bool) -> None:
+    def end_lease(self, lease: int, own_keys_only: bool) -> None:
         """Handle the direct revocation of a v2 lease: its node expires now, with all its children.
 
-        With `is_alone`, only the lease's own keys are deleted, to match the cluster's etcd members.
+        With `own_keys_only`, only the lease's own keys are deleted, as etcd members do.
         """
         self.expiries.discard(lease)
-        self._expire(lease, is_alone)
+        self._expire(lease, own_keys_only)
 
     def ends_for_etcd(self, cutoff_ns: int) -> Iterator[TxnRequest | LeaseRevokeRequest]:
         """Yield v3 requests that expire the due nodes in a cluster with etcd members.
@@ -410,13 +409,13 @@ class V2View:
             if not self._lessor.keys(lease):
                 self._lessor.revoke(lease)
 
-    def _expire(self, lease: int, is_alone: bool = False) -> None:
+    def _expire(self, lease: int, own_keys_only: bool = False) -> None:
         """Revoke a lease that was removed from `expiries`, and delete its node as one event."""
         if not self._lessor.exists(lease):
             return
         own = self._owned_keys(lease)
         keys = self._lessor.revoke(lease)
-        if not own or (is_alone and own[0].endswith(b"/")):
+        if not own or (own_keys_only and own[0].endswith(b"/")):
             self.store.delete_keys(keys)
             return
         kv = self.store.get(own[0])
@@ -448,14 +447,14 @@ class V2View:
         note = self.notes.get(modified) if lease else None
         return lease if note is not None and note.key == key and note.expiration_ns > 0 else 0
 
-    def _grant(self, revision: int, expiration_ns: int, asked_ns: int) -> int:
+    def _grant(self, revision: int, expiration_ns: int, requested_ns: int) -> int:
         """Grant a lease for a node written at `revision`. Return 0 if the node does not expire."""
         if not expiration_ns:
             return 0
         lease = LEASE_BASE | revision
         while self._lessor.exists(lease):  # A client has already chosen this ID.
             lease += 1 << 40
-        self._lessor.grant(lease, lease_ttl_s(expiration_ns, asked_ns), self._now_s)
+        self._lessor.grant(lease, lease_ttl_s(expiration_ns, requested_ns), self._now_s)
         self.expiries.add(lease, expiration_ns)
         return lease
 

@@ -84,13 +84,12 @@ class V2Watch:
         watched = self.path
         if path == watched:
             return True
-        if self.recursive and paths.lies_below(path, watched):
+        if self.recursive and paths.is_below(path, watched):
             return not paths.is_hidden_from(watched, path)
-        return directory_gone and paths.lies_below(watched, path)
+        return directory_gone and paths.is_below(watched, path)
 
     def may_want(self, change: Change) -> bool:
-        """A fast prefilter. False means that this change cannot produce an event for the watcher.
-        """
+        """A fast prefilter: False means that this change produces no event for the watcher."""
         return change.kind == DELETE or change.key.startswith(self.path)
 
 
@@ -178,7 +177,7 @@ class V2Watchers:
         for revision, group in groupby(changes, _revision_of):
             of_revision = list(group)
             several = len(of_revision) > 1
-            for path, change, note in self._happenings(revision, of_revision):
+            for path, change, note in self._event_sources(revision, of_revision):
                 watches = self._watching(path, _directory_gone(note))
                 wanting = [w for w in watches if w.next_revision <= revision]
                 if wanting:
@@ -217,7 +216,7 @@ class V2Watchers:
             found += [
                 watch
                 for watched, there in live.items()
-                if paths.lies_below(watched, path)
+                if paths.is_below(watched, path)
                 for watch in there
             ]
         return found
@@ -262,7 +261,7 @@ class V2Watchers:
 
     def _offer(self, watch: V2Watch, revision: int, changes: list[Change]) -> None:
         several, known, count = len(changes) > 1, watch.told, 0
-        for path, change, note in self._happenings(revision, changes):
+        for path, change, note in self._event_sources(revision, changes):
             if watch.wants(path, _directory_gone(note)):
                 count += 1
                 if count <= known:
@@ -274,7 +273,7 @@ class V2Watchers:
 
     # -- events -------------------------------------------------------------------------------
 
-    def _happenings(
+    def _event_sources(
         self, revision: int, changes: list[Change]
     ) -> Iterator[tuple[bytes, Change | None, Note | None]]:
         """Yield (path, change of its key, note) for each event of one revision."""

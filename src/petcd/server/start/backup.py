@@ -48,7 +48,7 @@ MEMBER_ATTRIBUTES = re.compile("/0/members/[0-9a-fA-F]{1,16}/attributes")
 # Greater than any Raft index.
 LAST = 1 << 64
 
-Tell = Callable[[str], None]
+Report = Callable[[str], None]
 
 
 class BackupFailed(Exception):
@@ -64,7 +64,7 @@ class Places(NamedTuple):
     backup_wal_dir: str
 
 
-def back_up(places: Places, member_id: int, cluster_id: int, tell: Tell) -> None:
+def back_up(places: Places, member_id: int, cluster_id: int, report: Report) -> None:
     """Create the backup. The callback receives one line for each entry that is skipped.
 
     Raises BackupFailed, StorageError, OSError.
@@ -82,10 +82,10 @@ def back_up(places: Places, member_id: int, cluster_id: int, tell: Tell) -> None
             f"{places.backup_dir} already contains a member's data; "
             "set --backup-dir to an empty directory"
         )
-    with _kept_from_starting(places.data_dir), closing(LmdbReader(database)) as source:
+    with _block_member_start(places.data_dir), closing(LmdbReader(database)) as source:
         index, term = load_applied(source)
         replay = _read_wal(source, wal_dir)
-        entries = [entry for entry in _kept(replay.entries, tell) if entry.index > index]
+        entries = [entry for entry in _filtered(replay.entries, report) if entry.index > index]
         last = entries[-1].index if entries else index
         write_member_dir(
             places.backup_dir,
@@ -99,7 +99,7 @@ def back_up(places: Places, member_id: int, cluster_id: int, tell: Tell) -> None
 
 
 @contextmanager
-def _kept_from_starting(data_dir: str) -> Iterator[None]:
+def _block_member_start(data_dir: str) -> Iterator[None]:
     """Hold a stopped member's lock so that it cannot start. A running member needs no lock."""
     try:
         fd = os.open(os.path.join(data_dir, "member", "lock"), os.O_RDONLY | os.O_CLOEXEC)
@@ -125,17 +125,17 @@ def _read_wal(source: LmdbReader, wal_dir: str) -> Replay:
     return read_wal(wal_dir, load_wal_start(source) or (0, 0))
 
 
-def _kept(entries: list[Entry], tell: Tell) -> Iterator[Entry]:
+def _filtered(entries: list[Entry], report: Report) -> Iterator[Entry]:
     """Yield the entries, replacing those about the old cluster's members with empty entries."""
     for entry in entries:
-        why = _reason_to_leave_out(entry)
+        why = _skip_reason(entry)
         if why:
-            tell(f"ignoring {why}")
+            report(f"ignoring {why}")
             entry = Entry(EntryType.NORMAL, entry.term, entry.index, b"")
         yield entry
 
 
-def _reason_to_leave_out(entry: Entry) -> str:
+def _skip_reason(entry: Entry) -> str:
     """Describe an entry that only applies to the old cluster. Return "" for any other entry."""
     if entry.type != EntryType.NORMAL:
         return "EntryConfChange raft entry"

@@ -20,7 +20,7 @@ from petcd.client.srv import Lookup, resolver
 from petcd.client.tls import ClientTls, TlsError
 from petcd.cluster import format_id, member_id
 from petcd.server.config.settings import DiscoveryConfig, ServerConfig
-from petcd.server.start.discovery_registry import DiscoveryFailed, Gathering, Log, Registry
+from petcd.server.start.discovery_registry import DiscoveryFailed, DiscoverySession, Log, Registry
 from petcd.server.start.discovery_srv import check_local, srv_cluster
 from petcd.server.start.discovery_v2 import V2Registry
 from petcd.server.start.discovery_v3 import V3Registry
@@ -58,8 +58,8 @@ async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
     urls = sorted(config.initial_advertise_peer_urls)
     peers = ",".join(f"{config.name}={url}" for url in urls)
     async with _registry(discovery) as registry:
-        gathering = Gathering(registry, token, log, asyncio.sleep)
-        found = await gathering.join(format_id(member_id(urls, token)), peers)
+        session = DiscoverySession(registry, token, log, asyncio.sleep)
+        found = await session.join(format_id(member_id(urls, token)), peers)
     return replace(config, initial_cluster=found, initial_cluster_token=token)
 
 
@@ -71,7 +71,7 @@ async def discovered_by_proxy(config: ServerConfig, log: Log) -> ServerConfig:
     if discovery.srv_domain:
         return replace(config, initial_cluster=await _from_dns(config, log, as_member=False))
     async with _registry(discovery) as registry:
-        found = await Gathering(registry, discovery.url, log, asyncio.sleep).find()
+        found = await DiscoverySession(registry, discovery.url, log, asyncio.sleep).find()
     return replace(config, initial_cluster=found)
 
 

@@ -49,7 +49,7 @@ class ClusterFull(DiscoveryFailed):
         self.initial_cluster = initial_cluster
 
 
-class Unanswered(Exception):
+class ServiceUnavailable(Exception):
     """The discovery service is unreachable or has no leader. The request should be retried."""
 
 
@@ -64,7 +64,7 @@ class Entry(NamedTuple):
 class Registry(Protocol):
     """The registry of one discovery token.
 
-    Every method raises Unanswered for a temporary failure and DiscoveryFailed for a permanent one.
+    Methods raise ServiceUnavailable for temporary failures and DiscoveryFailed for permanent ones.
     """
 
     async def size(self) -> str:
@@ -80,7 +80,7 @@ class Registry(Protocol):
         """Wait until an entry has been created after `index`."""
 
 
-class Gathering:
+class DiscoverySession:
     """Runs the discovery protocol against a registry, for one member or proxy."""
 
     def __init__(
@@ -96,11 +96,11 @@ class Gathering:
         self._log = log
         self._sleep = sleep
         self._retries = 0
-        self._told: set[str] = set()
+        self._logged: set[str] = set()
 
     async def join(self, member_id: str, peers: str) -> str:
         """Register, wait for the peers, and return the initial cluster. Raises DiscoveryFailed."""
-        await self._look(member_id)
+        await self._read(member_id)
         await self._register(member_id, peers)
         return await self._wait(member_id)
 
@@ -113,7 +113,7 @@ class Gathering:
 
     async def _wait(self, member_id: str) -> str:
         while True:
-            size, entries, index = await self._look(member_id)
+            size, entries, index = await self._read(member_id)
             if len(entries) >= size:
                 self._log.info(
                     "found all needed peers from discovery server",
@@ -129,10 +129,10 @@ class Gathering:
             )
             try:
                 await self._registry.changed_since(index)
-            except Unanswered as error:
-                await self._pause("waiting for other nodes", error)
+            except ServiceUnavailable as error:
+                await self._back_off("waiting for other nodes", error)
 
-    async def _look(self, member_id: str) -> tuple[int, list[Entry], int]:
+    async def _read(self, member_id: str) -> tuple[int, list[Entry], int]:
         """Return the cluster size, the entries (oldest first) and the store index.
 
         Raises ClusterFull if other members have filled the cluster.
@@ -142,15 +142,15 @@ class Gathering:
                 size = _size(await self._registry.size())
                 entries, index = await self._registry.entries()
                 break
-            except Unanswered as error:
-                await self._pause("cluster status check", error)
+            except ServiceUnavailable as error:
+                await self._back_off("cluster status check", error)
         entries = sorted(entries, key=lambda entry: entry.created)
         first = entries[:size]
         if len(first) == size and all(entry.member_id != member_id for entry in first):
             raise ClusterFull(initial_cluster(first))
         for entry in first:
-            if entry.member_id not in self._told:
-                self._told.add(entry.member_id)
+            if entry.member_id not in self._logged:
+                self._logged.add(entry.member_id)
                 self._log.info(
                     "found peer from discovery server",
                     discovery_url=self._where,
@@ -165,16 +165,16 @@ class Gathering:
                 if await self._registry.register(member_id, peers):
                     return
                 break
-            except Unanswered as error:
+            except ServiceUnavailable as error:
                 unsure = True
-                await self._pause("register member itself", error)
+                await self._back_off("register member itself", error)
         if unsure:  # An attempt that got no response may have created the entry.
-            _, entries, _ = await self._look(member_id)
+            _, entries, _ = await self._read(member_id)
             if any((entry.member_id, entry.peers) == (member_id, peers) for entry in entries):
                 return
         raise DiscoveryFailed(DUPLICATE_ID)
 
-    async def _pause(self, reason: str, error: Unanswered) -> None:
+    async def _back_off(self, reason: str, error: ServiceUnavailable) -> None:
         self._retries += 1
         seconds = float(1 << min(self._retries, EXPONENTIAL_RETRIES_MAX))
         self._log.warn(

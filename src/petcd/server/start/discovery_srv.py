@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 
 from petcd.client.srv import SERVERS, Lookup, LookupFailed, Target, join_host_port, service_of
 from petcd.server.start.discovery_registry import DiscoveryFailed, Log
-from petcd.server.start.host_places import look_up_hosts
+from petcd.server.start.host_lookup import look_up_hosts
 from petcd.transport.name_lookups import NameLookups
 
 _Socket = tuple[str, int]
@@ -33,13 +33,13 @@ async def srv_cluster(
     `advertised` are the local member's peer URLs. A proxy has none and does not resolve the
     targets.
     """
-    records = await asyncio.to_thread(_ask, lookup, domain, srv_name)
+    records = await asyncio.to_thread(_query, lookup, domain, srv_name)
     hosts = {target.host for _, target in records.targets}
-    places: Mapping[str, str] = {host: host for host in hosts}
+    addresses: Mapping[str, str] = {host: host for host in hosts}
     if advertised and hosts:
         hosts |= {urlsplit(url).hostname or "" for url in advertised}
-        places = await look_up_hosts(hosts, NameLookups(), log)
-    found = _named(records, places, name, advertised)
+        addresses = await look_up_hosts(hosts, NameLookups(), log)
+    found = _named(records, addresses, name, advertised)
     faults = records.faults
     log.info(
         "got bootstrap from DNS for etcd-server",
@@ -52,7 +52,7 @@ async def srv_cluster(
     return ",".join(found)
 
 
-def _ask(lookup: Lookup, domain: str, srv_name: str) -> _Records:
+def _query(lookup: Lookup, domain: str, srv_name: str) -> _Records:
     records = _Records([], [])
     for scheme in ("https", "http"):
         service = service_of(SERVERS, srv_name, scheme)
@@ -64,20 +64,20 @@ def _ask(lookup: Lookup, domain: str, srv_name: str) -> _Records:
 
 
 def _named(
-    records: _Records, places: Mapping[str, str], name: str, advertised: Sequence[str]
+    records: _Records, addresses: Mapping[str, str], name: str, advertised: Sequence[str]
 ) -> list[str]:
     """Return name=URL for each record whose target resolves."""
-    own = {_socket_of(url, places): urlsplit(url).scheme for url in advertised}
+    own = {_socket_of(url, addresses): urlsplit(url).scheme for url in advertised}
     found: list[str] = []
-    strangers = 0
+    peer_count = 0
     for scheme, target in records.targets:
         url = f"{scheme}://{join_host_port(target.host, target.port)}"
-        where = (places.get(target.host, ""), target.port)
+        where = (addresses.get(target.host, ""), target.port)
         if not where[0]:
             records.faults.append(f"cannot resolve {target.host}")
         elif where not in own:
-            found.append(f"{strangers}={url}")
-            strangers += 1
+            found.append(f"{peer_count}={url}")
+            peer_count += 1
         elif own[where] == scheme:
             found.append(f"{name}={url}")
         else:
@@ -91,8 +91,8 @@ def check_local(initial_cluster: str, name: str) -> None:
         raise DiscoveryFailed(f'cannot find local etcd member "{name}" in SRV records')
 
 
-def _socket_of(url: str, places: Mapping[str, str]) -> _Socket:
+def _socket_of(url: str, addresses: Mapping[str, str]) -> _Socket:
     parts = urlsplit(url)
-    if places and parts.hostname not in places:
+    if addresses and parts.hostname not in addresses:
         raise DiscoveryFailed(f"cannot resolve {url}")
-    return places.get(parts.hostname or "", ""), parts.port or 0
+    return addresses.get(parts.hostname or "", ""), parts.port or 0

@@ -17,7 +17,7 @@ from petcd.server.start.discovery_registry import (
     SIZE_NOT_FOUND,
     DiscoveryFailed,
     Entry,
-    Unanswered,
+    ServiceUnavailable,
 )
 from petcd.transport.http1.client import HttpClient, Response
 from petcd.transport.http1.response import ExchangeFailed
@@ -72,11 +72,11 @@ class V2Registry:
         """Create the member's key. Return False if the key already exists."""
         body = urlencode({"value": peers}).encode()
         target = f"{self._path}/{member_id}?prevExist=false"
-        answer = await self._ask("PUT", target, REQUEST_TIMEOUT_S, body)
-        fields = _fields(answer)
+        response = await self._request("PUT", target, REQUEST_TIMEOUT_S, body)
+        fields = _fields(response)
         if fields.get("errorCode") == NODE_EXISTS:
             return False
-        _refuse_error(fields)
+        _raise_for_error(fields)
         return True
 
     async def changed_since(self, index: int) -> None:
@@ -84,43 +84,45 @@ class V2Registry:
         query = f"wait=true&recursive=true&waitIndex={index + 1}"
         try:
             async with asyncio.timeout(WATCH_S):
-                answer = await self._ask("GET", f"{self._path}?{query}", 2 * WATCH_S)
+                response = await self._request("GET", f"{self._path}?{query}", 2 * WATCH_S)
         except TimeoutError:
             return
-        if not answer.body:  # The service is shutting down.
-            raise Unanswered("the discovery service closed the watch")
-        fields = _fields(answer)
+        if not response.body:  # The service is shutting down.
+            raise ServiceUnavailable("the discovery service closed the watch")
+        fields = _fields(response)
         if fields.get("errorCode") != INDEX_CLEARED:
-            _refuse_error(fields)
+            _raise_for_error(fields)
 
     async def _get(self, path: str) -> tuple[Node, int]:
-        answer = await self._ask("GET", path, REQUEST_TIMEOUT_S)
-        fields = _fields(answer)
+        response = await self._request("GET", path, REQUEST_TIMEOUT_S)
+        fields = _fields(response)
         if fields.get("errorCode") == KEY_NOT_FOUND:
             raise DiscoveryFailed(SIZE_NOT_FOUND)
-        _refuse_error(fields)
-        index = answer.header(b"x-etcd-index") or b""
+        _raise_for_error(fields)
+        index = response.header(b"x-etcd-index") or b""
         try:
             return Node(fields.get("node")), int(index) if index.isdigit() else 0
         except InvalidAnswer:
             raise DiscoveryFailed(BAD_ENDPOINT) from None
 
-    async def _ask(self, method: str, target: str, timeout_s: float, body: bytes = b"") -> Response:
+    async def _request(
+        self, method: str, target: str, timeout_s: float, body: bytes = b""
+    ) -> Response:
         base, target = self._base, quote(target, safe="/?=&%:_-.~")
         headers = [_FORM] if body else []
         for _ in range(REDIRECTS_MAX):
             shown = base + target if self._proxy else target
             try:
-                answer = await self._client.fetch(
+                response = await self._client.fetch(
                     self._proxy or base, method, shown, headers, body, timeout_s
                 )
             except (ExchangeFailed, OSError) as error:
-                raise Unanswered(str(error) or type(error).__name__) from None
-            if answer.status // 100 == 5:
-                raise Unanswered(f"{base} returned HTTP {answer.status}")
-            location = (answer.header(b"location") or b"").decode("latin-1")
-            if answer.status // 100 != 3 or not location:
-                return answer
+                raise ServiceUnavailable(str(error) or type(error).__name__) from None
+            if response.status // 100 == 5:
+                raise ServiceUnavailable(f"{base} returned HTTP {response.status}")
+            location = (response.header(b"location") or b"").decode("latin-1")
+            if response.status // 100 != 3 or not location:
+                return response
             parts = urlsplit(location)
             base = f"{parts.scheme}://{parts.netloc}" if parts.netloc else base
             target = parts.path + (f"?{parts.query}" if parts.query else "")
@@ -131,14 +133,14 @@ def _name(node: Node) -> str:
     return node.key.rpartition("/")[2]
 
 
-def _fields(answer: Response) -> Mapping[str, object]:
+def _fields(response: Response) -> Mapping[str, object]:
     try:
-        return json_object(answer.body)
+        return json_object(response.body)
     except InvalidAnswer:
         raise DiscoveryFailed(BAD_ENDPOINT) from None
 
 
-def _refuse_error(fields: Mapping[str, object]) -> None:
+def _raise_for_error(fields: Mapping[str, object]) -> None:
     if "errorCode" in fields:
         text = f"{fields['errorCode']}: {fields.get('message')} ({fields.get('cause', '')})"
         raise DiscoveryFailed(f"discovery: {text}")

@@ -17,7 +17,12 @@ from petcd.client.endpoint import AddressError, parse_endpoint
 from petcd.client.errors import AUTH_NOT_ENABLED
 from petcd.client.ranges import prefix_end
 from petcd.client.tls import ClientTls
-from petcd.server.start.discovery_registry import SIZE_NOT_FOUND, DiscoveryFailed, Entry, Unanswered
+from petcd.server.start.discovery_registry import (
+    SIZE_NOT_FOUND,
+    DiscoveryFailed,
+    Entry,
+    ServiceUnavailable,
+)
 from petcd.transport.dialing import Dialer
 from petcd.transport.grpc_status import INVALID_ARGUMENT, UNAUTHENTICATED
 from petcd.transport.http2.client_call import ClientCall
@@ -30,10 +35,10 @@ from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 PREFIX = "/_etcd/registry"
 USER_AGENT = f"petcd/{PETCD_VERSION}".encode()
 
-_Answer = TypeVar("_Answer", bound=Message)
+_Response = TypeVar("_Response", bound=Message)
 
 
-class _Refused(Unanswered):
+class _StatusError(ServiceUnavailable):
     """A gRPC call ended with a status instead of a response message."""
 
     def __init__(self, code: int, details: str) -> None:
@@ -123,18 +128,18 @@ class V3Registry:
 
     # -- calls -------------------------------------------------------------------------------------
 
-    async def _unary(self, path: bytes, request: Message, answer: type[_Answer]) -> _Answer:
+    async def _unary(self, path: bytes, request: Message, answer: type[_Response]) -> _Response:
         connection = await self._connected()
         try:
-            return await self._ask(connection, path, request, answer)
-        except _Refused as error:
+            return await self._request(connection, path, request, answer)
+        except _StatusError as error:
             if error.code == UNAUTHENTICATED:
                 connection.close()
             raise
 
-    async def _ask(
-        self, connection: Connection, path: bytes, request: Message, answer: type[_Answer]
-    ) -> _Answer:
+    async def _request(
+        self, connection: Connection, path: bytes, request: Message, answer: type[_Response]
+    ) -> _Response:
         timeout_s = self._request_timeout_s
         call = connection.engine.unary(path, request.encode(), self._metadata, timeout_s)
         try:
@@ -142,7 +147,7 @@ class V3Registry:
                 return await _next(call, answer)
         except TimeoutError:
             call.cancel()
-            raise Unanswered("the request timed out") from None
+            raise ServiceUnavailable("the request timed out") from None
 
     async def _connected(self) -> Connection:
         if self._connection is not None and self._connection.usable:
@@ -158,10 +163,10 @@ class V3Registry:
                 )
                 await self._log_in(self._connection)
                 return self._connection
-            except (OSError, AddressError, Unanswered) as error:
+            except (OSError, AddressError, ServiceUnavailable) as error:
                 faults.append(f"{text}: {error or type(error).__name__}")
         self._endpoints.append(self._endpoints.pop(0))
-        raise Unanswered("; ".join(faults))
+        raise ServiceUnavailable("; ".join(faults))
 
     async def _log_in(self, connection: Connection) -> None:
         """Get an auth token if a user is configured and authentication is enabled."""
@@ -169,35 +174,35 @@ class V3Registry:
         if not self._login.name:
             return
         try:
-            answer = await self._ask(
+            answer = await self._request(
                 connection, methods.AUTHENTICATE, self._login, AuthenticateResponse
             )
-        except Unanswered as error:
-            if isinstance(error, _Refused) and error.details == AUTH_NOT_ENABLED:
+        except ServiceUnavailable as error:
+            if isinstance(error, _StatusError) and error.details == AUTH_NOT_ENABLED:
                 return
             connection.close()
-            if isinstance(error, _Refused) and error.code == INVALID_ARGUMENT:
+            if isinstance(error, _StatusError) and error.code == INVALID_ARGUMENT:
                 raise DiscoveryFailed(f"discovery: {error.details}") from None
             raise
         self._metadata = ((b"token", answer.token.encode()),)
 
 
-async def _next(call: ClientCall, answer: type[_Answer]) -> _Answer:
-    """Return the next message of a call. Raises Unanswered if the call ends first."""
-    came = asyncio.Event()
+async def _next(call: ClientCall, answer: type[_Response]) -> _Response:
+    """Return the next message of a call. Raises ServiceUnavailable if the call ends first."""
+    arrived = asyncio.Event()
 
     def take(message: bytes) -> None:
         call.messages.append(message)
-        came.set()
+        arrived.set()
 
-    call.on_end = came.set
+    call.on_end = arrived.set
     call.on_message = take
     while not call.messages:
         if call.status is not None:
-            raise _Refused(call.status, call.details)
-        came.clear()
-        await came.wait()
+            raise _StatusError(call.status, call.details)
+        arrived.clear()
+        await arrived.wait()
     try:
         return answer.decode(call.messages.popleft())
     except DecodeError as error:
-        raise Unanswered(str(error)) from None
+        raise ServiceUnavailable(str(error)) from None

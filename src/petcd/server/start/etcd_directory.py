@@ -49,14 +49,14 @@ from petcd.wire.hot import parse_internal
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
-KEPT = "member.etcd"
+ETCD_ORIGINAL = "member.etcd"
 """The name of etcd's original `member` directory after a take-over."""
-KEPT_LOG = KEPT + ".wal"
+ETCD_ORIGINAL_WAL = ETCD_ORIGINAL + ".wal"
 """The name of the copy of etcd's WAL after a take-over, if etcd used a separate --wal-dir."""
 VERSIONS = ((3, 4), (3, 5))
 
 
-class NotTakenOver(DataUnusable):
+class TakeOverError(DataUnusable):
     """petcd cannot take over this data. The message is one line and says what to do."""
 
 
@@ -83,16 +83,16 @@ class EtcdMember:
 def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
     """Return an etcd member's `member` and WAL directories, before or after a take-over.
 
-    Raises NotTakenOver if the data directory only has petcd's data.
+    Raises TakeOverError if the data directory only has petcd's data.
     """
-    member = os.path.join(data_dir, KEPT)
+    member = os.path.join(data_dir, ETCD_ORIGINAL)
     if os.path.isdir(member):
-        log = os.path.join(data_dir, KEPT_LOG)
-        return member, log if os.path.isdir(log) else os.path.join(member, "wal")
+        wal = os.path.join(data_dir, ETCD_ORIGINAL_WAL)
+        return member, wal if os.path.isdir(wal) else os.path.join(member, "wal")
     member = os.path.join(data_dir, "member")
     if os.path.exists(os.path.join(member, "snap", "db")) and not is_etcds(member):
-        raise NotTakenOver(
-            f"no etcd data in {data_dir}: {member} belongs to petcd, and there is no {KEPT}"
+        raise TakeOverError(
+            f"no etcd data in {data_dir}: {member} belongs to petcd and there is no {ETCD_ORIGINAL}"
         )
     return member, wal_dir or os.path.join(member, "wal")
 
@@ -104,23 +104,23 @@ def is_freshly_restored(data_dir: str, wal_dir: str) -> bool:
     member that runs appends entries or raises the term. An unreadable directory gives False.
     """
     member = os.path.join(data_dir, "member")
-    log = wal_dir or os.path.join(member, "wal")
+    wal = wal_dir or os.path.join(member, "wal")
     try:
         if not is_etcds(member):
             return False
-        record = max(valid_snapshots(log), key=lambda record: record.index)
-        replay = read_wal(log, (record.index, record.term))
+        record = max(valid_snapshots(wal), key=lambda record: record.index)
+        replay = read_wal(wal, (record.index, record.term))
     except (StorageError, OSError, ValueError):
         return False
     return record.term == replay.hard_state.term == 1 and not replay.entries
 
 
 def read_etcd_member(member_dir: str, wal_dir: str) -> EtcdMember:
-    """Read the state of a stopped etcd member. Raises NotTakenOver, StorageError, OSError."""
+    """Read the state of a stopped etcd member. Raises TakeOverError, StorageError, OSError."""
     try:
         return _read(member_dir, wal_dir)
     except (ValueError, LookupError, AssertionError, RaftError) as error:
-        raise NotTakenOver(f"cannot read the etcd data in {member_dir}: {error}") from error
+        raise TakeOverError(f"cannot read the etcd data in {member_dir}: {error}") from error
 
 
 def _read(member_dir: str, wal_dir: str) -> EtcdMember:
@@ -129,16 +129,16 @@ def _read(member_dir: str, wal_dir: str) -> EtcdMember:
     wal_start = snapshot.index, snapshot.term
     replay = read_wal(wal_dir, wal_start)
     database, applied = _database(snap_dir, snapshot)
-    behind = applied - snapshot.index
-    if behind > len(replay.entries):
-        raise NotTakenOver(
+    applied_count = applied - snapshot.index
+    if applied_count > len(replay.entries):
+        raise TakeOverError(
             f"the database has applied index {applied}, but the WAL in {wal_dir} ends earlier; "
             "pass the --wal-dir that etcd used"
         )
     identity = Metadata.decode(replay.metadata)
-    records = _members_at(snapshot, replay.entries[:behind], identity)
+    records = _members_at(snapshot, replay.entries[:applied_count], identity)
     _check_version(records.version)
-    term = replay.entries[behind - 1].term if behind else snapshot.term
+    term = replay.entries[applied_count - 1].term if applied_count else snapshot.term
     position = Position(applied, term, _conf_state(records))
     return EtcdMember(
         identity, database, position, records, wal_start, snapshot.index + len(replay.entries)
@@ -158,14 +158,14 @@ def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
     path = os.path.join(snap_dir, f"{snapshot.index:016x}.snap.db")
     if os.path.exists(path):
         return path, max(_applied(path), snapshot.index)
-    raise NotTakenOver(
+    raise TakeOverError(
         f"the database in {snap_dir} is older than the snapshot at index {snapshot.index}; "
         "start etcd on this data directory, stop it cleanly, then retry"
     )
 
 
 def _applied(path: str) -> int:
-    """Return a database's applied index. Raises NotTakenOver if its format is too new."""
+    """Return a database's applied index. Raises TakeOverError if its format is too new."""
     with BoltFile(path) as file:
         version = newer_storage_version(file)
         if version:
@@ -179,14 +179,14 @@ def _check_version(version: str) -> None:
     if found is not None and found > VERSIONS[-1]:
         raise _too_new(version)
     if found is not None and found < VERSIONS[0]:
-        raise NotTakenOver(
+        raise TakeOverError(
             f"the cluster version is {version}, but petcd can only take over etcd 3.4 and 3.5; "
             "upgrade all members to 3.4 or 3.5 first"
         )
 
 
-def _too_new(version: str) -> NotTakenOver:
-    return NotTakenOver(
+def _too_new(version: str) -> TakeOverError:
+    return TakeOverError(
         f"the data has the format of etcd {version}, but petcd can only take over 3.4 and 3.5; "
         "run `etcdctl downgrade enable 3.5` on the cluster first"
     )
@@ -207,11 +207,11 @@ def _members_at(
     )
     membership.load()
     for entry in entries:
-        _follow(membership, entry)
+        _apply_entry(membership, entry)
     return MemberRecords.read(backend)
 
 
-def _follow(membership: Membership, entry: Entry) -> None:
+def _apply_entry(membership: Membership, entry: Entry) -> None:
     """Apply only the entry's effect on the membership and the cluster version."""
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
@@ -243,8 +243,7 @@ def request_in(entry: Entry) -> tuple[int, bytes]:
 
 
 def _conf_state(records: MemberRecords) -> ConfState:
-    """Derive the Raft configuration from the membership. etcd updates both from the same entries.
-    """
+    """Derive the Raft configuration from the membership, since etcd updates both together."""
     return ConfState(
         voters=[member.id for member in records.members if not member.is_learner],
         learners=[member.id for member in records.members if member.is_learner],

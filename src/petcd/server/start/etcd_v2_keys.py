@@ -19,8 +19,8 @@ from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
 from petcd.raft.changes import decode_conf_change
 from petcd.raft.errors import RaftError
 from petcd.raft.types import ConfChange, ConfChangeType, Entry, EntryType
-from petcd.server.start.etcd_directory import NotTakenOver, places, request_in
-from petcd.server.start.etcd_v2_tree import MEMBERS, Key, Refused, Tree
+from petcd.server.start.etcd_directory import TakeOverError, places, request_in
+from petcd.server.start.etcd_v2_tree import MEMBERS, Key, Rejected, Tree
 from petcd.server.start.versions import major_minor
 from petcd.storage.raft_snapshot_file import newest_snapshot
 from petcd.storage.wal_reader import read_wal, valid_snapshots
@@ -41,44 +41,44 @@ class V2Content(NamedTuple):
 def read_v2_keys(data_dir: str, wal_dir: str) -> V2Content:
     """Return the v2 data of the etcd member that used `data_dir`, before or after a take-over.
 
-    Raises NotTakenOver, StorageError, OSError.
+    Raises TakeOverError, StorageError, OSError.
     """
-    member, log = places(data_dir, wal_dir)
+    member, wal_path = places(data_dir, wal_dir)
     try:
-        tree = tree_of(member, log)
+        tree = tree_of(member, wal_path)
         return V2Content(list(tree.client_keys()), _is_protected(tree))
     except (ValueError, LookupError, TypeError, RecursionError, RaftError) as error:
-        raise NotTakenOver(
+        raise TakeOverError(
             f"cannot read the etcd data in {member}: {type(error).__name__} {error}"
         ) from error
 
 
 def _is_protected(tree: Tree) -> bool:
-    with suppress(Refused):
+    with suppress(Rejected):
         return tree.value_of(_ACCESS_CONTROL) == "true"
     return False
 
 
-def tree_of(member: str, log: str) -> Tree:
+def tree_of(member: str, wal_path: str) -> Tree:
     """Rebuild the v2 store as of the end of the WAL. Errors from reading the files propagate."""
-    snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(log))
+    snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(wal_path))
     tree = Tree.from_json(snapshot.data) if snapshot.data else Tree()
-    replay = read_wal(log, (snapshot.index, snapshot.term))
+    replay = read_wal(wal_path, (snapshot.index, snapshot.term))
     # The last etcd version to run replayed the whole WAL, so its rules apply to every entry.
     version = major_minor(_last_version(tree, replay.entries))
     tree.updates_directories = version is not None and version < (3, 5)
     for entry in replay.entries:
         # In a single-member cluster, uncommitted entries cannot be overwritten.
         if entry.index <= replay.hard_state.commit or tree.members <= 1:
-            with suppress(Refused):
-                _follow(tree, entry)
+            with suppress(Rejected):
+                _apply_entry(tree, entry)
     return tree
 
 
 def _last_version(tree: Tree, entries: Iterable[Entry]) -> str:
     """Return the latest cluster version, or "" if the members had not decided on one."""
     version = ""
-    with suppress(Refused):
+    with suppress(Rejected):
         version = tree.value_of(_VERSION)
     for entry in entries:
         number, body = request_in(entry)
@@ -90,7 +90,7 @@ def _last_version(tree: Tree, entries: Iterable[Entry]) -> str:
     return version
 
 
-def _follow(tree: Tree, entry: Entry) -> None:
+def _apply_entry(tree: Tree, entry: Entry) -> None:
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
         assert isinstance(change, ConfChange), entry

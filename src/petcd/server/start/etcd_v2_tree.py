@@ -27,7 +27,7 @@ _READ_ONLY = ("/", "/0", KEYS)
 _YEAR_2000_NS = 946_684_800 * 10**9
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """etcd rejected the request."""
 
 
@@ -61,7 +61,7 @@ class Tree:
         self.index = 0
         self.updates_directories = False
         self.root = Node("", True, 0, 0)
-        self._ends: list[tuple[int, str]] = []  # Expiry heap. Stale items are skipped.
+        self._expiries: list[tuple[int, str]] = []  # Expiry heap. Stale items are skipped.
         for name in ("0", "1"):
             self._directory(self.root)[name] = Node("", True, 0, 0)
 
@@ -76,9 +76,9 @@ class Tree:
 
     def _node(self, saved: dict[str, Any]) -> Node:
         children = saved["Children"]
-        ends = _nanoseconds(saved["ExpireTime"])
-        node = Node(saved["Value"], children is not None, saved["ModifiedIndex"], ends)
-        self._note_end(saved["Path"], node)
+        expires_ns = _nanoseconds(saved["ExpireTime"])
+        node = Node(saved["Value"], children is not None, saved["ModifiedIndex"], expires_ns)
+        self._track_expiry(saved["Path"], node)
         for name, child in (children or {}).items():
             self._directory(node)[name] = self._node(child)
         return node
@@ -98,17 +98,17 @@ class Tree:
         """The number of cluster members."""
         try:
             return len(self._directory(self.find(MEMBERS)))
-        except Refused:
+        except Rejected:
             return 0
 
     def value_of(self, path: str) -> str:
-        """Return the value of the file at `path`. Raises Refused."""
+        """Return the value of the file at `path`. Raises Rejected."""
         return self.find(path).value
 
     # -- requests -----------------------------------------------------------------------------
 
     def apply(self, request: Request) -> None:
-        """Apply a v2 request. Raises Refused."""
+        """Apply a v2 request. Raises Rejected."""
         path = _clean(request.Path)
         if request.Method == "SYNC":
             self._expire(request.Time)
@@ -128,7 +128,7 @@ class Tree:
     def create(self, path: str, request: Request, replaces: bool) -> None:
         """Create a node. With `replaces`, an existing file is overwritten."""
         if path in _READ_ONLY:
-            raise Refused
+            raise Rejected
         above, _, name = path.rpartition("/")
         directory = self.root
         if request.Refresh and replaces:
@@ -138,10 +138,10 @@ class Tree:
             directory = inside.setdefault(part, Node("", True, self.index + 1, 0))
         inside = self._directory(directory)
         if name in inside and (not replaces or inside[name].children is not None):
-            raise Refused
+            raise Rejected
         self.index += 1
         inside[name] = Node(request.Val, request.Dir, self.index, request.Expiration)
-        self._note_end(path, inside[name])
+        self._track_expiry(path, inside[name])
 
     def remove(self, path: str) -> None:
         """Remove the node at `path` recursively."""
@@ -156,10 +156,10 @@ class Tree:
             self._write(path, request, node)
             return
         if path in _READ_ONLY or request.Val or not self.updates_directories:
-            raise Refused
+            raise Rejected
         self.index += 1
         node.expires_ns = request.Expiration
-        self._note_end(path, node)
+        self._track_expiry(path, node)
 
     def _write(self, path: str, request: Request, node: Node) -> None:
         """Set the value and expiration time of an existing file."""
@@ -168,62 +168,62 @@ class Tree:
         if not request.Refresh:
             node.value = request.Val
         node.expires_ns = request.Expiration
-        self._note_end(path, node)
+        self._track_expiry(path, node)
 
     def _delete(self, path: str, request: Request) -> None:
         if request.PrevIndex or request.PrevValue:
             self._compared(path, request)
         elif path in _READ_ONLY:
-            raise Refused
+            raise Rejected
         else:
             children = self.find(path).children
             is_allowed = children is None or request.Recursive or (request.Dir and not children)
             if not is_allowed:
-                raise Refused
+                raise Rejected
         self.remove(path)
 
     def _compared(self, path: str, request: Request) -> Node:
-        """Return the file if it matches prevIndex and prevValue. Raises Refused otherwise."""
+        """Return the file if it matches prevIndex and prevValue. Raises Rejected otherwise."""
         node = self.find(path)
         if (
             node.children is not None
             or request.PrevIndex not in (0, node.modified)
             or request.PrevValue not in ("", node.value)
         ):
-            raise Refused
+            raise Rejected
         return node
 
     def _expire(self, now_ns: int) -> None:
-        while self._ends and self._ends[0][0] <= now_ns:
-            ends, path = heapq.heappop(self._ends)
+        while self._expiries and self._expiries[0][0] <= now_ns:
+            expires_ns, path = heapq.heappop(self._expiries)
             try:
-                if self.find(path).expires_ns == ends:
+                if self.find(path).expires_ns == expires_ns:
                     self.remove(path)
-            except Refused:
+            except Rejected:
                 continue  # The node was already removed.
 
     # -- nodes --------------------------------------------------------------------------------
 
     def find(self, path: str) -> Node:
-        """Return the node at `path`. Raises Refused if there is none."""
+        """Return the node at `path`. Raises Rejected if there is none."""
         node = self.root
         for part in path.split("/"):
             if part:
                 found = self._directory(node).get(part)
                 if found is None:
-                    raise Refused
+                    raise Rejected
                 node = found
         return node
 
     @staticmethod
     def _directory(node: Node) -> dict[str, Node]:
         if node.children is None:
-            raise Refused
+            raise Rejected
         return node.children
 
-    def _note_end(self, path: str, node: Node) -> None:
+    def _track_expiry(self, path: str, node: Node) -> None:
         if node.expires_ns:
-            heapq.heappush(self._ends, (node.expires_ns, path))
+            heapq.heappush(self._expiries, (node.expires_ns, path))
 
 
 def _clean(path: str) -> str:

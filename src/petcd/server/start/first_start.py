@@ -28,7 +28,7 @@ from petcd.peer.remote_requests import (
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import LogLines
-from petcd.server.start.host_places import are_same_urls, look_up_urls
+from petcd.server.start.host_lookup import are_same_urls, look_up_urls
 from petcd.server.start.initial_cluster import (
     check_advertised,
     founding_members,

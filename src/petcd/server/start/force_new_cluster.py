@@ -19,7 +19,7 @@ from petcd.raft.changes import decode_conf_change, encode_conf_change
 from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
 
 
-def leave_alone(
+def force_single_member(
     entries: Sequence[Entry],
     hard_state: HardState,
     applied: tuple[int, ConfState],

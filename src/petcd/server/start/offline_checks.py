@@ -30,7 +30,7 @@ from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
 # Paths that etcd itself writes with v2 requests. etcd 3.6 still understands these requests.
-_OF_MEMBERS: Final = re.compile(r"/0/members/[0-9a-f]{1,16}/attributes|/0/version")
+_MEMBERSHIP_PATHS: Final = re.compile(r"/0/members/[0-9a-f]{1,16}/attributes|/0/version")
 
 
 class Verified(NamedTuple):
@@ -51,8 +51,8 @@ def hash_snapshot(path: str, revision: int) -> HashKV:
 
     Raises BoltDamaged, StorageError, MvccError, OSError.
     """
-    with TemporaryDirectory(prefix="etcdutl-") as folder:
-        database = os.path.join(folder, "db")
+    with TemporaryDirectory(prefix="etcdutl-") as directory:
+        database = os.path.join(directory, "db")
         with BoltFile(path) as file:
             write_database(database, read_buckets(file))
         backend = LmdbBackend(database)
@@ -103,16 +103,16 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
 def find_v2_content(data_dir: str, wal_dir: str) -> tuple[bool, bool]:
     """Return whether a stopped etcd member has v2 client data: (in its store, in its WAL).
 
-    Raises NotTakenOver, StorageError, OSError.
+    Raises TakeOverError, StorageError, OSError.
     """
-    member, log = places(data_dir, wal_dir)
-    snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(log))
-    replay = read_wal(log, (snapshot.index, snapshot.term))
-    in_log = False
+    member, wal_path = places(data_dir, wal_dir)
+    snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(wal_path))
+    replay = read_wal(wal_path, (snapshot.index, snapshot.term))
+    in_wal = False
     for entry in replay.entries:
         number, body = request_in(entry)
         if number < 0:
             request = Request.decode(body)
-            if request.Method != "PUT" or not _OF_MEMBERS.fullmatch(request.Path):
-                in_log = True
-    return bool(read_v2_keys(data_dir, wal_dir).keys), in_log
+            if request.Method != "PUT" or not _MEMBERSHIP_PATHS.fullmatch(request.Path):
+                in_wal = True
+    return bool(read_v2_keys(data_dir, wal_dir).keys), in_wal

@@ -32,7 +32,7 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
         check_pages(directory.db_path)
         backend = LmdbBackend(directory.db_path)
         try:
-            _check_log(backend, directory.wal_path)
+            _check_wal(backend, directory.wal_path)
             return _write(backend, path)
         finally:
             backend.close()
@@ -40,7 +40,7 @@ def save_snapshot(data_dir: str, wal_dir: str, path: str) -> int:
         directory.close()
 
 
-def _check_log(backend: LmdbBackend, wal_dir: str) -> None:
+def _check_wal(backend: LmdbBackend, wal_dir: str) -> None:
     """Raise DataUnusable if the WAL has committed entries that are not in the database."""
     start = wal_start(backend, wal_dir)
     replay = read_wal(wal_dir, start)

@@ -27,7 +27,7 @@ from petcd.raft.storage import MemoryStorage
 from petcd.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 from petcd.server.config.settings import ServerConfig
 from petcd.server.passwords import hash_password
-from petcd.server.start.force_new_cluster import leave_alone
+from petcd.server.start.force_new_cluster import force_single_member
 from petcd.storage.backend import Backend
 from petcd.storage.files import Files
 from petcd.storage.wal_reader import Replay, valid_snapshots
@@ -145,12 +145,12 @@ class Opening:
         # database's applied index. Every applied entry was committed.
         held = replay.hard_state
         commit = max(held.commit, applied_index)
-        entries, hard_state = replay.entries, _of_its_entries(held, replay.entries, commit)
+        entries, hard_state = replay.entries, _with_last_entry_term(held, replay.entries, commit)
         added: list[Entry] = []
         if self._config.force_new_cluster:
             urls = self._config.initial_advertise_peer_urls
             applied = applied_index, conf_state
-            entries, added, hard_state = leave_alone(
+            entries, added, hard_state = force_single_member(
                 entries, hard_state, applied, identity.NodeID, urls
             )
         storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(conf_state, *start)))
@@ -227,7 +227,7 @@ class Opening:
         return member, quota
 
 
-def _of_its_entries(held: HardState, entries: Sequence[Entry], commit: int) -> HardState:
+def _with_last_entry_term(held: HardState, entries: Sequence[Entry], commit: int) -> HardState:
     """Return the hard state, with its term raised to that of the last entry if necessary.
 
     A torn write can leave entries of a new term without the hard state that followed them. The

@@ -77,7 +77,7 @@ TRIES: Final = 10
 PAUSE_S: Final = 1.0
 # Stop retrying after this time if the CORRUPT alarm is the only evidence. The member may be
 # healthy, and it is unavailable to the cluster in the meantime.
-BLAMED_TRIES_S: Final = 30.0
+ALARM_RETRY_TIMEOUT_S: Final = 30.0
 # Hashing a history of millions of revisions takes a member several seconds.
 HASH_TIMEOUT_S: Final = 60.0
 # The download fails if no data arrives for this long.
@@ -103,7 +103,7 @@ class Blamed(Exception):
         self.applied_index = applied_index
 
 
-class WholeLog(NamedTuple):
+class IntactWal(NamedTuple):
     """An intact WAL, read after `start`, the (index, term) of its newest snapshot record."""
 
     start: tuple[int, int]
@@ -121,10 +121,10 @@ class WholeLog(NamedTuple):
 
     def has(self, index: int, term: int) -> bool:
         """Return whether the WAL has an entry with this index and term."""
-        entries, place = self.replay.entries, index - self.start[0] - 1
-        if place == -1:
+        entries, offset = self.replay.entries, index - self.start[0] - 1
+        if offset == -1:
             return term == self.start[1]
-        return 0 <= place < len(entries) and entries[place].term == term
+        return 0 <= offset < len(entries) and entries[offset].term == term
 
 
 def is_blamed(member: Member) -> bool:
@@ -149,7 +149,7 @@ def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
         raise Blamed(peer_urls, load_applied(backend)[0])
 
 
-def whole_log(directory: str, applied_index: int = 0) -> WholeLog:
+def read_intact_wal(directory: str, applied_index: int = 0) -> IntactWal:
     """Read the whole WAL. Raises Unrepaired if part of it may have been lost.
 
     `applied_index` is an index that the database is known to have reached.
@@ -164,10 +164,10 @@ def whole_log(directory: str, applied_index: int = 0) -> WholeLog:
         raise Unrepaired(
             "the WAL ends in a torn write, so this member may have lost a vote or an entry"
         )
-    log = WholeLog(start, replay)
-    if log.last_index < applied_index:
-        raise Unrepaired(f"the WAL has lost entries: it ends at index {log.last_index}")
-    return log
+    intact = IntactWal(start, replay)
+    if intact.last_index < applied_index:
+        raise Unrepaired(f"the WAL has lost entries: it ends at index {intact.last_index}")
+    return intact
 
 
 async def repair(
@@ -180,23 +180,23 @@ async def repair(
     Raises Unrepaired if nothing has been changed. StorageFailed or OSError means that files may
     have changed, and they must not be used until the next start has recovered them.
     """
-    log = whole_log(data_dir.wal_path, blame.applied_index if blame else 0)
-    others = sorted({*(blame.peer_urls if blame else ()), *known_urls(config, log)})
+    intact = read_intact_wal(data_dir.wal_path, blame.applied_index if blame else 0)
+    others = sorted({*(blame.peer_urls if blame else ()), *known_urls(config, intact)})
     if not others:
         raise Unrepaired("no peer URL is known; list a running member in --initial-cluster")
     path = os.path.join(data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
     clock_s = asyncio.get_running_loop().time
-    until_s = clock_s() + BLAMED_TRIES_S if blame else inf
+    until_s = clock_s() + ALARM_RETRY_TIMEOUT_S if blame else inf
     try:
         for tries in range(1, TRIES + 1):
             try:
-                await _fetch(client, others, log.identity, path)
+                await _fetch(client, others, intact.identity, path)
                 break
             except Unrepaired:
                 if tries == TRIES or clock_s() >= until_s:
                     raise
                 await asyncio.sleep(PAUSE_S)
-        stage(data_dir, log, path)
+        stage(data_dir, intact, path)
     finally:
         with suppress(FileNotFoundError):
             os.unlink(path)
@@ -206,14 +206,14 @@ async def repair(
 # -- peers -----------------------------------------------------------------------------------------
 
 
-def known_urls(config: ServerConfig, log: WholeLog) -> list[str]:
+def known_urls(config: ServerConfig, intact: IntactWal) -> list[str]:
     """Collect the peers' URLs from the flags and the WAL, since the database is unreadable."""
     urls: set[str] = set()
     with suppress(ConfigError):
         urls.update(
             url for of in parse_initial_cluster(config.initial_cluster).values() for url in of
         )
-    for entry in log.replay.entries:
+    for entry in intact.replay.entries:
         if entry.type == EntryType.CONF_CHANGE:
             change = decode_conf_change(entry)
             if isinstance(change, ConfChange) and change.context:
@@ -247,13 +247,16 @@ async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> 
     """Return a majority of the voters that have the same hash. Raises Unrepaired if none exists."""
     voters = [member for member in cluster.members if not member.is_learner]
     others = [member for member in voters if member.id != own_id]
-    asked = ClusterMembers(client, cluster.cluster_id)
+    peers = ClusterMembers(client, cluster.cluster_id)
     while others:
         first, *others = others
-        newest = (await asked.hashes([first], 0, HASH_TIMEOUT_S))[first.id]
+        newest = (await peers.hashes([first], 0, HASH_TIMEOUT_S))[first.id]
         if newest is not None:
-            said = await asked.hashes_beside(others, newest, HASH_TIMEOUT_S)
-            agreeing = [first, *(member for member in others if _is_same(newest, said[member.id]))]
+            hashes = await peers.hashes_beside(others, newest, HASH_TIMEOUT_S)
+            agreeing = [
+                first,
+                *(member for member in others if _is_same(newest, hashes[member.id])),
+            ]
             if len(agreeing) > len(voters) // 2:
                 return agreeing
     raise Unrepaired(
@@ -278,7 +281,7 @@ class _Download:
         self.taken_bytes = 0
         self._file = file
         self._cluster_id = cluster_id
-        self._refusal: bytearray | None = None
+        self._error_body: bytearray | None = None
 
     def head(self, head: ResponseHead) -> None:
         self.has_head = True
@@ -287,12 +290,12 @@ class _Download:
         elif head.header(CLUSTER_ID) is None or names_other_cluster(head, self._cluster_id):
             self.failed(Unreachable("the peer belongs to another cluster"))
         elif head.status != 200:
-            self._refusal = bytearray()
+            self._error_body = bytearray()
 
     def body(self, data: bytes) -> None:
         self.taken_bytes += len(data)
-        if self._refusal is not None:
-            self._refusal += data[:1000]
+        if self._error_body is not None:
+            self._error_body += data[:1000]
         elif not self.done.done():
             try:
                 self._file.write(data)
@@ -300,8 +303,8 @@ class _Download:
                 self.failed(error)
 
     def end(self) -> None:
-        if self._refusal is not None:
-            self.failed(Unreachable(self._refusal.decode("latin-1").strip()))
+        if self._error_body is not None:
+            self.failed(Unreachable(self._error_body.decode("latin-1").strip()))
         elif not self.done.done():
             self.done.set_result(None)
 
@@ -334,7 +337,7 @@ async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> N
 # -- files -----------------------------------------------------------------------------------------
 
 
-def stage(data_dir: DataDir, log: WholeLog, path: str) -> None:
+def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
     """Convert the downloaded snapshot at `path` to a staged database, and align the WAL with it.
 
     Raises Unrepaired for any failure before the WAL is modified, including a full disk. Raises
@@ -346,14 +349,14 @@ def stage(data_dir: DataDir, log: WholeLog, path: str) -> None:
         with BoltFile(path) as file:
             file.check()
             write_database(staged, read_buckets(file))
-        position, start = _fit_to_log(staged, log)
+        position, start = _align_with_wal(staged, intact)
     except (StorageError, OSError) as error:
         raise Unrepaired(f"the leader's database cannot be copied: {error}") from error
-    if start != log.start:
-        _begin_anew(data_dir.wal_path, log, position)
+    if start != intact.start:
+        _restart_wal_at(data_dir.wal_path, intact, position)
 
 
-def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
+def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int, int]]:
     """Record in the staged database where to start reading the WAL.
 
     Returns the database's position and that starting point. Raises Unrepaired, StorageError.
@@ -361,10 +364,10 @@ def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
     backend = LmdbBackend(staged)
     try:
         position = Position(*load_applied(backend), load_conf_state(backend))
-        if position.index < log.replay.hard_state.commit:
+        if position.index < intact.replay.hard_state.commit:
             raise Unrepaired("the leader's database is older than this member's commit index")
-        is_there = log.has(position.index, position.term)
-        start = log.start if is_there else (position.index, position.term)
+        is_there = intact.has(position.index, position.term)
+        start = intact.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)
         mark_noted(backend)  # Any member that can send its database has written all v2 notes.
         backend.commit()
@@ -373,11 +376,11 @@ def _fit_to_log(staged: str, log: WholeLog) -> tuple[Position, tuple[int, int]]:
     return position, start
 
 
-def _begin_anew(directory: str, log: WholeLog, position: Position) -> None:
+def _restart_wal_at(directory: str, intact: IntactWal, position: Position) -> None:
     """Restart the WAL at a snapshot. Keep the term and vote unless the snapshot's term is newer."""
-    held = log.replay.hard_state
+    held = intact.replay.hard_state
     term, vote = (held.term, held.vote) if held.term >= position.term else (position.term, 0)
-    wal, _ = Wal.open(directory, log.start, background=False)
+    wal, _ = Wal.open(directory, intact.start, background=False)
     try:
         wal.save_snapshot(position.index, position.term, position.conf_state)
         wal.save(HardState(term, vote, position.index), [])

@@ -29,10 +29,10 @@ from typing import Any
 from petcd.buckets import Row
 from petcd.cluster import format_id
 from petcd.server.start.etcd_directory import (
-    KEPT,
-    KEPT_LOG,
+    ETCD_ORIGINAL,
+    ETCD_ORIGINAL_WAL,
     EtcdMember,
-    NotTakenOver,
+    TakeOverError,
     read_etcd_member,
 )
 from petcd.server.start.member_directory import write_state
@@ -46,7 +46,7 @@ from petcd.storage.snapshot_file import read_buckets
 from petcd.storage.wal_segment import list_segments, select_segments
 
 # Temporary name of the copy of a separate WAL, until `member` holds petcd's data.
-_LOG_COPY = UNFINISHED + ".wal"
+_WAL_COPY = UNFINISHED + ".wal"
 _COPY_BYTES = 1 << 20
 
 Progress = Callable[[int], None]
@@ -68,31 +68,31 @@ class Plan:
 
 def needs_take_over(data_dir: str) -> bool:
     """Return whether the directory holds etcd's data. Recovers from an interrupted take-over."""
-    member, kept = os.path.join(data_dir, "member"), os.path.join(data_dir, KEPT)
+    member, kept = os.path.join(data_dir, "member"), os.path.join(data_dir, ETCD_ORIGINAL)
     if not os.path.exists(member) and is_etcds(kept):
         os.rename(kept, member)
         sync_directory(data_dir)
     if is_etcds(member):
         return True
-    if os.path.exists(os.path.join(data_dir, _LOG_COPY)):
-        _keep_log(data_dir)
+    if os.path.exists(os.path.join(data_dir, _WAL_COPY)):
+        _keep_wal_copy(data_dir)
     return False
 
 
 def plan(data_dir: str, wal_dir: str) -> Plan:
-    """Plan a take-over without modifying anything. Raises NotTakenOver, StorageError, OSError."""
+    """Plan a take-over without modifying anything. Raises TakeOverError, StorageError, OSError."""
     member_dir = os.path.join(data_dir, "member")
-    log_dir = wal_dir or os.path.join(member_dir, "wal")
-    for name in (KEPT, KEPT_LOG):
+    wal_path = wal_dir or os.path.join(member_dir, "wal")
+    for name in (ETCD_ORIGINAL, ETCD_ORIGINAL_WAL):
         path = os.path.join(data_dir, name)
-        if os.path.exists(path) and not _is_ours(path):
-            raise NotTakenOver(
+        if os.path.exists(path) and not _is_leftover(path):
+            raise TakeOverError(
                 f"{path} exists from an earlier take-over; "
                 "move it out of the data directory, then retry"
             )
-    found = read_etcd_member(member_dir, log_dir)
-    segments = select_segments(list_segments(OsFiles(), log_dir), found.wal_start[0], log_dir)
-    paths = tuple(os.path.join(log_dir, segment.name) for segment in segments)
+    found = read_etcd_member(member_dir, wal_path)
+    segments = select_segments(list_segments(OsFiles(), wal_path), found.wal_start[0], wal_path)
+    paths = tuple(os.path.join(wal_path, segment.name) for segment in segments)
     needed = sum(os.path.getsize(path) for path in (found.database, *paths))
     return Plan(found, paths, needed, shutil.disk_usage(data_dir).free)
 
@@ -100,11 +100,11 @@ def plan(data_dir: str, wal_dir: str) -> Plan:
 def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: None) -> Plan:
     """Convert the data directory. `wal_dir` is "" if the WAL is inside the data directory.
 
-    `progress` receives the number of rows converted so far. Raises NotTakenOver, StorageError or
+    `progress` receives the number of rows converted so far. Raises TakeOverError, StorageError or
     OSError, leaving etcd's directory unchanged.
     """
     member, part = os.path.join(data_dir, "member"), os.path.join(data_dir, UNFINISHED)
-    with _kept_from_starting(data_dir):
+    with _block_member_start(data_dir):
         done = plan(data_dir, wal_dir)
         if done.bytes_free < done.bytes_needed:
             raise DataDirUnusable(
@@ -112,20 +112,20 @@ def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: Non
                 f"the take-over needs {done.bytes_needed} bytes of disk space, but only "
                 f"{done.bytes_free} are free; free up space, then retry",
             )
-        # `plan` has verified that KEPT, if it exists, is left over from an interrupted take-over.
-        for leftover in (UNFINISHED, _LOG_COPY, KEPT):
+        # `plan` has verified that any ETCD_ORIGINAL is left over from an interrupted take-over.
+        for leftover in (UNFINISHED, _WAL_COPY, ETCD_ORIGINAL):
             shutil.rmtree(os.path.join(data_dir, leftover), ignore_errors=True)
         try:
             make_directory(os.path.join(part, "snap"))
             write_format(part)
             _convert(done.member, os.path.join(part, "snap", "db"), progress)
-            log_copy = os.path.join(data_dir, _LOG_COPY) if wal_dir else os.path.join(part, "wal")
-            _copy_log(done.segments, log_copy)
-            for path in (part, log_copy):
-                _give(path, os.stat(member))
-            _change_names(data_dir, part, member)
+            wal_copy = os.path.join(data_dir, _WAL_COPY) if wal_dir else os.path.join(part, "wal")
+            _copy_wal(done.segments, wal_copy)
+            for path in (part, wal_copy):
+                _chown_tree(path, os.stat(member))
+            _swap_into_place(data_dir, part, member)
             if wal_dir:
-                _keep_log(data_dir)
+                _keep_wal_copy(data_dir)
         finally:
             shutil.rmtree(part, ignore_errors=True)
     return done
@@ -141,12 +141,12 @@ def describe_plan(plan: Plan, data_dir: str) -> dict[str, Any]:
         "members": [one.name or format_id(one.id) for one in member.records.members],
         "database_index": member.position.index,
         "last_index": member.last_index,
-        "kept": os.path.join(data_dir, KEPT),
+        "kept": os.path.join(data_dir, ETCD_ORIGINAL),
     }
 
 
 @contextmanager
-def _kept_from_starting(data_dir: str) -> Iterator[None]:
+def _block_member_start(data_dir: str) -> Iterator[None]:
     """Hold the lock that etcd takes on its database. Raises DataDirLocked if etcd is running."""
     fd = os.open(os.path.join(data_dir, "member", "snap", "db"), os.O_RDONLY | os.O_CLOEXEC)
     try:
@@ -175,7 +175,7 @@ def _convert(member: EtcdMember, path: str, progress: Progress) -> None:
         write_state(path, buckets, member.records, member.position, member.wal_start)
 
 
-def _copy_log(segments: tuple[str, ...], directory: str) -> None:
+def _copy_wal(segments: tuple[str, ...], directory: str) -> None:
     make_directory(directory)
     for path in segments:
         with open(path, "rb") as source, open(_new_file(directory, path), "wb") as target:
@@ -190,7 +190,7 @@ def _new_file(directory: str, path: str) -> int:
     return os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o600)
 
 
-def _give(directory: str, owner: os.stat_result) -> None:
+def _chown_tree(directory: str, owner: os.stat_result) -> None:
     """Change the owner of all files to the user that etcd ran as, when running as root instead."""
     if os.geteuid() == owner.st_uid:
         return
@@ -199,19 +199,19 @@ def _give(directory: str, owner: os.stat_result) -> None:
             os.chown(os.path.join(path, name), owner.st_uid, owner.st_gid)
 
 
-def _is_ours(path: str) -> bool:
+def _is_leftover(path: str) -> bool:
     """Return whether an interrupted take-over left this directory under a temporary name."""
     return os.path.exists(os.path.join(path, "format"))
 
 
-def _keep_log(data_dir: str) -> None:
-    os.rename(os.path.join(data_dir, _LOG_COPY), os.path.join(data_dir, KEPT_LOG))
+def _keep_wal_copy(data_dir: str) -> None:
+    os.rename(os.path.join(data_dir, _WAL_COPY), os.path.join(data_dir, ETCD_ORIGINAL_WAL))
     sync_directory(data_dir)
 
 
-def _change_names(data_dir: str, part: str, member: str) -> None:
-    """Rename `part` to `member`, and the original `member` to KEPT."""
-    kept = os.path.join(data_dir, KEPT)
+def _swap_into_place(data_dir: str, part: str, member: str) -> None:
+    """Rename `part` to `member`, and the original `member` to ETCD_ORIGINAL."""
+    kept = os.path.join(data_dir, ETCD_ORIGINAL)
     os.rename(part, kept)
     sync_directory(data_dir)
     if not exchange(member, kept):

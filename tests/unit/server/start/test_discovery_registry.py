@@ -7,9 +7,9 @@ import pytest
 from petcd.server.start.discovery_registry import (
     ClusterFull,
     DiscoveryFailed,
+    DiscoverySession,
     Entry,
-    Gathering,
-    Unanswered,
+    ServiceUnavailable,
 )
 
 
@@ -55,7 +55,7 @@ class FakeRegistry:
         if self.taken_but_unanswered:
             self.taken_but_unanswered = False
             self.add(member_id, peers)
-            raise Unanswered("lost")
+            raise ServiceUnavailable("lost")
         if any(entry.member_id == member_id for entry in self.made):
             return False
         self.add(member_id, peers)
@@ -76,7 +76,7 @@ def gathering(registry):
         if len(pauses) > 20:
             raise AssertionError("endless")
 
-    made = Gathering(registry, "http://d/token", Notes(), sleep)
+    made = DiscoverySession(registry, "http://d/token", Notes(), sleep)
     return made, pauses
 
 
@@ -171,7 +171,7 @@ def test_a_registry_that_makes_no_cluster_is_refused(size, entries, peers, text)
 
 def test_pauses_grow_to_four_minutes_and_it_goes_on_for_ever():
     registry = FakeRegistry("1")
-    registry.failures = [Unanswered("down")] * 11
+    registry.failures = [ServiceUnavailable("down")] * 11
     found, pauses = join(registry, "a")
     assert found
     assert pauses == [2, 4, 8, 16, 32, 64, 128, 256, 256, 256, 256]
@@ -184,7 +184,7 @@ def test_a_watch_that_breaks_is_begun_again():
         task = asyncio.ensure_future(made.join("a", "a=http://a:2380"))
         for _ in range(5):
             await asyncio.sleep(0)
-        registry.failures = [Unanswered("closed")]
+        registry.failures = [ServiceUnavailable("closed")]
         registry.arrived.set()
         registry.add("b")
         assert (await task).count("=") == 2

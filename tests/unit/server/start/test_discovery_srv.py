@@ -7,7 +7,7 @@ from fake_dns import name_server
 
 from petcd.client.srv import resolver
 from petcd.server.config.settings import load_config
-from petcd.server.start import host_places
+from petcd.server.start import host_lookup
 from petcd.server.start.discovery import _from_dns
 from petcd.server.start.discovery_registry import DiscoveryFailed
 
@@ -78,6 +78,6 @@ def test_a_domain_without_records_names_both_services():
 
 
 def test_records_that_lead_nowhere_are_left_out(monkeypatch):
-    monkeypatch.setattr(host_places, "RESOLVE_TIMEOUT_S", 0.2)
+    monkeypatch.setattr(host_lookup, "RESOLVE_TIMEOUT_S", 0.2)
     zone = {"_etcd-server._tcp.example.com": ["0 0 2381 127.0.0.1.", "0 0 2381 nowhere.invalid."]}
     assert parts(found(zone, *LOCAL)) == {"b": "http://127.0.0.1:2381"}

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 import pytest
 from certificates import Authority
 
-from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, Unanswered
+from petcd.server.start.discovery_registry import DiscoveryFailed, Entry, ServiceUnavailable
 from petcd.server.start.discovery_v2 import V2Registry
 from petcd.transport.listener import Listener
 from petcd.transport.router import Router
@@ -94,7 +94,7 @@ DENIED = {"errorCode": 110, "message": "The request requires user authentication
         ((200, {}, b"<html>"), DiscoveryFailed, "discovery: bad discovery endpoint"),
         ((200, {}, {"node": 7}), DiscoveryFailed, "discovery: bad discovery endpoint"),
         ((401, {}, DENIED), DiscoveryFailed, "110: The request requires"),
-        ((503, {}, b""), Unanswered, "returned HTTP 503"),
+        ((503, {}, b""), ServiceUnavailable, "returned HTTP 503"),
     ],
 )
 def test_answers_that_are_no_size(answer, error, text):
@@ -119,7 +119,7 @@ def test_a_watch_waits_for_the_next_index_and_forgives_a_cleared_one():
     cleared = {"errorCode": 401, "message": "cleared", "cause": "x", "index": 3000}
     for answer in ((200, {}, {"action": "create", "node": {"key": "/x"}}), (400, {}, cleared)):
         run({target: answer}, lambda registry: registry.changed_since(12))
-    with pytest.raises(Unanswered):
+    with pytest.raises(ServiceUnavailable):
         run({target: (200, {}, b"")}, lambda registry: registry.changed_since(12))
 
 
@@ -133,7 +133,7 @@ def test_a_service_that_is_not_there_is_unanswered():
     async def main():
         registry = V2Registry(url="http://127.0.0.1:1/token")
         try:
-            with pytest.raises(Unanswered):
+            with pytest.raises(ServiceUnavailable):
                 await registry.size()
         finally:
             await registry.close()
@@ -157,7 +157,7 @@ def test_over_https_the_authorities_of_the_system_are_trusted(tmp_path, monkeypa
             await registry.close()
             await listener.close()
 
-    with pytest.raises(Unanswered, match="not signed by a trusted CA"):
+    with pytest.raises(ServiceUnavailable, match="not signed by a trusted CA"):
         asyncio.run(main())
     monkeypatch.setenv("SSL_CERT_FILE", authority.ca)
     assert asyncio.run(main()) == "3"

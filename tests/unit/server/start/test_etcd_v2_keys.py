@@ -8,7 +8,7 @@ from stored_data import unpack
 
 from petcd.go_text.json_strings import replace_surrogates
 from petcd.server.start.etcd_v2_keys import tree_of
-from petcd.server.start.etcd_v2_tree import KEYS, Refused, Tree
+from petcd.server.start.etcd_v2_tree import KEYS, Rejected, Tree
 from petcd.storage.errors import WalDamaged
 from petcd.storage.wal_reader import valid_snapshots
 from petcd.storage.wal_segment import SegmentWalk
@@ -80,7 +80,7 @@ def test_a_directory_gets_a_new_end_before_35_only(is_older: bool) -> None:
     if is_older:
         tree.apply(later)
     else:
-        with pytest.raises(Refused):
+        with pytest.raises(Rejected):
             tree.apply(later)
     (key,) = tree.client_keys()
     assert (key.expires_ns, tree.index) == ((4 * 10**18, 2) if is_older else (0, 1))

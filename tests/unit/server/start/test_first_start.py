@@ -20,7 +20,7 @@ from petcd.server.start.first_start import (
     first_start,
     match_members,
 )
-from petcd.server.start.force_new_cluster import leave_alone
+from petcd.server.start.force_new_cluster import force_single_member
 from petcd.server.start.initial_cluster import (
     founders_of,
     founding_members,
@@ -123,7 +123,9 @@ def changes_of(entries):
 def test_the_others_are_removed_behind_what_is_committed():
     entries = [normal(i) for i in range(5, 11)]
     applied = 7, ConfState(voters=[1, 2, 3], learners=[4])
-    kept, added, state = leave_alone(entries, HardState(3, 1, 8), applied, 2, ["http://me:1"])
+    kept, added, state = force_single_member(
+        entries, HardState(3, 1, 8), applied, 2, ["http://me:1"]
+    )
     assert [entry.index for entry in kept] == list(range(5, 12))
     assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, one) for one in (1, 3, 4)]
     assert [entry.index for entry in added] == [9, 10, 11]
@@ -133,7 +135,7 @@ def test_the_others_are_removed_behind_what_is_committed():
 
 def test_a_member_of_no_configuration_adds_itself_first():
     applied = 2, ConfState(voters=[1])
-    _, added, _ = leave_alone([normal(2)], HardState(3, 0, 2), applied, 9, ["http://me:1"])
+    _, added, _ = force_single_member([normal(2)], HardState(3, 0, 2), applied, 9, ["http://me:1"])
     kinds = ConfChangeType.ADD_NODE, ConfChangeType.REMOVE_NODE, ConfChangeType.UPDATE_NODE
     assert changes_of(added) == list(zip(kinds, (9, 1, 9), strict=True))
     last = decode_conf_change(added[-1])
@@ -143,7 +145,7 @@ def test_a_member_of_no_configuration_adds_itself_first():
 
 def test_a_learner_makes_itself_a_voter_before_the_voters_go():
     applied = 2, ConfState(voters=[1], learners=[4, 9])
-    _, added, _ = leave_alone([normal(2)], HardState(3, 0, 2), applied, 9, ["http://me:1"])
+    _, added, _ = force_single_member([normal(2)], HardState(3, 0, 2), applied, 9, ["http://me:1"])
     kinds = ConfChangeType.ADD_NODE, ConfChangeType.REMOVE_NODE, ConfChangeType.REMOVE_NODE
     assert changes_of(added) == list(zip(kinds, (9, 1, 4), strict=True))
     assert is_promotion(decode_conf_change(added[0]).context)
@@ -157,7 +159,7 @@ def test_changes_that_the_store_has_not_seen_count():
     uncommitted = encode(3, 6, ConfChange(ConfChangeType.ADD_NODE, 6, body, 79))
     applied = 3, ConfState(voters=[1, 2])
     entries = [normal(3), from_log, gone, uncommitted]
-    _, added, _ = leave_alone(entries, HardState(3, 0, 5), applied, 2, [])
+    _, added, _ = force_single_member(entries, HardState(3, 0, 5), applied, 2, [])
     assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, 5)]
 
 
@@ -165,7 +167,9 @@ def test_a_member_that_was_alone_keeps_its_whole_log():
     """What it acknowledged last is committed, though the log does not say so yet."""
     entries = [normal(i) for i in range(5, 11)]
     applied = 7, ConfState(voters=[2], learners=[4])
-    kept, added, state = leave_alone(entries, HardState(3, 2, 8), applied, 2, ["http://me:1"])
+    kept, added, state = force_single_member(
+        entries, HardState(3, 2, 8), applied, 2, ["http://me:1"]
+    )
     assert [entry.index for entry in kept] == list(range(5, 12))
     assert changes_of(added) == [(ConfChangeType.REMOVE_NODE, 4)] and added[0].index == 11
     assert state.commit == 11
@@ -175,9 +179,9 @@ def test_so_does_one_that_became_alone_behind_its_store():
     gone = encode(3, 5, ConfChange(ConfChangeType.REMOVE_NODE, 1, b"", 78))
     entries = [normal(4), gone, normal(6), normal(7)]
     applied = 4, ConfState(voters=[1, 2])
-    kept, _, _ = leave_alone(entries, HardState(3, 2, 5), applied, 2, [])
+    kept, _, _ = force_single_member(entries, HardState(3, 2, 5), applied, 2, [])
     assert kept == entries
-    kept, _, _ = leave_alone(entries, HardState(3, 2, 4), applied, 2, [])
+    kept, _, _ = force_single_member(entries, HardState(3, 2, 4), applied, 2, [])
     assert kept[:1] == entries[:1] and kept[1].data != gone.data
 
 

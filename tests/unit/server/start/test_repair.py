@@ -23,9 +23,9 @@ from petcd.server.start.repair import (
     Unrepaired,
     check_alarm,
     known_urls,
+    read_intact_wal,
     stage,
     update_waiter,
-    whole_log,
 )
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendDamaged, StorageFailed
@@ -91,7 +91,7 @@ def test_term_and_vote_stay_and_entries_that_may_be_committed(
     entries: list[Entry],
     state: HardState,
 ) -> None:
-    stage(data_dir, whole_log(data_dir.wal_path), state_at(tmp_path, index, term))
+    stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, index, term))
     aside = update_waiter(data_dir)
     assert Path(aside).read_bytes() == b"rotten"
     backend = LmdbBackend(data_dir.db_path)
@@ -111,7 +111,7 @@ def test_a_state_that_the_disk_does_not_take_changes_nothing(
         raise StorageFailed(path, "No space left on device")
 
     monkeypatch.setattr(repair, "write_database", write_database)
-    log, state = whole_log(data_dir.wal_path), state_at(tmp_path, 7, 5)
+    log, state = read_intact_wal(data_dir.wal_path), state_at(tmp_path, 7, 5)
     with pytest.raises(Unrepaired, match=r"cannot be copied: .*No space left on device"):
         stage(data_dir, log, state)
     assert read_wal(data_dir.wal_path).hard_state == VOTED
@@ -120,7 +120,7 @@ def test_a_state_that_the_disk_does_not_take_changes_nothing(
 def test_of_many_damaged_databases_the_first_is_kept(data_dir: DataDir, tmp_path: Path) -> None:
     state = state_at(tmp_path, 3, 2)
     for _ in range(2):
-        stage(data_dir, whole_log(data_dir.wal_path), state)
+        stage(data_dir, read_intact_wal(data_dir.wal_path), state)
         first = update_waiter(data_dir)
         assert Path(first).read_bytes() == b"rotten"
     assert list(Path(data_dir.snap_path).glob("db.damaged-*")) == [Path(first)]
@@ -138,7 +138,7 @@ def test_a_member_that_is_only_blamed_does_not_ask_for_long(
 
     monkeypatch.setattr(repair, "_fetch", fetch)
     monkeypatch.setattr(repair, "PAUSE_S", 0.0)
-    monkeypatch.setattr(repair, "BLAMED_TRIES_S", 0.0)
+    monkeypatch.setattr(repair, "ALARM_RETRY_TIMEOUT_S", 0.0)
     config = default_config("", initial_cluster="m2=http://m2:2380")
     with pytest.raises(Unrepaired, match="nobody leads"):
         asyncio.run(repair.repair(config, data_dir, cast(Any, None), blame))
@@ -151,7 +151,7 @@ def test_a_lock_file_that_a_backup_holds_goes_with_the_damaged_database(
     """LMDB would go on with the transaction number in it, and show the copy as of another one."""
     lock = Path(data_dir.db_path + LOCK)
     lock.write_bytes(b"of the damaged one")
-    stage(data_dir, whole_log(data_dir.wal_path), state_at(tmp_path, 3, 2))
+    stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, 3, 2))
     update_waiter(data_dir)
     assert not lock.exists()
 
@@ -180,7 +180,7 @@ def test_a_leader_may_take_long_before_the_first_byte_and_not_after_it(
 
 def test_a_state_that_lacks_committed_entries_is_refused(data_dir: DataDir, tmp_path: Path) -> None:
     with pytest.raises(Unrepaired, match="older than this member's commit index"):
-        stage(data_dir, whole_log(data_dir.wal_path), state_at(tmp_path, 1, 1))
+        stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, 1, 1))
 
 
 def harm_log(data_dir: DataDir, cut: bool) -> None:
@@ -201,7 +201,7 @@ def test_a_member_without_its_whole_log_is_not_repaired(
 ) -> None:
     harm_log(data_dir, cut)
     with pytest.raises(Unrepaired, match=why):
-        whole_log(data_dir.wal_path)
+        read_intact_wal(data_dir.wal_path)
 
 
 def test_a_torn_log_stays_torn_while_the_database_cannot_be_read(data_dir: DataDir) -> None:
@@ -216,14 +216,14 @@ def test_a_torn_log_stays_torn_while_the_database_cannot_be_read(data_dir: DataD
         with pytest.raises(BackendDamaged):
             restart(default_config(data_dir.path), data_dir, cast(Any, Lines()), lambda rows: None)
         with pytest.raises(Unrepaired, match="torn write"):
-            whole_log(data_dir.wal_path)
+            read_intact_wal(data_dir.wal_path)
 
 
 def test_a_log_that_lost_what_the_database_had_applied_is_not_gone_on_with(
     data_dir: DataDir,
 ) -> None:
     """Though the leader's state has it all: what else was acknowledged is lost as well."""
-    assert whole_log(data_dir.wal_path, 3).last_index == 3
+    assert read_intact_wal(data_dir.wal_path, 3).last_index == 3
     blame = Blamed(["http://m2"], 4)
     with pytest.raises(Unrepaired, match="the WAL has lost entries: it ends at index 3"):
         asyncio.run(repair.repair(default_config(""), data_dir, cast(Any, None), blame))
@@ -241,7 +241,7 @@ def test_flags_and_log_tell_whom_to_ask(data_dir: DataDir) -> None:
         initial_cluster="m1=http://m1:2380,m2=http://m2:2380",
         initial_advertise_peer_urls=("http://m1:2380",),
     )
-    found = known_urls(config, whole_log(data_dir.wal_path))
+    found = known_urls(config, read_intact_wal(data_dir.wal_path))
     assert found == ["http://m2:2380", "http://m3:2380"]
 
 

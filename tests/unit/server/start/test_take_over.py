@@ -19,7 +19,7 @@ from petcd.member.meta import load_applied
 from petcd.server.start import take_over as module
 from petcd.server.start.etcd_directory import is_freshly_restored
 from petcd.server.start.etcd_v2_keys import read_v2_keys
-from petcd.server.start.take_over import KEPT, needs_take_over, plan, take_over
+from petcd.server.start.take_over import ETCD_ORIGINAL, needs_take_over, plan, take_over
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import write_bolt
 from petcd.storage.datadir import DataDir
@@ -67,7 +67,7 @@ def test_everything_is_there_with_the_same_ids_and_hashes(
         member = start("m", take_over=True)
         assert describe(member.call) == told
         member.stop()
-    assert digests(tmp_path / "m" / KEPT) == before
+    assert digests(tmp_path / "m" / ETCD_ORIGINAL) == before
 
 
 @pytest.mark.parametrize("name", ETCDS)
@@ -137,7 +137,7 @@ def test_one_that_was_killed_is_repeated(
     if needs_take_over(str(directory)):
         assert digests(directory / "member") == before
         take_over(str(directory), "")
-    assert digests(directory / KEPT) == before
+    assert digests(directory / ETCD_ORIGINAL) == before
     assert sorted(os.listdir(directory / "member")) == ["format", "snap", "wal"]
     with closing(LmdbReader(str(directory / "member" / "snap" / "db"))) as database:
         assert load_applied(database) == (wanted.index, wanted.term)
@@ -211,20 +211,20 @@ def test_a_log_elsewhere_stays_there_and_its_copy_beside(
     member = start("m", wal_dir=str(tmp_path / "wal"), take_over=True)
     assert describe(member.call)["hashes"] == told["hashes"]
     member.stop()
-    assert digests(directory / module.KEPT_LOG) == before
-    os.rename(directory / module.KEPT_LOG, directory / ".member.part.wal")  # killed before
+    assert digests(directory / module.ETCD_ORIGINAL_WAL) == before
+    os.rename(directory / module.ETCD_ORIGINAL_WAL, directory / ".member.part.wal")  # killed before
     assert not needs_take_over(str(directory))
-    assert digests(directory / module.KEPT_LOG) == before
+    assert digests(directory / module.ETCD_ORIGINAL_WAL) == before
 
 
-@pytest.mark.parametrize("name", [KEPT, module.KEPT_LOG])
+@pytest.mark.parametrize("name", [ETCD_ORIGINAL, module.ETCD_ORIGINAL_WAL])
 def test_what_an_earlier_one_kept_is_not_removed(
     etcds: tuple[Path, dict[str, Any]], name: str
 ) -> None:
     directory = etcds[0]
     (directory / name).mkdir()
     (directory / name / "0.wal").write_text("precious")
-    with pytest.raises(module.NotTakenOver, match="move it out of the data directory"):
+    with pytest.raises(module.TakeOverError, match="move it out of the data directory"):
         take_over(str(directory), "")
     assert (directory / name / "0.wal").exists()
 
@@ -277,6 +277,6 @@ def test_what_petcd_cannot_go_on_with_is_refused(
     directory = etcds[0]
     changed(directory, *row)
     before = digests(directory)
-    with pytest.raises(module.NotTakenOver, match=why):
+    with pytest.raises(module.TakeOverError, match=why):
         take_over(str(directory), "")
     assert digests(directory) == before

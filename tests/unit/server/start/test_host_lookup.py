@@ -7,7 +7,7 @@ from fake_names import KnownNames
 from peer_endpoints import Lines
 from skipping_loop import run_skipping
 
-from petcd.server.start.host_places import RESOLVE_TIMEOUT_S, are_same_urls, look_up_urls
+from petcd.server.start.host_lookup import RESOLVE_TIMEOUT_S, are_same_urls, look_up_urls
 from petcd.transport.name_lookups import NameLookups
 
 NAMES = {"a": ("10.0.0.1", 0.0), "late": ("10.0.0.2", 7.5)}

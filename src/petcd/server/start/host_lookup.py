@@ -38,9 +38,9 @@ async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) ->
                 )
                 await asyncio.sleep(RETRY_S)
 
-    looking = [asyncio.ensure_future(look_up(host)) for host in set(hosts)]
-    if looking:
-        _, late = await asyncio.wait(looking, timeout=RESOLVE_TIMEOUT_S)
+    tasks = [asyncio.ensure_future(look_up(host)) for host in set(hosts)]
+    if tasks:
+        _, late = await asyncio.wait(tasks, timeout=RESOLVE_TIMEOUT_S)
         for each in late:
             each.cancel()
     return found
@@ -48,17 +48,17 @@ async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) ->
 
 async def look_up_urls(urls: Collection[str], lookups: NameLookups, log: Log) -> dict[str, str]:
     """Map each URL whose host resolves to the same URL with an IP address as its host."""
-    hosts = {url: host for url in urls if (host := _host_to_find(url)) is not None}
-    places = await look_up_hosts(hosts.values(), lookups, log)
+    hosts = {url: host for url in urls if (host := _host_to_resolve(url)) is not None}
+    addresses = await look_up_hosts(hosts.values(), lookups, log)
     found = {}
     for url, host in hosts.items():
-        if host in places:
+        if host in addresses:
             parts = urlsplit(url)
-            found[url] = f"{parts.scheme}://{places[host]}:{parts.port}"
+            found[url] = f"{parts.scheme}://{addresses[host]}:{parts.port}"
     return found
 
 
-def _host_to_find(url: str) -> str | None:
+def _host_to_resolve(url: str) -> str | None:
     """Return the host to resolve, or None for Unix sockets and the machine-specific `localhost`."""
     parts = urlsplit(url)
     if parts.scheme.startswith("unix") or parts.port is None or parts.hostname == "localhost":
