@@ -4,8 +4,7 @@ Permissions are key ranges (`petcd.auth`). An operation on a path needs them on 
 
     read a file, watch a path        its key
     list or watch a directory        all keys under it, even without `recursive`: values are shown
-    write or delete a file           its key; also read permission with prevValue, prevIndex,
-    refresh
+    write or delete a file           its key; also read access with prevValue, prevIndex, refresh
     create or remove an empty dir    its key or its marker; implicit parents need no permission
     delete a directory recursively   all keys under it
     set a TTL on a directory         all keys under it
