@@ -150,7 +150,7 @@ OUTSIDE_OF_SERVERS = {
     "petcd.cli.compiling.extensions": {"mypyc", "setuptools"},
     "petcd.cli.compiling.__main__": {"setuptools"},
 }
-NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "tools", "conftest"}
+NOT_SHIPPED = {"tests", "bench", "sim", "faults", "package", "tools", "devtools", "conftest"}
 
 ARCHITECTURE = ROOT / "docs" / "reference/architecture.md"
 

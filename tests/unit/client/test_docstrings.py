@@ -9,7 +9,7 @@ import inspect
 import re
 import textwrap
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from contextlib import ExitStack
 from importlib import import_module
 
@@ -156,9 +156,7 @@ def compiled(source: str) -> object:
     return compile(tree, "<example>", "exec", flags=ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 
 
-def run_example(name: str, server: petcd.Server) -> None:
-    code = compiled(EXAMPLES[name].replace("2379", str(server.port)))
-
+def run_example(name: str, code: object, server: petcd.Server) -> None:
     async def run_on_a_loop() -> None:
         async with petcd.AsyncClient(server.endpoint) as client:
             if coroutine := eval(code, {"petcd": petcd, "client": client}):
@@ -187,8 +185,10 @@ def test_an_example_runs(name: str) -> None:
         stack.enter_context(client.registry().register("web", "10.0.0.8:80"))
         if name.endswith(".observe"):
             stack.enter_context(client.election("scheduler")).campaign("10.0.0.8")
-        runs = [threads.submit(run_example, name, server) for _ in range(participants)]
+        # Python 3.11's `ast.parse` is not thread-safe, so the threads share one code object.
+        code = compiled(EXAMPLES[name].replace("2379", str(server.port)))
+        runs = [threads.submit(run_example, name, code, server) for _ in range(participants)]
         while name.endswith("Client.watch") and not runs[0].done():
             client["config/color"] = "blue"
-        for run in runs:
+        for run in as_completed(runs):
             run.result()
