@@ -32,5 +32,5 @@ def test_many_worlds_keep_their_promises() -> None:
     assert re.search(r"^violations +0$", summary, re.MULTILINE), summary
     hours = re.search(r"^simulated +([\d.]+) h$", summary, re.MULTILINE)
     assert hours and float(hours[1]) >= HOURS + SEEDS * PEACE_S / 3600, summary
-    per_s = re.search(r"\((\d+) a simulated second\)", summary)
+    per_s = re.search(r"\((\d+) per simulated second\)", summary)
     assert per_s and int(per_s[1]) >= ANSWERED_PER_S_MIN, summary
