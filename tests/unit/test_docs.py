@@ -1,30 +1,61 @@
-"""The pages for readers: what they link to exists, and the list of pages is whole."""
+"""Links in the documentation resolve, and the index and the site navigation list every page.
+
+`./dev docs` checks the pages under docs/ too. These tests need no MkDocs, and also cover the
+Markdown files in the repository root.
+"""
 
 import re
 from pathlib import Path
 
+import yaml
+
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = [*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")]
+DOCS = ROOT / "docs"
+PAGES = sorted([*ROOT.glob("*.md"), *DOCS.rglob("*.md")])
+PAGE_NAMES = {page.relative_to(DOCS).as_posix() for page in DOCS.rglob("*.md")}
+
+
+def prose(page: Path) -> str:
+    """Return the page without its fenced code blocks."""
+    return re.sub(r"^ *```.*?^ *```$", "", page.read_text(), flags=re.MULTILINE | re.DOTALL)
+
+
+def anchors(page: Path) -> set[str]:
+    headings = re.findall(r"^#+ (.*)$", prose(page), re.MULTILINE)
+    return {re.sub(r"[- ]+", "-", re.sub(r"[^\w -]", "", text.lower())) for text in headings}
 
 
 def broken_links(page: Path) -> list[str]:
-    links = re.findall(r"\]\(([^)#\s]+)", page.read_text())
-    local = [link for link in links if "://" not in link]
-    return [f"{page.name}: {link}" for link in local if not (page.parent / link).exists()]
+    broken = []
+    for link in re.findall(r"\]\(([^)\s]+)\)", prose(page)):
+        name, _, anchor = link.partition("#")
+        target = page.parent / name if name else page
+        if "://" in link:
+            continue
+        if not target.exists() or (anchor and anchor not in anchors(target)):
+            broken.append(f"{page.name}: {link}")
+    return broken
 
 
-def test_links_between_pages_lead_somewhere() -> None:
-    assert not [link for page in PAGES for link in broken_links(page)]
+def test_every_link_and_anchor_resolves() -> None:
+    broken = [link for page in PAGES for link in broken_links(page)]
+    assert not broken, "\n".join(broken)
 
 
-def test_a_broken_link_is_caught(tmp_path: Path) -> None:
+def test_a_dead_link_and_a_dead_anchor_are_detected(tmp_path: Path) -> None:
     page = tmp_path / "page.md"
-    page.write_text("[a](page.md) [b](gone.md) [c](https://etcd.io)")
-    assert broken_links(page) == ["page.md: gone.md"]
+    page.write_text(
+        "## A `title`\n```\n# comment\n```\n"
+        "[a](page.md#a-title) [b](gone.md) [c](https://etcd.io) [d](#comment)"
+    )
+    assert broken_links(page) == ["page.md: gone.md", "page.md: #comment"]
 
 
-def test_the_list_of_pages_has_each_of_them() -> None:
-    listed = (ROOT / "docs" / "README.md").read_text()
-    docs = ROOT / "docs"
-    pages = {str(page.relative_to(docs)) for page in docs.glob("*/*.md")}
-    assert not {name for name in pages if f"]({name})" not in listed}
+def test_the_index_lists_every_page() -> None:
+    listed = re.findall(r"\]\(([^)#]+\.md)\)", (DOCS / "README.md").read_text())
+    assert {"README.md", *listed} == PAGE_NAMES
+
+
+def test_the_site_navigation_lists_every_page() -> None:
+    navigation = yaml.safe_load((ROOT / "mkdocs.yml").read_text())["nav"]
+    assert set(re.findall(r"[\w/-]+\.md", str(navigation))) == PAGE_NAMES

@@ -1,0 +1,105 @@
+# The documentation site. Build it with `./dev docs`, or preview it with `./dev docs --serve`.
+site_name: petcd
+site_description: etcd written in Python
+
+# Every warning fails the build, including dead links and dead anchors.
+strict: true
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+theme:
+  name: material
+  font: false # load no fonts from other sites
+  features:
+    - content.code.copy
+    - navigation.footer
+    - navigation.tabs
+    - search.highlight
+  palette:
+    - media: "(prefers-color-scheme: light)"
+      scheme: default
+    - media: "(prefers-color-scheme: dark)"
+      scheme: slate
+
+markdown_extensions:
+  - admonition
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc:
+      permalink: true
+      toc_depth: 3
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [src]
+          options:
+            docstring_style: google
+            heading_level: 3
+            inherited_members: true
+            members_order: source
+            merge_init_into_class: true
+            separate_signature: true
+            show_bases: false
+            show_root_full_path: false
+            show_root_heading: true
+            show_signature_annotations: true
+            show_source: false
+            filters:
+              - "!^_"
+              # Methods that only other modules of the client call.
+              - "!^(take|has_update|tell|claim_of|finish|give_back|behind|feed_from)$"
+              - "!^(check_open|describe|during|explain)$"
+
+nav:
+  - Home: README.md
+  - Getting started:
+      - Installation: getting-started/installation.md
+      - Quickstart: getting-started/quickstart.md
+      - Concepts: getting-started/concepts.md
+      - etcdctl: getting-started/etcdctl.md
+      - HTTP and curl: getting-started/curl.md
+      - Web console: getting-started/console.md
+      - Browse, export and compare keys: getting-started/keys.md
+  - Operating:
+      - Clusters: operating/cluster.md
+      - Deployment: operating/deployment.md
+      - Containers: operating/containers.md
+      - Kubernetes: operating/kubernetes.md
+      - Sizing: operating/sizing.md
+      - Cluster discovery: operating/discovery.md
+      - TLS: operating/tls.md
+      - Authentication: operating/authentication.md
+      - Monitoring: operating/monitoring.md
+      - Maintenance: operating/maintenance.md
+      - Backup and restore: operating/backup.md
+      - Disaster recovery: operating/disaster-recovery.md
+      - Troubleshooting: operating/troubleshooting.md
+      - Upgrading: operating/upgrading.md
+      - Migration from etcd: operating/migration.md
+      - Proxies: operating/proxies.md
+      - DNS server: operating/dns.md
+      - Configuration templates: operating/config-files.md
+  - Python library:
+      - Client: python/client.md
+      - Recipes: python/recipes.md
+      - Testing: python/testing.md
+      - Migrate from other clients: python/etcd3.md
+      - API reference: python/api.md
+  - Reference and internals:
+      - Server flags: reference/flags.md
+      - Commands: reference/commands.md
+      - Compatibility: reference/compatibility.md
+      - Differences from etcd: reference/differences.md
+      - v2 API: reference/v2.md
+      - JSON gateway: reference/json.md
+      - Data directory: reference/data-directory.md
+      - Performance: reference/performance.md
+      - Architecture: reference/architecture.md
+      - Deterministic simulation: reference/simulation.md
+      - Fault testing: reference/fault-testing.md
