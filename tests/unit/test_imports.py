@@ -111,7 +111,7 @@ EXTRA_IMPORTS: dict[str, tuple[str, ...]] = {
     "petcd.cli.etcd_gateway": ("proxy", "server.log"),
     "petcd.cli.etcd_grpc_proxy": (
         *("proxy", "server.log", "server.config", "server.self_signed"),
-        *("transport.options", "transport.tls.contexts"),
+        *("transport.options", "transport.tls"),
     ),
     "petcd.cli.console": ("console.standalone", "server.log"),
     "petcd.cli.keys.file": ("storage.files",),

@@ -35,6 +35,7 @@ from petcd.server.log import Logger
 from petcd.server.self_signed import self_signed
 from petcd.transport.options import TransportLimits
 from petcd.transport.tls import contexts as tls_contexts
+from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.contexts import VERSIONS, ServerTls, TlsError, TlsSettings
 
 _EVERYWHERE = ("", "0.0.0.0", "::")
@@ -341,6 +342,8 @@ def _served_tls(flags: FlagSet, log: Logger) -> ServerTls | None:
         return None
     if not (settings.cert_file and settings.key_file):
         raise TlsError("TLS for clients requires both --cert-file and --key-file")
+    for warning in warnings_about(settings.cipher_suites):
+        log.warn(warning)
     return ServerTls(settings, log.warn)
 
 

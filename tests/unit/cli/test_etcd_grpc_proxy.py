@@ -100,6 +100,19 @@ def test_a_proxy_makes_its_own_certificate_when_asked_to(tmp_path):
     assert tls.clients.settings.cert_file == str(tmp_path / "fixtures" / "proxy" / "cert.pem")
 
 
+def test_an_unsupported_cipher_suite_is_ignored_with_a_warning(tmp_path):
+    class Log(Logger):
+        def _write(self, level, message, fields):
+            messages.append(message)
+
+    messages = []
+    suites = "TLS_RSA_WITH_RC4_128_SHA,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
+    flags = FlagSet(etcd_grpc_proxy.FLAGS)
+    flags.parse(["--auto-tls", "--data-dir", str(tmp_path), "--listen-cipher-suites", suites])
+    etcd_grpc_proxy.tls_of(flags, [], Log(level="info", style="json", outputs=()))
+    assert ["TLS_RSA_WITH_RC4_128_SHA is ignored" in each for each in messages] == [True]
+
+
 def test_a_name_that_members_of_etcd_would_believe_is_warned_of(tmp_path):
     class Log(Logger):
         def _write(self, level, message, fields):
