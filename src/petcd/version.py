@@ -5,6 +5,6 @@ matches. `/version` and Maintenance.Status report `ETCD_VERSION`, because client
 features.
 """
 
-PETCD_VERSION = "0.1.0"
+PETCD_VERSION = "0.2.0"
 ETCD_VERSION = "3.5.33"
 CLUSTER_VERSION = "3.5.0"
