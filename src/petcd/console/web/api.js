@@ -1,7 +1,7 @@
-// All that is asked of the server: API 3 in JSON, and the console's own requests below it.
+// All requests to the server: the v3 JSON API and the console's own API.
 //
-// A refused token is no error for those who call: the page asks for a login, and sends the request
-// again. So nobody loses what they were about to save.
+// If a token is rejected, the page prompts for a login and retries the request. Callers see no error,
+// so users do not lose unsaved changes.
 
 import { endOf, fromBase64, toBase64 } from "./bytes.js";
 import { isChange, mode } from "./mode.js";
@@ -17,7 +17,7 @@ export class ApiError extends Error {
     this.code = code;
     this.status = status;
   }
-  /** Whether a write may have happened all the same. */
+  /** Whether a write may have been applied despite the error. */
   get isUnsure() {
     return this.status === 0 || this.status >= 500 || this.status === 408;
   }
@@ -36,7 +36,7 @@ export const session = {
   },
 };
 
-/** Set by the page: `needLogin` resolves to whether somebody has logged in. */
+/** Callbacks set by main.js. `needLogin` resolves to true if the user logged in. */
 export const hooks = { needLogin: async () => false, reached: (isReached) => isReached };
 
 function send(path, body, signal) {
@@ -68,7 +68,7 @@ async function refusal(answer) {
   }
 }
 
-/** The server's words, and what to do about it where that is known. */
+/** Return the server's error message, with advice for well-known errors. */
 function explain(message) {
   const hints = {
     "permission denied": t("your user has no right to this; ask for a role that has"),
@@ -82,7 +82,7 @@ function explain(message) {
   return known ? `${plain}: ${hints[known]}` : plain;
 }
 
-/** One request and its answer. Raises ApiError. */
+/** Send a request and return the parsed response. Throws ApiError. */
 export async function call(path, body = {}, { signal, patience = PATIENCE_MS } = {}) {
   if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("The read-only mode is on: nothing was changed."));
   const limits = [signal, patience && AbortSignal.timeout(patience)].filter(Boolean);
@@ -95,8 +95,7 @@ export async function call(path, body = {}, { signal, patience = PATIENCE_MS } =
   throw error;
 }
 
-/** The lines of an answer that goes on: what stands in `result`, one after the other. The body may
- * be a list of requests. */
+/** Yield the `result` of each line of a streaming response. `body` may be a list of requests. */
 export async function* lines(path, body, signal) {
   const answer = await reach(path, body, signal);
   if (!answer.ok) throw await refusal(answer);
@@ -115,13 +114,13 @@ export async function* lines(path, body, signal) {
       }
     }
   } finally {
-    reader.cancel().catch(() => {}); // or the connection, of which there are six, stays taken
+    reader.cancel().catch(() => {}); // release the connection; browsers allow only six per host
   }
 }
 
 // -- keys -----------------------------------------------------------------------------------------
 
-/** A pair as the page uses it. Leases are texts, since they are longer than JavaScript's numbers. */
+/** Convert a KeyValue. Lease IDs stay strings because they exceed JavaScript's safe integers. */
 export const pair = (kv) => ({
   key: fromBase64(kv.key),
   value: fromBase64(kv.value),
@@ -142,13 +141,13 @@ export async function read(key, end = "", more = {}, options = {}) {
   };
 }
 
-/** A key as it is, or was at a revision; null if there is none. */
+/** Return a key's current value, or its value at `revision`; null if it does not exist. */
 export const get = async (key, revision = 0) => (await read(key, "", { revision })).kvs[0] ?? null;
 
 const REVISION = { target: "MOD", result: "EQUAL" };
 
-/** Write a key if its revision still is this one (0: if there is none). Returns the revision of
- * the write, or 0 and what is there instead. */
+/** Compare-and-swap: write a key if its mod revision is `revision` (0 if it must not exist). Returns
+ * the revision of the write, or 0 and the current key-value pair. */
 export async function write(key, value, { revision, lease = "0", keepLease = false }) {
   const put = { key: toBase64(key), value: toBase64(value), ...(keepLease ? { ignore_lease: true } : { lease }) };
   const answer = await call("v3/kv/txn", {
@@ -161,7 +160,7 @@ export async function write(key, value, { revision, lease = "0", keepLease = fal
   return { written: 0, there: there ? pair(there) : null };
 }
 
-/** Put a key under another name; false if that is taken, or the key has changed. */
+/** Rename a key, or copy it if `keep` is true. Returns false if the name exists or the key changed. */
 export async function rename(kv, name, keep) {
   const [from, to] = [toBase64(kv.key), toBase64(name)];
   const put = { request_put: { key: to, value: toBase64(kv.value), lease: kv.lease } };
@@ -172,13 +171,13 @@ export async function rename(kv, name, keep) {
   return Boolean(answer.succeeded);
 }
 
-/** Delete a range; how many keys that were, and the revision at which they were still there. */
+/** Delete a range. Returns the number of deleted keys and the last revision that had them. */
 export async function remove(key, end = "") {
   const answer = await call("v3/kv/deleterange", range(key, end));
   return { deleted: Number(answer.deleted ?? 0), before: Number(answer.header.revision) - 1 };
 }
 
-/** Put keys that are not there yet, many in a request; how many were put. */
+/** Create the keys that do not exist yet, in batches. Returns the number created. */
 export async function createAll(kvs) {
   let created = 0;
   for (const part of inParts(kvs)) {
@@ -194,7 +193,7 @@ export async function createAll(kvs) {
   return created;
 }
 
-/** Members take 128 operations and 1.5 MB in a request. */
+/** Split keys into batches. By default, a request may have 128 operations and 1.5 MB. */
 function* inParts(kvs) {
   let part = [];
   let bytes = 0;
@@ -210,7 +209,7 @@ function* inParts(kvs) {
   if (part.length) yield part;
 }
 
-/** All pairs of a range, page by page, as they were at one revision. */
+/** Yield all key-value pairs of a range in pages, read at a single revision. */
 export async function* pages(key, end, revision = 0, limit = 200) {
   for (;;) {
     const page = await read(key, end, { revision, limit });
@@ -251,9 +250,9 @@ export async function search(place, text, inValues, signal) {
 export const timeToLive = (lease, keys = false) => call("v3/lease/timetolive", { ID: lease, keys });
 export const grant = async (seconds) => (await call("v3/lease/grant", { TTL: seconds })).ID;
 
-// -- who may what ---------------------------------------------------------------------------------
+// -- permissions ----------------------------------------------------------------------------------
 
-/** The ranges that the user may read: everything without users, and for root. */
+/** Return the ranges that the user can read: all keys for root or without authentication. */
 export async function readable() {
   const everything = [{ key: "", start: "\0", end: "\0" }];
   if (!session.user) return everything;

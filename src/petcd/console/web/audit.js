@@ -1,4 +1,4 @@
-// The audit log of the member that serves the page: who asked for what, newest first.
+// The audit log page: requests to the member that serves the console, newest first.
 
 import { call } from "./api.js";
 import { bytesOf, fromBase64, show, toPath } from "./bytes.js";
@@ -11,7 +11,7 @@ const KEYS_SHOWN = 3;
 const TYPING_MS = 250;
 
 export class AuditPage {
-  #asked = 0; // of several answers the last one counts
+  #asked = 0; // request counter; only the latest response is used
   #shown = 0;
   #rows = h("tbody", {});
   #foot = h("div", { class: "bar", role: "status" });
@@ -41,7 +41,7 @@ export class AuditPage {
     await this.#more(0);
   }
 
-  /** Another page of lines; the server looks at a part of the file each time. */
+  /** Load another page of records. Each request scans a bounded part of the file. */
   async #more(before) {
     const asked = (this.#asked += 1);
     const until = this.#shown + PAGE;
@@ -50,7 +50,7 @@ export class AuditPage {
     try {
       do {
         const page = await call("console/api/audit-log", { ...filters, before, limit: until - this.#shown, is_refused: this.outcome.value !== "" });
-        if (asked !== this.#asked || !this.element.isConnected) return; // nobody waits for it
+        if (asked !== this.#asked || !this.element.isConnected) return; // superseded, or the user left the page
         if (page.place !== "file") return this.#explain(page.place);
         const lines = page.lines ?? [];
         this.#rows.append(...lines.map((line) => row(JSON.parse(line))));
@@ -64,7 +64,7 @@ export class AuditPage {
     }
   }
 
-  /** There is nothing to read here: how to change that. */
+  /** Explain why no audit log is available, and how to enable it. */
   #explain(place) {
     const texts = {
       off: t("This member writes no audit log. Start it with this flag to see who asks for what:"),
@@ -93,7 +93,7 @@ function row(line) {
 
 const time = (ts) => h("time", { datetime: ts, title: ts }, new Date(ts).toLocaleString(language));
 
-/** What was done with which key or range. */
+/** Render one operation with its key or range. */
 function operation(one) {
   const bytes = (field) => (`${field}_base64` in one ? fromBase64(one[`${field}_base64`]) : bytesOf(one[field] ?? ""));
   const [key, end] = [bytes("key"), bytes("range_end")];

@@ -1,12 +1,12 @@
-// Keys and values are bytes. Here they are strings with one character for each byte ("binary
-// strings"): these compare, slice and search as bytes do, and base64 is one call away.
+// Keys and values are bytes. The console stores them as binary strings, with one character per byte,
+// which compare, slice and search like bytes and convert directly to base64.
 
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export const toBase64 = (bytes) => btoa(bytes);
 export const fromBase64 = (text) => atob(text ?? "");
 
-/** The bytes of a text. */
+/** Encode text as UTF-8. */
 export function bytesOf(text) {
   const array = new TextEncoder().encode(text);
   let bytes = "";
@@ -16,7 +16,7 @@ export function bytesOf(text) {
   return bytes;
 }
 
-/** The text that the bytes are in UTF-8, or null. */
+/** Decode UTF-8. Returns null if the bytes are not valid UTF-8. */
 export function textOf(bytes) {
   try {
     return utf8.decode(arrayOf(bytes));
@@ -27,7 +27,7 @@ export function textOf(bytes) {
 
 export const arrayOf = (bytes) => Uint8Array.from(bytes, (byte) => byte.charCodeAt(0));
 
-/** For people to read, on one line: what cannot be seen, or turns text around, is written out. */
+/** Format bytes for display on one line. Invisible and bidirectional control characters are escaped. */
 export function show(bytes) {
   const text = textOf(bytes) ?? bytes.replace(/[^\x20-\x7e]/g, (byte) => `\\x${hex(byte)}`);
   return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (sign) => {
@@ -38,7 +38,7 @@ export function show(bytes) {
 
 export const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, "0");
 
-/** Bytes as lines of hexadecimal numbers, and back; null for what is no such text. */
+/** Format bytes as lines of hexadecimal. `fromHex` is the inverse, and returns null for invalid input. */
 export function toHex(bytes) {
   const lines = [];
   for (let at = 0; at < bytes.length; at += 16) {
@@ -53,14 +53,14 @@ export function fromHex(text) {
   return digits.replace(/../g, (pair) => String.fromCharCode(parseInt(pair, 16)));
 }
 
-/** The end of the range of all keys with this beginning; "\0" stands for no end. */
+/** Return the range end for a prefix. "\0" means that the range has no end. */
 export function endOf(prefix) {
   const head = prefix.replace(/\xff+$/, "");
   if (!head) return "\0";
   return head.slice(0, -1) + String.fromCharCode(head.charCodeAt(head.length - 1) + 1);
 }
 
-/** A key as part of an address, and back. */
+/** Percent-encode a key for the URL fragment. `fromPath` is the inverse. */
 export const toPath = (bytes) => bytes.replace(/[^\w\-.~/:@]/g, (byte) => `%${hex(byte)}`);
 export const fromPath = (path) =>
   path.replace(/%([0-9a-f]{2})/gi, (_, code) => String.fromCharCode(parseInt(code, 16)));

@@ -1,4 +1,4 @@
-// Small charts of a member's last minutes, from its metrics. Where there are none there is no chart.
+// Sparklines of the last few minutes, from the member's /metrics. Hidden if metrics are unavailable.
 
 import { h } from "./dom.js";
 import { t } from "./words.js";
@@ -6,7 +6,7 @@ import { t } from "./words.js";
 const POINTS = 60;
 const [WIDTH, HEIGHT] = [180, 36];
 
-/** [title, unit, value of two readings]: sums are told as rates, times as means. */
+/** [title, unit, function of two samples]. Counters are shown as rates, and durations as means. */
 const CHARTS = [
   [t("Writes"), "/s", (now, rate) => rate("etcd_mvcc_put_total") + rate("etcd_mvcc_delete_total")],
   [t("Reads"), "/s", (now, rate) => rate("etcd_mvcc_range_total")],
@@ -20,7 +20,7 @@ export class Charts {
   #lists = CHARTS.map(() => []);
 
   async refresh() {
-    if (sessionStorage.getItem("key")) return; // `petcd console` has no metrics of members
+    if (sessionStorage.getItem("key")) return; // `petcd console` does not serve member metrics
     const answer = await fetch(new URL("../metrics", import.meta.url)).catch(() => null);
     if (!answer?.ok) return;
     const now = { at: performance.now() / 1000, sums: sumsOf(await answer.text()) };
@@ -37,7 +37,7 @@ export class Charts {
   }
 }
 
-/** The sum of each metric over its labels. */
+/** Parse Prometheus text, and sum each metric over its labels. */
 function sumsOf(text) {
   const sums = new Map();
   for (const [, name, value] of text.matchAll(/^(\w+)(?:\{.*\})? (\S+)$/gm)) sums.set(name, (sums.get(name) ?? 0) + Number(value));

@@ -1,4 +1,4 @@
-// The page in Chinese, by the English texts.
+// The Chinese translation, keyed by the English text.
 
 export const CHINESE = {
   "The server does not answer. What you typed is kept; try again when it is back.": "服务器没有响应。您输入的内容已保留,待其恢复后请重试。",

@@ -1,5 +1,5 @@
-// The page of the cluster: members, this member's sizes and rates, alarms with the way out, and the
-// work that people do by hand. Each action says what it will do before it is done.
+// The cluster page: members, this member's sizes and rates, alarms with recovery steps, and
+// maintenance actions. A dialog explains each action before it runs.
 
 import { call, lines } from "./api.js";
 import { arrayOf, fromBase64, size } from "./bytes.js";
@@ -16,7 +16,7 @@ export class ClusterPage {
   #alarms = h("div", {});
   #facts = h("dl", { class: "numbers" });
   #members = h("tbody", {});
-  #statuses = new Map(); // of members by id, as far as they answer
+  #statuses = new Map(); // by member ID, for the members that responded
 
   constructor() {
     const heads = [t("Name"), t("Role"), t("Version"), t("Revision"), t("On disk"), t("In use"), t("Clients use"), t("Members use"), ""].map((text) => h("th", {}, text));
@@ -39,7 +39,7 @@ export class ClusterPage {
   async #refresh() {
     const [status, alarms, { members }] = await Promise.all([
       call("v3/maintenance/status"),
-      // Without a leader nobody answers this; the other two are known here.
+      // This request blocks without a leader. The other two are served locally.
       call("v3/maintenance/alarm", { action: "GET" }, { patience: ALARMS_MS }).catch(() => ({})),
       call("v3/cluster/member/list", { linearizable: false }),
       this.charts.refresh(),
@@ -51,7 +51,7 @@ export class ClusterPage {
     this.#askAll().catch(() => null);
   }
 
-  /** Members that are away take their time, which nothing else waits for. */
+  /** Fetch the status of all members in the background, since unreachable members are slow to time out. */
   async #askAll() {
     if (this.isAsking) return;
     this.isAsking = true;
@@ -110,7 +110,7 @@ export class ClusterPage {
     ].map(([title, text]) => [title, text ?? "–"]);
   }
 
-  // -- what is wrong, and the way out -----------------------------------------------------------------
+  // -- alarms and recovery ----------------------------------------------------------------------------
 
   #noLeader() {
     const needed = Math.floor(this.members.filter((member) => !member.isLearner).length / 2) + 1;
@@ -133,7 +133,7 @@ export class ClusterPage {
       h("p", {}, t("Delete what is not needed, then take these steps in order:")), h("div", { class: "actions" }, steps));
   }
 
-  // -- work -------------------------------------------------------------------------------------------
+  // -- maintenance ------------------------------------------------------------------------------------
 
   async #compact() {
     const revision = Number(this.status.header.revision);
@@ -203,7 +203,7 @@ export class ClusterPage {
   }
 }
 
-/** A snapshot as a file: it comes in pieces, which the browser may put on its disk. */
+/** Download a snapshot. Each chunk becomes a Blob, which the browser can spill to disk. */
 async function download() {
   const parts = [];
   note(t("The snapshot is on its way."));

@@ -1,12 +1,12 @@
-// What differs between two texts, line by line.
+// A line-based diff of two texts.
 
 import { h } from "./dom.js";
 import { t } from "./words.js";
 
-const LINES_MAX = 2000; // beyond that the middle counts as replaced
+const LINES_MAX = 2000; // a larger changed region is shown as fully replaced
 const AROUND = 3;
 
-/** Rows of [sign, line]: " " in both, "-" in the first text only, "+" in the second. */
+/** Return rows of [sign, line]: " " for unchanged, "-" for removed and "+" for added lines. */
 export function compare(before, after) {
   const [old, now] = [before.split("\n"), after.split("\n")];
   let start = 0;
@@ -18,7 +18,7 @@ export function compare(before, after) {
   return [...same(old.slice(0, start)), ...middle, ...same(end ? old.slice(-end) : [])];
 }
 
-/** The longest common subsequence, by the usual table. */
+/** Diff by longest common subsequence, using dynamic programming. */
 function between(old, now) {
   const replaced = () => [...old.map((line) => ["-", line]), ...now.map((line) => ["+", line])];
   if (!old.length || !now.length || old.length + now.length > LINES_MAX) return replaced();
@@ -42,7 +42,7 @@ function between(old, now) {
 
 const KIND = { "-": "gone", "+": "new", " ": "" };
 
-/** Both as one text with signs; long parts that are the same are left out. */
+/** Render a unified diff, collapsing long runs of unchanged lines. */
 export function showDiff(before, after) {
   const rows = compare(before, after);
   const isNear = rows.map(() => false);

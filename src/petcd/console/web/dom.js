@@ -1,8 +1,8 @@
-// Elements, dialogs and notes. Text gets into the page as text only: nothing here reads markup.
+// Elements, dialogs and notifications. Strings are always inserted as text, never parsed as HTML.
 
 import { t } from "./words.js";
 
-/** h("a", {class: "x", onclick: f}, "text", element, ...): an element. */
+/** Create an element: h("a", {class: "x", onclick: f}, "text", child, ...). */
 export function h(tag, attributes = {}, ...children) {
   const element = document.createElement(tag);
   for (const [name, value] of Object.entries(attributes)) {
@@ -16,7 +16,7 @@ export function h(tag, attributes = {}, ...children) {
 }
 const PROPERTIES = { value: 0, checked: 0, disabled: 0, hidden: 0, selected: 0 };
 
-/** Replace what is in an element. */
+/** Replace an element's children. */
 export function fill(element, ...children) {
   element.replaceChildren(...children.flat(9).filter((child) => child != null && child !== false));
   return element;
@@ -56,13 +56,13 @@ export function icon(name) {
 export const button = (text, onclick, kind = "", more = {}) =>
   h("button", { type: "button", class: kind, onclick, ...more }, text);
 
-/** A button that changes the cluster: there is none in the read-only mode. */
+/** A button that modifies the cluster. It is hidden in read-only mode. */
 export const changeButton = (text, onclick, kind = "", more = {}) => button(text, onclick, `${kind} change`, more);
 
 export const iconButton = (name, title, onclick, more = {}) =>
   h("button", { type: "button", class: "plain", title, "aria-label": title, onclick, ...more }, icon(name));
 
-/** A field with its name above it. */
+/** An input with a label above it. */
 export const labelled = (name, input, hint = "") =>
   h("label", { class: "field" }, h("span", {}, name), input, hint && h("small", {}, hint));
 
@@ -73,9 +73,9 @@ export const select = (options, value, onchange, more = {}) =>
     options.map(([key, text]) => h("option", { value: key, selected: key === value }, text)),
   );
 
-/** Ask something; resolves to the value of the chosen answer, or null. `answers` are rows of
- * [text, kind, value]; a value that is a function is called and may refuse by throwing: the dialog
- * then stays, with everything that was typed, and says why. */
+/** Show a dialog, and resolve to the value of the chosen button, or null if canceled. `answers` are
+ * rows of [text, kind, value]. A function value is called. If it throws, the dialog stays open with
+ * its input and shows the error. */
 export function ask(title, body, answers, { wide = false } = {}) {
   return new Promise((resolve) => {
     const fault = h("p", { class: "fault", role: "alert", hidden: true });
@@ -110,7 +110,7 @@ export function ask(title, body, answers, { wide = false } = {}) {
 }
 
 let notes;
-/** A note that goes away by itself; `action` is [text, function]. */
+/** Show a temporary notification. The optional `action` is [text, function]. */
 export function note(text, action = null, kind = "") {
   notes ??= document.body.appendChild(h("div", { class: "notes", role: "status" }));
   const one = h("div", { class: `note ${kind}` }, h("span", {}, text),
@@ -120,7 +120,7 @@ export function note(text, action = null, kind = "") {
   setTimeout(() => one.remove(), action ? 15000 : kind ? 10000 : 5000);
 }
 
-/** Put a text where others can paste it. Without TLS browsers have the old way only. */
+/** Copy text to the clipboard. Without HTTPS, browsers offer only the legacy execCommand API. */
 export async function toClipboard(text) {
   try {
     await navigator.clipboard.writeText(text);
@@ -134,7 +134,7 @@ export async function toClipboard(text) {
   return note(t("Copied."));
 }
 
-/** Call it, and note why it did not work. */
+/** Run `work`, and show a notification if it fails. */
 export async function attempt(work) {
   try {
     return await work();

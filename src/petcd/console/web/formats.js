@@ -1,7 +1,7 @@
-// How a value is shown: as text, JSON, YAML, hexadecimal numbers, or a Kubernetes object.
+// Display formats for values: text, JSON, YAML, hexadecimal and Kubernetes objects.
 //
-// A format turns bytes into text, and back if the value can be edited in it. JSON is laid out anew
-// without being understood, so that long numbers, the order of names and doubles stay as they are.
+// A format converts bytes to text, and back if it supports editing. JSON is reformatted token by
+// token, which preserves large numbers, key order and duplicate keys.
 
 import { bytesOf, fromHex, textOf, toHex } from "./bytes.js";
 import { KUBERNETES, describe } from "./kubernetes.js";
@@ -31,7 +31,7 @@ export const FORMATS = {
   kubernetes: { name: "Kubernetes", read: describe, fault: () => "" },
 };
 
-/** The format that suits a value. */
+/** Detect the best format for a value. */
 export function formatFor(bytes) {
   if (bytes.startsWith(KUBERNETES)) return "kubernetes";
   const text = textOf(bytes);
@@ -39,13 +39,13 @@ export function formatFor(bytes) {
   return /^\s*[[{]/.test(text) && !faultOf(text) ? "json" : "text";
 }
 
-/** The formats in which a value can be shown. */
+/** Return the formats that can display a value. */
 export const formatsOf = (bytes) =>
   Object.entries(FORMATS)
     .filter(([name, { read }]) => (name === "kubernetes" ? bytes.startsWith(KUBERNETES) : read(bytes) !== null))
     .map(([name, { name: title }]) => [name, title]);
 
-/** What is wrong with JSON, with its place; empty if it is right. */
+/** Return the JSON syntax error with its position, or "" if the text is valid. */
 function faultOf(text) {
   try {
     JSON.parse(text);
@@ -58,10 +58,10 @@ function faultOf(text) {
 const isFlat = (text) => !text.trim().includes("\n");
 const TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 
-/** JSON on one line, with nothing between its parts. */
+/** Minify JSON. */
 const flatten = (text) => (text.match(TOKENS) ?? []).join("");
 
-/** JSON with a line for each part. */
+/** Pretty-print JSON. */
 export function layOut(text) {
   const tokens = text.match(TOKENS) ?? [];
   let [depth, out] = [0, ""];
@@ -79,7 +79,7 @@ export function layOut(text) {
   return out;
 }
 
-/** A JSON value as YAML, to read; null for other values. */
+/** Convert JSON to YAML for display. Returns null unless the value is a JSON object or array. */
 function toYaml(bytes) {
   const text = textOf(bytes);
   if (text === null || !/^\s*[[{]/.test(text) || faultOf(text)) return null;

@@ -1,4 +1,4 @@
-// What a key was before, newest first: each revision is found by a read right before the next one.
+// A key's history, newest first. Each version is found by reading at the revision before the next version.
 
 import { get } from "./api.js";
 import { show, size } from "./bytes.js";
@@ -10,7 +10,7 @@ import { t } from "./words.js";
 const PAGE = 10;
 const readable = (bytes) => FORMATS.json.read(bytes) ?? FORMATS.hex.read(bytes);
 
-/** A list of a key's revisions; `restore(value)` is offered for the older ones. */
+/** Render a key's versions. Each older version has a button that calls `restore(value)`. */
 export function showHistory(kv, restore) {
   const list = h("ol", { class: "history" });
   const foot = h("div", { class: "bar" });

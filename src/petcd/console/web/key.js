@@ -1,8 +1,8 @@
-// One key: its value in several formats, edited with a look at the difference before it is written.
+// The key editor: shows a value in several formats, and shows a diff before saving.
 //
-//   base     the pair that the edit began with; writing needs that nobody has changed it since
-//   latest   what the cluster holds now, as far as is known; null: the key is gone
-//   draft    what is in the editor; kept in the tab's storage with every keystroke, until it is written
+//   base     the key-value pair that the edit started from; saving requires it to be unchanged
+//   latest   the latest known key-value pair in the cluster, or null if the key was deleted
+//   draft    the editor's content, stored in sessionStorage on every keystroke until it is saved
 
 import { get, timeToLive, write } from "./api.js";
 import { fromBase64, show, size, textOf, toBase64 } from "./bytes.js";
@@ -16,14 +16,14 @@ import { count, t } from "./words.js";
 
 const readable = (bytes) => FORMATS.json.read(bytes) ?? FORMATS.hex.read(bytes);
 
-/** Seconds that a lease of API 2 outlives its key, unless API 3 has written that since. */
+/** Seconds by which a v2 key's lease outlives its TTL. 0 if the key was last written through the v3 API. */
 const graceOf = ({ lease, revision }) => (BigInt(lease) === (0x7632n << 48n) + BigInt(revision) ? 60 : 0);
 
 export class KeyPane {
   element = h("section", { class: "pane", "aria-label": t("Key") });
   key = null;
 
-  /** `leave()`: back to the list; `go(key)`: show another one. */
+  /** `leave()` returns to the list, and `go(key)` opens another key. */
   constructor({ leave, go }) {
     Object.assign(this, { leave, go });
     addEventListener("beforeunload", (event) => this.isDirty && event.preventDefault());
@@ -58,7 +58,7 @@ export class KeyPane {
     fill(this.element, h("div", { class: "empty" }, h("p", {}, t("Choose a key to see what it holds."))));
   }
 
-  /** What was typed before the page was loaded anew, or another key was looked at. */
+  /** Restore the draft from before the page was reloaded or another key was opened. */
   async #findDraft(kv) {
     const saved = JSON.parse(sessionStorage.getItem(`draft ${toBase64(this.key)}`) ?? "null");
     if (!saved) return;
@@ -78,11 +78,11 @@ export class KeyPane {
     try {
       sessionStorage.setItem(name, this.#savedDraft());
     } catch {
-      // Too long for the storage: it stays in the editor, and leaving asks first.
+      // The draft exceeds the storage quota. It stays in the editor, and leaving the page prompts first.
     }
   }
 
-  /** A change of this key, as it happens. */
+  /** Apply a watch event if it concerns this key. */
   take({ kind, kv }) {
     if (kv.key !== this.key || kv.revision <= (this.latest?.revision ?? 0)) return;
     if (this.isReading) {
@@ -95,7 +95,7 @@ export class KeyPane {
       Object.assign(this, { base: kv, draft: kv.value });
       this.#draw();
       this.element.classList.remove("fresh");
-      void this.element.offsetWidth; // begins the animation anew
+      void this.element.offsetWidth; // force a reflow to restart the animation
       this.element.classList.add("fresh");
       this.#askExpiry();
     } else {
@@ -103,7 +103,7 @@ export class KeyPane {
     }
   }
 
-  /** Changes may have been missed: see what the cluster holds now. */
+  /** Reread the key, because watch events may have been missed. */
   async catchUp() {
     const { key, latest } = this;
     if (key === null) return;
@@ -241,11 +241,11 @@ export class KeyPane {
     if (isDone === "changed") await this.#settle();
   }
 
-  /** Write the draft if the key still is as in `base`; "changed" if it is not. */
+  /** Save the draft if the key still matches `base`. Returns "changed" on a conflict. */
   async #write(base) {
     const value = this.draft;
     const outcome = await write(this.key, value, { revision: base?.revision ?? 0, keepLease: Boolean(base) });
-    // An answer that was lost is no conflict: what is there is what was to be written.
+    // If the stored value equals the draft, an earlier attempt succeeded and its response was lost.
     const isThere = outcome.written || outcome.there?.value === value;
     if (!isThere) {
       this.latest = outcome.there;
@@ -263,7 +263,7 @@ export class KeyPane {
     note(t("Saved at revision {revision}.", { revision: kv?.revision ?? "?" }), null, "good");
   }
 
-  /** Somebody else was quicker: show both changes, and let people choose. */
+  /** Resolve a conflict: show both changes and let the user choose. */
   async #settle() {
     this.#drawNotice();
     const theirs = this.latest;
@@ -289,7 +289,7 @@ export class KeyPane {
     const undo = () => {
       sessionStorage.setItem(`draft ${toBase64(key)}`, saved);
       if (this.key === key) this.open(key);
-      else this.go(key); // people may look at another key by now
+      else this.go(key); // the user has opened another key
     };
     Object.assign(this, { base: this.latest, draft: this.latest?.value ?? null });
     this.#keepDraft();
@@ -297,7 +297,7 @@ export class KeyPane {
     note(t("Your changes are discarded."), [t("Undo"), undo]);
   }
 
-  /** Put an older value into the editor; it is written like any other change. */
+  /** Load an older value into the editor. It is saved like any other edit. */
   #restore(value) {
     Object.assign(this, { draft: value, tab: "value", format: formatFor(value) });
     this.#keepDraft();

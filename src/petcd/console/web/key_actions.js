@@ -1,5 +1,5 @@
-// What can be done with keys beside editing: create, rename, copy, let expire, delete; each says what
-// it will do, and a deletion can be undone from the history.
+// Key actions other than editing: create, rename, copy, set a TTL and delete. Each action has a
+// confirmation dialog, and a deletion can be undone from the history.
 
 import { createAll, grant, pages, read, remove, rename, write } from "./api.js";
 import { bytesOf, endOf, show, textOf } from "./bytes.js";
@@ -8,7 +8,7 @@ import { count, t } from "./words.js";
 
 const SECONDS = { type: "number", min: 0, step: 1, inputmode: "numeric", placeholder: t("for ever") };
 
-/** The bytes of a name in a field; the key's own if it was not changed, be it text or not. */
+/** Return the key name in an input as bytes. An unedited name keeps its original bytes, even if binary. */
 function nameIn(input, key = "") {
   const name = input.value === show(key) ? key : bytesOf(input.value);
   if (!name) throw new Error(t("Write a name for the key."));
@@ -53,7 +53,7 @@ export const copyOrRename = (isCopy) => async (kv, pane) => {
   await ask(title, labelled(t("New name"), name), [[isCopy ? t("Copy") : t("Rename"), "primary", change]]);
 };
 
-/** Delete a key, or with a prefix all that begin with it, after showing how many there are. */
+/** Delete a key, or all keys with a prefix, after showing how many keys are affected. */
 export async function removeKeys({ key }, pane, isPrefix = false) {
   const end = isPrefix ? endOf(key) : "";
   const there = isPrefix ? (await read(key, end, { count_only: true })).count : 1;
@@ -75,5 +75,5 @@ export async function removeKeys({ key }, pane, isPrefix = false) {
   pane?.leave();
 }
 
-/** A lease may have ended with its keys: what comes back stays. */
+/** Restored keys have no lease, because the original lease may have expired. */
 const withoutLease = ({ key, value }) => ({ key, value });

@@ -1,4 +1,4 @@
-// The page of keys: a tree or the hits of a search on one side, a key on the other.
+// The keys page: the key tree or search results on the left, and the selected key on the right.
 
 import { readable, search } from "./api.js";
 import { bytesOf, endOf, fromPath, show, toPath } from "./bytes.js";
@@ -13,12 +13,12 @@ import { count, t } from "./words.js";
 
 const FRESH_MS = 4000;
 const HITS_MAX = 1000;
-const BEFORE_HIT = 12; // signs of a value
+const BEFORE_HIT = 12; // characters of a value shown before a match
 
 export class KeysPage {
   #tree = new Tree();
-  #fresh = new Map(); // keys that have just changed
-  #hits = null; // of a search, null while the tree is shown
+  #fresh = new Map(); // recently changed keys
+  #hits = null; // search results, or null while the tree is shown
   #searching = null;
 
   constructor() {
@@ -42,14 +42,14 @@ export class KeysPage {
     live.listen((changes) => this.#take(changes));
   }
 
-  /** Read the tree anew, as the user who is logged in may. */
+  /** Reload the tree with the ranges that the current user can read. */
   async start() {
     this.ranges = await readable();
     const { revision } = await this.#tree.begin(this.ranges);
     live.follow(this.ranges, revision);
   }
 
-  /** The address says which key is shown. */
+  /** Show the key named in the URL fragment. */
   async show(path) {
     const key = fromPath(path);
     this.element.classList.toggle("with-key", Boolean(key));
@@ -65,7 +65,7 @@ export class KeysPage {
     location.hash = key ? `#/keys/${toPath(key)}` : "#/keys";
   }
 
-  /** Where a new key would go: beside the active row. */
+  /** Return the default prefix for a new key: the directory of the active row. */
   #folder() {
     const key = this.rows.active?.key ?? "";
     return key.slice(0, key.lastIndexOf("/") + 1);
@@ -96,7 +96,7 @@ export class KeysPage {
     return { ...about, content, "aria-level": row.depth + 1, ...(row.isBranch && { "aria-expanded": String(row.open) }) };
   }
 
-  /** The text with what was searched for marked. */
+  /** Return the text with the search match highlighted. */
   #marked(bytes, isExcerpt = false) {
     const text = show(bytes);
     const at = text.toLowerCase().indexOf(this.input.value.toLowerCase());
@@ -152,7 +152,7 @@ export class KeysPage {
       this.#hits = null;
       return this.#show();
     }
-    await new Promise((go) => setTimeout(go, 80)); // for the next letter
+    await new Promise((go) => setTimeout(go, 80)); // debounce typing
     if (stop.signal.aborted) return;
     const started = performance.now();
     const hits = [];

@@ -1,11 +1,11 @@
-// Values that Kubernetes writes: a mark, then Protocol Buffers. Type, name and namespace are known
-// places; of the rest there are only numbers of fields, which are shown as such.
+// Decodes Kubernetes values: a magic prefix followed by protobuf. The type, name and namespace have
+// fixed field numbers. All other fields are shown by number, because the schema is unknown.
 
 import { show, textOf, toHex } from "./bytes.js";
 
 export const KUBERNETES = "k8s\0";
 
-/** The fields of a message as [number, value]; null for what is none. */
+/** Parse a protobuf message into [number, value] pairs. Returns null if it is invalid. */
 function fieldsOf(bytes) {
   const fields = [];
   let at = 0;
@@ -40,7 +40,7 @@ function fieldsOf(bytes) {
 
 const first = (fields, number) => (fields ?? []).find(([each]) => each === number)?.[1] ?? "";
 
-/** An object as text to read; null for other values. */
+/** Format a Kubernetes object as text. Returns null for any other value. */
 export function describe(bytes) {
   if (!bytes.startsWith(KUBERNETES)) return null;
   const whole = fieldsOf(bytes.slice(KUBERNETES.length));

@@ -1,7 +1,7 @@
-// The page of leases, with what is made of them: who holds which lock or election, since when, for how
-// long; services, and queues of jobs.
+// The leases page: leases and their TTLs, the holders of locks and elections, services and job queues.
 //
-// A lock or election is a queue of keys NAME/LEASE, each with that lease: the oldest has the turn.
+// A lock or election is a queue of keys NAME/LEASE, each attached to that lease. The oldest key holds
+// the lock.
 
 import { call, get, timeToLive } from "./api.js";
 import { fromBase64, show, toPath } from "./bytes.js";
@@ -61,10 +61,10 @@ export class LeasesPage {
   }
 }
 
-/** Not a place, but how petcd's recipes find out whether a lost write has happened. */
+/** Whether a key is a counter that petcd's recipes use to detect a lost write, and not a waiter. */
 const isCount = (name, { value }) => name.endsWith("/writers") && /^\d+$/.test(value);
 
-/** The rows of all queues that leases stand in. */
+/** Return the table rows for all lock and election queues that these leases are in. */
 async function queues(leases) {
   const found = new Map();
   for (const { ID, keys } of leases) {

@@ -1,14 +1,14 @@
-// Changes as they happen: one watch for the whole page, whatever shows them.
+// Live updates: a single watch stream that all pages share.
 //
-// It goes on behind the last change that it saw of each range, so nothing is missed over a lost
-// connection. While nobody looks at the page it rests. When there is more than a page can show it
-// pauses. Those who listen get null in place of changes that were missed, once those that follow are
-// watched: so what they read anew has no gap.
+// After a disconnect, each range resumes after its last seen revision, so no event is missed. The
+// stream stops while the tab is hidden, and pauses if events arrive faster than the page can show
+// them. If events were skipped, listeners receive null. That happens only after the new watches are
+// established, so that data reloaded by a listener has no gap.
 
 import { lines, pair } from "./api.js";
 import { toBase64 } from "./bytes.js";
 
-const CHANGES_MAX = 3000; // in a second
+const CHANGES_MAX = 3000; // per second
 const PAUSE_MS = 4000;
 const HIDDEN_MS = 30000;
 
@@ -16,11 +16,11 @@ export class Live {
   #ranges = [];
   #listeners = new Set();
   #stop = null;
-  #revisions = []; // of each range: all until there was seen; 0 if there is a gap
+  #revisions = []; // the last revision seen for each range, or 0 after a gap
   #hidden = null;
   #seen = [0, 0];
 
-  /** "on", "off" (no connection) or "busy" (more changes than can be shown). */
+  /** "on", "off" (disconnected) or "busy" (more events than the page can show). */
   state = "off";
   onstate = () => {};
 
@@ -30,19 +30,19 @@ export class Live {
       if (document.hidden) this.#hidden = setTimeout(() => this.#stop?.abort(), HIDDEN_MS);
       else if (this.#stop?.signal.aborted) this.#run();
     });
-    // Browsers keep pages that were left, with their connections, of which there are only six.
+    // The back/forward cache keeps a page's connections open, and browsers allow only six per host.
     addEventListener("pagehide", () => this.#stop?.abort());
     addEventListener("pageshow", (event) => event.persisted && this.#run());
   }
 
-  /** Follow these ranges from now on, behind a revision. */
+  /** Watch these ranges, starting after `revision`. */
   follow(ranges, revision) {
     this.#ranges = ranges;
     this.#revisions = ranges.map(() => revision);
     this.#run();
   }
 
-  /** Call it with each list of changes: {kind, kv, isNew, range}. Returns how to end that. */
+  /** Call `listener` with each list of {kind, kv, isNew, range}. Returns a function that unsubscribes. */
   listen(listener) {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
@@ -74,8 +74,8 @@ export class Live {
       },
     }));
     const hasGap = this.#revisions.includes(0);
-    const begun = []; // from where on each range is watched
-    let missing = requests.length; // watches that do not stand yet
+    const begun = []; // the revision at which each watch was created
+    let missing = requests.length; // watches that are not created yet
     for await (const answer of lines("v3/watch", requests, signal)) {
       if (signal.aborted) return;
       const at = Number(answer.watch_id) - 1;
@@ -89,7 +89,7 @@ export class Live {
           this.#listeners.forEach((listener) => listener(null));
         }
       }
-      if (hasGap && missing) continue; // all is read anew in a moment
+      if (hasGap && missing) continue; // listeners are about to reload everything
       const changes = (answer.events ?? []).map(({ type = "PUT", kv }) => {
         const now = pair(kv);
         return { kind: type, kv: now, isNew: type === "PUT" && now.version === 1, range: ranges[at] };

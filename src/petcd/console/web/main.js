@@ -1,4 +1,4 @@
-// The frame: navigation, login, and whether the server answers. The address behind # names the page.
+// The application shell: navigation, login and connection status. The URL fragment selects the page.
 
 import { call, hooks, session } from "./api.js";
 import { ask, attempt, button, fill, h, icon, iconButton, labelled, note } from "./dom.js";
@@ -72,7 +72,7 @@ async function route() {
 
 let login = null;
 
-/** Ask for a name and a password, once for all requests that wait for it. */
+/** Prompt for a login. Concurrent requests share one dialog. */
 function needLogin(why) {
   login ??= askForLogin(why).finally(() => (login = null));
   return login;
@@ -100,10 +100,10 @@ function showUser() {
   fill(who, session.user && [h("b", {}, session.user), " ", button(t("Log out"), leave, "link")]);
 }
 
-/** Another user sees other things, and nothing of what was shown before. */
+/** Reload after the user changed, so that the new user cannot see the previous user's data. */
 function startAnew(before) {
   if (before) {
-    addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true }); // no question about the other's text
+    addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true }); // skip the unsaved-changes prompt
     location.reload();
   } else {
     attempt(() => made.keys.start());
@@ -112,7 +112,7 @@ function startAnew(before) {
 
 // -- start ----------------------------------------------------------------------------------------
 
-/** Read the keys, and with them begin the watch that all pages share; again and again if need be. */
+/** Load the keys and start the shared watch, retrying until it succeeds. */
 async function begin() {
   for (;;) {
     try {

@@ -1,12 +1,12 @@
-// The read-only mode: nothing is changed by a slip. It stays in the tab; `petcd console --read-only`
-// has it for good, and refuses changes itself. What changes something has the class `change`, and is
-// hidden; should such a request be made all the same, api.js does not send it.
+// Read-only mode prevents accidental changes. It is stored per tab. With `petcd console --read-only`
+// it is always on, and the server also rejects changes. Controls that write have the class `change`
+// and are hidden. As a second safeguard, api.js does not send write requests.
 
 const root = document.documentElement;
 const listeners = [];
 
 export const mode = {
-  /** Whether the server decides. */
+  /** Whether the server enforces read-only mode. */
   isFixed: root.dataset.readOnly === "server",
   get isReadOnly() { return "readOnly" in root.dataset; },
   toggle() {
@@ -15,12 +15,12 @@ export const mode = {
     sessionStorage.setItem("read-only", this.isReadOnly ? "yes" : "");
     listeners.forEach((listener) => listener());
   },
-  /** Call this when it is turned on or off. */
+  /** Register a listener that is called when the mode is toggled. */
   listen(listener) { listeners.push(listener); },
 };
 if (!mode.isFixed && sessionStorage.getItem("read-only")) root.dataset.readOnly = "tab";
 
 const READING = /^(console\/api\/(children|search|audit-log|members)|v3\/(kv\/range|watch|lease\/(timetolive|leases)|cluster\/member\/list|maintenance\/(status|hash|hashkv|snapshot)|auth\/(authenticate|status|(user|role)\/(get|list)))$)/;
 
-/** Whether a request may change something. */
+/** Return whether a request can modify the cluster. */
 export const isChange = (path, body) => !READING.test(path) && !(path === "v3/maintenance/alarm" && body.action === "GET");

@@ -1,7 +1,7 @@
-// What petcd's recipes keep in keys: services with their addresses, queues with their jobs.
+// Shows the data of petcd's recipes: services with their addresses, and queues with their jobs.
 //
-//     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}, with the lease of the service
-//     NAME/jobs/PRIORITY/...  jobs; NAME/claims/... those that a worker has; NAME/dead/... given up
+//     services/NAME/ADDRESS   {"Op": 0, "Addr": ADDRESS, "Metadata": ...}, attached to the service's lease
+//     NAME/jobs/PRIORITY/...  jobs; NAME/claims/... claims by workers; NAME/dead/... dead-lettered jobs
 
 import { read } from "./api.js";
 import { endOf, show, textOf, toPath } from "./bytes.js";
@@ -14,7 +14,7 @@ const QUEUES_MAX = 50;
 const ADDRESSES_SHOWN = 5;
 const PART = /^(.*)\/(jobs|claims|dead)\/\d+\/[^/]+$/s;
 
-/** The rows of the services that are registered now; none where the user may not read them. */
+/** Return the table rows for registered services, or no rows if the user cannot read them. */
 export async function services() {
   const { kvs } = await read(SERVICES, endOf(SERVICES), { limit: SERVICES_MAX }).catch(() => ({ kvs: [] }));
   const found = new Map();
@@ -40,14 +40,14 @@ function addressOf(value) {
   }
 }
 
-/** The rows of the queues that have a job or a claim among these keys. */
+/** Return the table rows for the queues that have a job or a claim among these keys. */
 export async function jobQueues(keys) {
   const names = [...new Set(keys.map((key) => PART.exec(key)?.[1]).filter(Boolean))].sort();
   return Promise.all(names.slice(0, QUEUES_MAX).map(async (name) => {
     const [jobsAt, claimsAt, deadAt] = ["jobs", "claims", "dead"].map((part) => `${name}/${part}/`);
     const claims = await read(claimsAt, endOf(claimsAt), { keys_only: true });
     const then = { count_only: true, revision: claims.revision };
-    const ofClaims = claims.kvs.map(({ key }) => read(jobsAt + key.slice(claimsAt.length), "", then)); // old jobs go before their claims
+    const ofClaims = claims.kvs.map(({ key }) => read(jobsAt + key.slice(claimsAt.length), "", then)); // an expired job is deleted before its claim
     const [jobs, dead, ...held] = await Promise.all([read(jobsAt, endOf(jobsAt), then), read(deadAt, endOf(deadAt), then), ...ofClaims]);
     const taken = held.filter((job) => job.count).length;
     return h("tr", {}, h("td", {}, h("b", {}, show(name))), h("td", { "data-name": t("Waiting") }, jobs.count - taken),

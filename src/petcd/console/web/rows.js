@@ -1,7 +1,7 @@
-// A list of any length: only the rows that are on the screen exist as elements.
+// A virtualized list: only the visible rows exist as elements.
 //
-// The list itself has the focus, and says which row is the active one; arrows, Home, End, Page and
-// letters move it as in any list.
+// The list keeps the focus and marks one row as active. The arrow keys, Home, End, Page Up and Page
+// Down move the active row.
 
 import { fill, h } from "./dom.js";
 
@@ -12,11 +12,11 @@ export class Rows {
   #active = 0;
   #drawing = false;
 
-  /** `draw(row)` gives {content, ...attributes}; `choose(row)`: a click or Enter; `step(row, key)`:
-   * left and right; `near(row)`: it has come into sight. */
+  /** `draw(row)` returns {content, ...attributes}. `choose(row)` handles a click or Enter, and
+   * `step(row, key)` the left and right arrows. `near(row)` is called when a row scrolls into view. */
   constructor({ label, role, draw, choose, step = () => {}, near = () => {} }) {
     Object.assign(this, { draw, choose, step, near, role });
-    // Rows may be drawn anew between pressing and releasing a button: the place counts.
+    // Rows can be redrawn between mousedown and mouseup, so clicks are resolved by position.
     this.space = h("div", { class: "space", onclick: (event) => this.#click(event) });
     this.element = h("div", {
       class: "rows", role, tabindex: 0, "aria-label": label,

@@ -1,7 +1,8 @@
-// Keys into a file and back, in the format of `petcd dump` and `petcd load`: see docs/getting-started/keys.md.
+// Exports and imports keys in the format of `petcd dump` and `petcd load` (docs/getting-
+// started/keys.md).
 //
-// Lines of keys alone, also with `key_base64` and `value_base64`, and an object such as {"a": "1"} can
-// be read, too.
+// Import also accepts key lines without a header, the fields `key_base64` and `value_base64`, and a
+// single JSON object such as {"a": "1"}.
 
 import { createAll, get, grant, pages, read, timeToLive, write } from "./api.js";
 import { bytesOf, endOf, fromBase64, textOf, toBase64 } from "./bytes.js";
@@ -59,7 +60,7 @@ export class TransferPage {
     const rows = [t("{number} created", { number: keys(fresh.length) }), isReplacing ? t("{number} changed", { number: keys(others.length) }) : t("{number} left as they are, with another value", { number: keys(others.length) }),
       t("{number} the same already", { number: keys(pairs.length - fresh.length - others.length) })];
     const load = async () => {
-      const leases = new Map(); // made anew, with their whole time; those of a try before may have ended
+      const leases = new Map(); // granted with their full TTL; leases from an earlier attempt may have expired
       for (const { lease } of fresh) if (lease && !leases.has(lease)) leases.set(lease, await grant(lease.granted));
       let done = await createAll(fresh.map((pair) => ({ ...pair, lease: leases.get(pair.lease) })));
       for (const { key, value, there } of isReplacing ? others : []) {
@@ -80,7 +81,7 @@ async function leaseLine(lease) {
   return line({ lease: BigInt(lease).toString(16), granted: Number(grantedTTL), remaining: Number(TTL) });
 }
 
-/** The pairs in a file. Raises Error with the number of a line that is none. */
+/** Parse the key-value pairs in a file. Throws an Error with the number of the first invalid line. */
 function parse(text) {
   const lines = text.replace(/^\ufeff/, "").split(/\r?\n/);
   const whole = attemptJson(text);
@@ -103,7 +104,7 @@ function parse(text) {
     if (!key || value === null) throw new Error(t("Line {number} of the file has no key and value; nothing was written.", { number: at + 1 }));
     const lease = leases.get(row.lease);
     if (row.lease && !lease) throw new Error(t("Line {number} of the file names a lease that is in no line; nothing was written.", { number: at + 1 }));
-    return lease?.remaining < 0 ? [] : [{ key, value, lease }]; // a key ends with its lease
+    return lease?.remaining < 0 ? [] : [{ key, value, lease }]; // skip keys whose lease has expired
   });
 }
 

@@ -1,11 +1,12 @@
-// The tree of keys as far as it is open, as a flat list of rows, kept true by changes.
+// The expanded part of the key tree as a flat list of rows, kept current by watch events.
 //
-// A node is {key, start, end, depth, isBranch, count, open, children, next}: `children` is null until
-// they are read, `next` where their next page begins, `parent` what it stands below. Rows are nodes, or {more: node} where a page
-// is missing.
+// A node is {key, start, end, depth, isBranch, count, open, children, next, parent}. `children` is
+// null until loaded, and `next` is the first key of the next page of children. A row is either a node,
+// or {more: node} for a page that is not loaded yet.
 //
-// A page is as the store was at its revision, or a little later. `pages` are {from, revision} of those
-// that a node has: changes up to there are in them. `missed` are changes that come while one is read.
+// A page reflects the store at its revision or slightly later. A node's `pages` lists {from, revision}
+// for each loaded page; a page already includes the events up to its revision. `missed` buffers the
+// events that arrive while a page is loading.
 
 import { children } from "./api.js";
 import { endOf } from "./bytes.js";
@@ -14,8 +15,8 @@ export class Tree {
   root = { key: "", depth: -1, isBranch: true, open: true, children: [], next: null };
   onchange = () => {};
 
-  /** Begin with what the user may read: everything, or some ranges. Those are the root's children,
-   * whatever is in them. */
+  /** Initialize the tree from the user's readable ranges. Unless the user can read all keys, each
+   * range becomes a child of the root, even if it is empty. */
   async begin(ranges) {
     const isAll = ranges.length === 1 && ranges[0].start === "\0";
     const root = { ...ranges[0], key: "", depth: -1, isBranch: true, open: true, children: null, next: null };
@@ -40,15 +41,15 @@ export class Tree {
     const [first, ...others] = root.children;
     if (first?.isBranch && !others.length) await this.open(first);
     this.onchange();
-    return { revision: this.revision }; // of the first page: others know what they have
+    return { revision: this.revision }; // of the first page; later pages record their own revision
   }
 
-  /** How many keys there are, as far as is known. */
+  /** The number of keys, as far as it is known. */
   get total() {
     return (this.root.total ?? 0) || (this.root.children ?? []).reduce((sum, child) => sum + (child.count ?? child.total ?? 0), 0);
   }
 
-  /** Read the next page of a node's children. */
+  /** Load the next page of a node's children. */
   load(node) {
     return (node.loading ??= this.#load(node).finally(() => (node.loading = null)));
   }
@@ -97,7 +98,7 @@ export class Tree {
     return rows;
   }
 
-  /** Open all above a key, as far as it is there to be seen. */
+  /** Expand all ancestors of a key that are present in the loaded pages. */
   async reveal(key) {
     let node = this.root;
     for (;;) {
@@ -108,7 +109,7 @@ export class Tree {
     }
   }
 
-  /** Take a change in; the node that it is about, if there is a row for it. */
+  /** Apply a watch event. Returns the affected node, or null if it has no row. */
   take(change, node = this.root) {
     const { kind, kv, isNew } = change;
     const difference = kind === "DELETE" ? -1 : isNew ? 1 : 0;
@@ -151,18 +152,18 @@ export class Tree {
   }
 }
 
-/** The part of a key that stands for it among a node's children. */
+/** Return the name of the child of `node` that contains a key. */
 function childName(node, key) {
   const cut = key.indexOf("/", node.key.length);
   return cut < 0 ? key : key.slice(0, cut + 1);
 }
 
-/** Up to where changes of a key are in the page of a node where it stands, or would. */
+/** Return the revision of the page of `node` that covers a key. */
 function revisionAt(node, key) {
   return node.pages?.findLast(({ from }) => from <= key)?.revision ?? 0;
 }
 
-/** Where a key stands in a sorted list of nodes, or would. */
+/** Return the index of a key in a sorted list of nodes, or its insertion point. */
 function place(nodes, key) {
   let [low, high] = [0, nodes.length];
   while (low < high) {

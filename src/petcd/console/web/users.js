@@ -1,5 +1,5 @@
-// The page of users and roles: who there is, what each role allows, and whether somebody may read or
-// write a key. Users without the role root see what concerns themselves.
+// The users page: users, roles, permissions, and a permission checker. Users without the root role see
+// only their own account and roles.
 
 import { call, session } from "./api.js";
 import { bytesOf, endOf, fromBase64, show, toBase64 } from "./bytes.js";
@@ -9,7 +9,7 @@ import { t } from "./words.js";
 const KINDS = [["READ", t("read")], ["WRITE", t("write")], ["READWRITE", t("read and write")]];
 const kindName = (kind) => KINDS.find(([each]) => each === kind)[1];
 
-/** What a permission is about, in words. */
+/** Describe a permission's key range in words. */
 export function rangeName({ key, end }) {
   if (!end) return show(key);
   if (key === "\0" && end === "\0") return t("all keys");
@@ -51,7 +51,7 @@ export class UsersPage {
     });
   }
 
-  /** Everything for root, and one's own roles for others. */
+  /** Load all users and roles for root, or only the current user's roles otherwise. */
   async #read() {
     const names = (path, field) =>
       call(path).then((answer) => answer[field] ?? [], (error) => { if (!session.user) throw error; return null; });
@@ -91,7 +91,7 @@ export class UsersPage {
       h("td", { class: "end" }, changeButton(t("Allow something"), () => this.#do(allow, role)), changeButton(t("Delete"), () => this.#do(remove, "role", role), "danger")));
   }
 
-  /** May this user read and write this key? The rules are those of the cluster. */
+  /** Show whether the selected user can read and write the key, using the same rules as the cluster. */
   #judge() {
     const key = bytesOf(this.tried.value);
     const roles = this.#users.get(this.who.value) ?? [];
@@ -150,7 +150,7 @@ function remove(kind, name) {
   return ask(t("Delete {name}?", { name }), h("p", {}, note), [[t("Delete"), "danger", () => call(`v3/auth/${kind}/delete`, body)]]);
 }
 
-/** A cluster with users needs one who may do everything; it is made here if there is none. */
+/** Enable authentication. It requires a root user, which is created here if necessary. */
 function turnOn(users) {
   const password = secret();
   const hasRoot = users.has("root");

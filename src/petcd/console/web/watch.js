@@ -1,4 +1,4 @@
-// The watch panel: changes as they come, filtered by the beginning of their key and by their kind.
+// The changes page: live events, filtered by key prefix and event type.
 
 import { bytesOf, show, toPath } from "./bytes.js";
 import { button, fill, h, select } from "./dom.js";

@@ -1,4 +1,4 @@
-// The languages. English texts are the names of all others; `{name}` stands for what is filled in.
+// Translations. The English text is the lookup key, and `{name}` is a placeholder.
 
 import { CHINESE } from "./chinese.js";
 
@@ -11,7 +11,7 @@ export function t(text, values = {}) {
   return (words[text] ?? text).replace(/\{(\w+)\}/g, (_, name) => values[name] ?? "");
 }
 
-/** "1 key", "2 keys": both texts are named, as languages differ. */
+/** Format a count. The caller gives the singular and plural texts, because languages differ. */
 export const count = (number, one, many) =>
   t(number === 1 ? one : many, { n: number.toLocaleString(language) });
 
