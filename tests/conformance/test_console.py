@@ -57,9 +57,9 @@ def test_a_key_is_found_edited_and_the_change_looked_at_first(
     petcd_client["/config/app/colour"] = "red\nround"
     page.see("1 key", ".told")
     page.type("input[type=search]", "colour")
-    page.see("1 hit", ".told")
+    page.see("1 match", ".told")
     page.click("/config/app/colour", ".row")
-    page.click("Put the value on the clipboard")
+    page.click("Copy the value to the clipboard")
     page.see("Copied.", ".note")
     page.type(VALUE, "blue\nround")
     page.click("Save")
@@ -76,12 +76,12 @@ def test_an_edit_that_somebody_else_was_quicker_with_loses_nothing(
     page.click("colour", ".row")
     page.type(VALUE, "blue")
     petcd_client["colour"] = "green"
-    page.see("Somebody else has changed this key", ".notice")
+    page.see("Another client changed this key", ".notice")
     page.click("Save")
     page.click("Write")
-    page.see("What yours would change now", "dialog")
+    page.see("Your version compared with", "dialog")
     assert petcd_client["colour"] == "green"
-    page.click("Write mine over it")
+    page.click("Overwrite")
     page.see("Saved at revision", ".note")
     assert petcd_client["colour"] == "blue"
 
@@ -107,7 +107,7 @@ def test_an_old_value_is_restored(page: Browser, petcd_client: petcd.Client[str]
     page.click("a", ".row")
     page.click("History")
     page.click(f"{petcd_client.get('a').revision - 2:,}", "summary")
-    page.click("Put this value into the editor")
+    page.click("Load this value into the editor")
     save(page)
     assert petcd_client["a"] == "first"
 
@@ -121,7 +121,7 @@ def test_a_deletion_says_how_much_it_takes_and_can_be_undone(
     page.see("3 keys", ".told")
     page.run("document.querySelector('.search select').value = 'start'")
     page.type("input[type=search]", "old/")
-    page.click("Delete them all")
+    page.click("Delete all matching keys")
     page.click("Delete 3 keys")
     page.see("3 keys deleted", ".note")
     assert not petcd_client.range(prefix="old/").count
@@ -136,8 +136,8 @@ def test_the_read_only_mode_hides_what_changes_and_stays_in_the_tab(
     petcd_client["a"] = "1"
     page.click("a", ".row")
     page.see("Delete", ".actions button")
-    page.click("Change nothing by a slip")
-    page.see("what would change something is hidden", ".note")
+    page.click("Turn on read-only mode")
+    page.see("Editing controls are hidden", ".note")
     page.run("location.reload()")
     page.wait(f"document.querySelector('{VALUE}')?.readOnly")
     assert not page.run(
@@ -147,7 +147,7 @@ def test_the_read_only_mode_hides_what_changes_and_stays_in_the_tab(
         """return import("/console/api.js")
           .then(({ remove }) => remove("a")).catch((error) => error.message)"""
     )
-    assert refusal == "The read-only mode is on: nothing was changed."
+    assert refusal == "Read-only mode is on. Nothing was changed."
     page.click("Read-only")
     page.see("Delete", ".actions button")
     assert petcd_client["a"] == "1"
@@ -317,7 +317,7 @@ def test_strangers_text_stays_text_on_every_page(
         assert page.run("return document.querySelectorAll('main img, main script').length") == 0
     page.click(HOSTILE[0], ".row")
     page.click("History")
-    page.see("Created here")
+    page.see("created at this revision")
     assert page.run("return document.querySelectorAll('main img, main script').length") == 0
     assert page.run("return document.body.scrollWidth <= innerWidth")
 
@@ -335,14 +335,14 @@ def test_a_file_of_the_page_is_one_of_petcd_dump_and_comes_back(
     assert (type(head), type(lease), end) == (lines.Head, lines.Lease, lines.End())
     assert pairs == [lines.Pair(b"job", b"x", lease.id), lines.Pair(b"text", "ß\n".encode())]
     petcd_client.delete(prefix="")
-    for text, told in ((saved[:-14], "The end of the file is missing"), (saved, "2 keys created")):
+    for text, told in ((saved[:-14], "The file is truncated"), (saved, "2 keys to create")):
         page.run(
             """const files = new DataTransfer();
             files.items.add(new File([arguments[0]], "x.jsonl"));
             document.querySelector("input[type=file]").files = files.files""",
             text,
         )
-        page.click("Look what would change")
+        page.click("Preview changes")
         page.see(told)
     page.click("Import", "dialog button")
     page.see("2 keys written", ".note")
@@ -362,7 +362,7 @@ def test_the_audit_log_tells_who_asked_for_a_key(browser: Browser, tmp_path: Pat
         open_console(browser, server.endpoint)
         browser.see("live", ".state")
         browser.click("Audit", "nav a")
-        browser.see("writes no audit log")
+        browser.see("Audit logging is disabled")
     log = str(tmp_path / "log")
     with petcd.Server(port=port, audit_log=log) as server, server.client() as client:
         client[HOSTILE[0]] = client["other"] = "1"
@@ -395,7 +395,7 @@ def test_a_reader_sees_what_she_may_and_is_refused_the_rest(
     browser.type(VALUE, "2")
     browser.click("Save")
     browser.click("Write", "dialog button")
-    browser.see("your user has no right to this", "dialog .fault")
+    browser.see("a role with the required permission", "dialog .fault")
     assert "secret" not in browser.text("main")
     browser.click("Cancel")
     assert browser.run(f"return document.querySelector('{VALUE}').value") == "2"
@@ -438,7 +438,7 @@ def test_a_token_that_ends_in_an_edit_asks_for_a_login_and_goes_on(
     browser.run("sessionStorage.setItem('token', 'gone.1')")
     browser.click("Save")
     browser.click("Write", "dialog button")
-    browser.see("Your login has ended", "dialog")
+    browser.see("Your session has expired", "dialog")
     browser.type(PASSWORD, "r")
     browser.click("Log in", "dialog button")
     browser.see("Saved at revision", ".note")

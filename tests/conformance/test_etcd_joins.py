@@ -96,7 +96,7 @@ def test_it_gets_the_keys_and_api_2_is_told_why_it_writes_no_more(program, clust
         writer.join(30)
         status, body = answers[-1]
         assert (status, body["errorCode"]) == (400, 107)
-        assert "members of etcd" in body["cause"]
+        assert "etcd members" in body["cause"]
         until_s = time.monotonic() + 30
         while cluster.http("a", "/v2/keys/timed")[0] == 200:
             assert time.monotonic() < until_s, "nobody ended the node"

@@ -118,7 +118,7 @@ def test_v2_writes_are_refused_while_a_member_of_etcd_is_there() -> None:
 
     status, text = asyncio.run(write())
     assert status == 400
-    assert "v2 writes are refused while the cluster has members of etcd" in text
+    assert "v2 writes are rejected while the cluster has etcd members" in text
 
 
 def put_v2(port: int) -> tuple[int, str]:

@@ -109,8 +109,8 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
     member.NotServedByLearner: (UNAVAILABLE, "etcdserver: rpc not supported for learner"),
     member.V2NotWritable: (
         FAILED_PRECONDITION,
-        "petcd: v2 writes are refused while the cluster has members of etcd, which keeps the "
-        "data of v2 apart, or members that have never started and may be of etcd",
+        "petcd: v2 writes are rejected while the cluster has etcd members, which store v2 data "
+        "separately, or members that have never started and might be etcd members",
     ),
     member.Stopped: (UNAVAILABLE, "etcdserver: server stopped"),
     auth.UserNameEmpty: (INVALID_ARGUMENT, "etcdserver: user name is empty"),

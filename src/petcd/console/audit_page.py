@@ -47,7 +47,7 @@ class AuditPage:
         def response(found: AuditLogResponse | OSError) -> None:
             if isinstance(found, OSError):
                 why = found.strerror or found
-                call.fail(UNAVAILABLE, f"the audit log cannot be read: {why}")
+                call.fail(UNAVAILABLE, f"cannot read the audit log: {why}")
                 return
             found.header = header_message(self._host, self._host.member.store.revision)
             call.reply(found.encode())

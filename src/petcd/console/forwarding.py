@@ -92,7 +92,7 @@ def _read_all(
     wanted, header = next(walk), None
     while True:
         if call.has_ended:
-            raise CallError(CANCELLED, "the client has left")
+            raise CallError(CANCELLED, "the client disconnected")
         body = yield inner_call(call, read, wanted)
         found = RangeResponse.decode(body)
         header = header or found.header  # Use the first response's header, as `lookups` does.

@@ -101,7 +101,7 @@ class Lookups:
     def _respond(self, asked: tuple[LastingCall, Request, int], outcome: object) -> None:
         call, request, revision = asked
         if outcome is None:
-            call.fail(CANCELLED, "the client has left")
+            call.fail(CANCELLED, "the client disconnected")
             return
         callers = self._host.callers
         if callers.are_checked:  # permission can be revoked between time slices

@@ -25,7 +25,7 @@ READING: Final = {
     "Console": {"Children", "Search", "AuditLog", "Members"},
 }
 READ_ONLY_MESSAGE: Final = (
-    "this console is read-only: start petcd console without --read-only to change this"
+    "this console is read-only: to make changes, restart petcd console without --read-only"
 )
 
 

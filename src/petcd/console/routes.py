@@ -53,7 +53,7 @@ _OWN_REQUESTS: Final[dict[str, tuple[bytes, type[Message], type[Message]]]] = {
     PREFIX + "/api/defragment": (DEFRAGMENT, DefragmentMemberRequest, DefragmentResponse),
     PREFIX + "/api/audit-log": (AUDIT_LOG, AuditLogRequest, AuditLogResponse),
 }
-ELSEWHERE: Final = "the console answers its own pages only: open it at the address that serves it"
+ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at its own URL"
 
 
 class ConsoleRoutes:

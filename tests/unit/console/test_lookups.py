@@ -46,7 +46,7 @@ def test_a_search_ends_with_its_client(key: bytes) -> None:
     call.on_cancel()
     assert next(host.work, "ended") == "ended"
     host.done(None)
-    assert ends == [(CANCELLED, "the client has left")]
+    assert ends == [(CANCELLED, "the client disconnected")]
 
 
 def test_a_search_of_a_cluster_elsewhere_ends_with_its_client() -> None:
@@ -56,7 +56,7 @@ def test_a_search_of_a_cluster_elsewhere_ends_with_its_client() -> None:
     handler_of(SearchRequest, steps)(call, SearchRequest(range_end=b"\0", text=b"none").encode())
     call.has_ended = True
     asked[0].reply(RangeResponse(kvs=[KeyValue(key=b"a")], count=9).encode())
-    assert (len(asked), ends) == (1, ["the client has left"])
+    assert (len(asked), ends) == (1, ["the client disconnected"])
 
 
 def store_of(*keys: bytes) -> Store:

@@ -73,7 +73,7 @@ def test_pages_from_elsewhere_get_nothing(petcd_server: petcd.Server) -> None:
         "http://[",
     ):
         answer, data = ask(petcd_server, "POST", "/console/api/children", WHOLE, origin=origin)
-        assert answer.status == 403 and b"its own pages" in data
+        assert answer.status == 403 and b"cross-origin" in data
     stranger = {"host": "evil.example:2379", "origin": "http://evil.example:2379"}
     answer, data = ask(petcd_server, "POST", "/console/api/children", WHOLE, **stranger)
     assert answer.status == 421 and b"see --host-whitelist" in data

@@ -75,7 +75,7 @@ class AuthHandler:
                 return
             (name,) = names
             if len(text_bytes(name)) > NAME_BYTES_MAX:
-                raise Failure(400, f"auth: A name has {NAME_BYTES_MAX} bytes at most")
+                raise Failure(400, f"auth: Name must not exceed {NAME_BYTES_MAX} bytes")
             {"GET": kind.get, "PUT": kind.put, "DELETE": kind.delete}[exchange.method](
                 exchange, name
             )

@@ -109,7 +109,8 @@ def _update(exchange: Exchange, wanted: Wanted) -> None:
         text = "User not updated. Use grant/revoke/password to update the user."
         raise Failure(400, f"auth: {text}")
     if password and not has_password(user):
-        raise Failure(409, f"auth: User {name} was made without password: delete it, and add it")
+        text = f"User {name} was created without a password. To set one, recreate the user."
+        raise Failure(409, f"auth: {text}")
     _check_roles(exchange.users, wanted.grant)
     if name == ROOT and ROOT not in roles and exchange.users.enabled:
         raise Failure(403, "auth: Cannot revoke role root of root user while auth is enabled.")

@@ -55,7 +55,7 @@ class KeysRequest:
 
     def __init__(self, request: HttpRequest, path: bytes, query: bytes) -> None:
         if path.count(b"/") > PARTS_MAX:
-            raise KeysError(INVALID_FIELD, f"the path has more than {PARTS_MAX} parts")
+            raise KeysError(INVALID_FIELD, f"the path has more than {PARTS_MAX} segments")
         form = form_of(request, query)
         if form.error is not None:
             raise KeysError(INVALID_FORM, form.error)

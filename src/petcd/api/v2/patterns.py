@@ -129,7 +129,7 @@ def keys_of(pattern: str) -> Keys:
     if pattern == "*":
         return _ALL_PATHS
     if not pattern.startswith("/"):
-        raise BadPattern(f"Pattern {pattern} is no path: it needs a slash in front")
+        raise BadPattern(f"Pattern {pattern} is not a path: it must start with a slash")
     if not pattern.endswith("*"):
         return pattern.encode(), b""
     prefix = pattern[:-1].encode()

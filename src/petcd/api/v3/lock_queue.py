@@ -279,7 +279,7 @@ class _ClientLeft(CallError):
     """The client canceled the call or disconnected."""
 
     def __init__(self) -> None:
-        super().__init__(UNAVAILABLE, "the client has left")
+        super().__init__(UNAVAILABLE, "the client disconnected")
 
 
 def _without_context(resume: Resume, outcome: object) -> None:

@@ -54,7 +54,7 @@ async function reach(path, body, signal) {
   } catch (error) {
     if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
     hooks.reached(false);
-    throw new ApiError(t("The server does not answer. What you typed is kept; try again when it is back."));
+    throw new ApiError(t("The server is not responding. Your input is preserved; try again when the server is reachable."));
   }
 }
 
@@ -71,11 +71,11 @@ async function refusal(answer) {
 /** Return the server's error message, with advice for well-known errors. */
 function explain(message) {
   const hints = {
-    "permission denied": t("your user has no right to this; ask for a role that has"),
-    "no leader": t("most members do not answer, and nothing can be written until they are back"),
-    "request timed out": t("most members may be away; check whether it was written before you try again"),
+    "permission denied": t("ask an administrator for a role with the required permission"),
+    "no leader": t("a majority of the members is unreachable, so writes fail until quorum is restored"),
+    "request timed out": t("the cluster may have lost quorum; check whether the write was applied before you retry"),
     "database space exceeded": t("compact and defragment, then clear the alarm"),
-    "has been compacted": t("that part of the history is gone"),
+    "has been compacted": t("the history at that revision is no longer available"),
   };
   const known = Object.keys(hints).find((words) => message.includes(words));
   const plain = message.replace(/^etcdserver: /, "");
@@ -84,7 +84,7 @@ function explain(message) {
 
 /** Send a request and return the parsed response. Throws ApiError. */
 export async function call(path, body = {}, { signal, patience = PATIENCE_MS } = {}) {
-  if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("The read-only mode is on: nothing was changed."));
+  if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("Read-only mode is on. Nothing was changed."));
   const limits = [signal, patience && AbortSignal.timeout(patience)].filter(Boolean);
   const answer = await reach(path, body, AbortSignal.any(limits));
   if (answer.ok) return answer.json();

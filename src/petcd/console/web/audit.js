@@ -18,9 +18,9 @@ export class AuditPage {
 
   constructor() {
     const field = (name) => h("input", { type: "search", placeholder: name, "aria-label": name, autocomplete: "off", spellcheck: "false", oninput: () => this.#typed() });
-    this.fields = { user: field(t("User")), key: field(t("Key")), call: field(t("Call")) };
-    this.outcome = select([["", t("all outcomes")], ["refused", t("refused or failed")]], "", () => this.show(), { "aria-label": t("Outcome") });
-    const heads = [t("Time"), t("User"), t("From"), t("Call"), t("Keys"), t("Outcome")].map((text) => h("th", {}, text));
+    this.fields = { user: field(t("User")), key: field(t("Key")), call: field(t("Method")) };
+    this.outcome = select([["", t("all results")], ["refused", t("denied or failed")]], "", () => this.show(), { "aria-label": t("Result") });
+    const heads = [t("Time"), t("User"), t("Client address"), t("Method"), t("Keys"), t("Result")].map((text) => h("th", {}, text));
     this.table = h("section", { class: "card" }, h("div", { class: "bar grow several" }, Object.values(this.fields), this.outcome),
       h("div", { class: "scroll" }, h("table", { class: "audit" }, h("thead", {}, h("tr", {}, heads)), this.#rows)), this.#foot);
     this.none = h("section", { class: "card", hidden: true });
@@ -46,7 +46,7 @@ export class AuditPage {
     const asked = (this.#asked += 1);
     const until = this.#shown + PAGE;
     const filters = Object.fromEntries(Object.entries(this.fields).map(([name, input]) => [name, input.value]));
-    fill(this.#foot, h("span", { class: "quiet" }, t("Reading…")));
+    fill(this.#foot, h("span", { class: "quiet" }, t("Loading…")));
     try {
       do {
         const page = await call("console/api/audit-log", { ...filters, before, limit: until - this.#shown, is_refused: this.outcome.value !== "" });
@@ -57,7 +57,7 @@ export class AuditPage {
         this.#shown += lines.length;
         before = Number(page.next ?? 0);
       } while (before && this.#shown < until);
-      const end = this.#shown ? t("This is where the file begins.") : t("There are no such calls.");
+      const end = this.#shown ? t("Start of the log file.") : t("No matching requests.");
       fill(this.#foot, before ? button(t("Older"), () => this.#more(before)) : h("span", { class: "quiet" }, end));
     } catch (error) {
       if (asked === this.#asked) fill(this.#foot, h("span", { class: "fault" }, error.message));
@@ -67,9 +67,9 @@ export class AuditPage {
   /** Explain why no audit log is available, and how to enable it. */
   #explain(place) {
     const texts = {
-      off: t("This member writes no audit log. Start it with this flag to see who asks for what:"),
-      stdout: t("This member writes its audit log to standard output, where it cannot be read again. Name a file to see it here:"),
-      elsewhere: t("Members show their audit log in their own console, at /console on the port for clients. Those that write none need this flag:"),
+      off: t("Audit logging is disabled on this member. To record client requests, start the member with this flag:"),
+      stdout: t("This member writes its audit log to standard output, which the console cannot read. To view the log here, write it to a file:"),
+      elsewhere: t("Each member shows its audit log in its own console, at /console on its client port. To enable audit logging, start the member with this flag:"),
     };
     this.table.hidden = true;
     this.none.hidden = false;
@@ -78,7 +78,7 @@ export class AuditPage {
 }
 
 function row(line) {
-  if (line.lost) return h("tr", {}, h("td", {}, time(line.ts)), h("td", { colspan: 5, class: "fault" }, t("{n} calls are missing here: the file was too slow, or the disk full.", { n: line.lost })));
+  if (line.lost) return h("tr", {}, h("td", {}, time(line.ts)), h("td", { colspan: 5, class: "fault" }, t("{n} requests were not logged here because the disk was too slow or full.", { n: line.lost })));
   const { ts, user, certificate, remote, call: name = "", keys = [], request, outcome, error, revision_after: after } = line;
   const isFine = outcome === "OK" || outcome.startsWith("2");
   const more = keys.length - KEYS_SHOWN;
@@ -99,5 +99,5 @@ function operation(one) {
   const [key, end] = [bytes("key"), bytes("range_end")];
   const name = h("code", {}, end ? rangeName({ key, end }) : show(key), one.recursive && "/…");
   return h("div", { class: one.done === false ? "quiet" : "" }, h("span", { class: "quiet" }, `${one.op} `),
-    end || one.recursive ? name : h("a", { href: `#/keys/${toPath(key)}` }, name), one.done === false && ` (${t("not done")})`);
+    end || one.recursive ? name : h("a", { href: `#/keys/${toPath(key)}` }, name), one.done === false && ` (${t("not executed")})`);
 }

@@ -10,8 +10,8 @@ const [WIDTH, HEIGHT] = [180, 36];
 const CHARTS = [
   [t("Writes"), "/s", (now, rate) => rate("etcd_mvcc_put_total") + rate("etcd_mvcc_delete_total")],
   [t("Reads"), "/s", (now, rate) => rate("etcd_mvcc_range_total")],
-  [t("Sync to disk"), " ms", (now, rate, mean) => mean("etcd_disk_wal_fsync_duration_seconds")],
-  [t("To other members"), " ms", (now, rate, mean) => mean("etcd_network_peer_round_trip_time_seconds")],
+  [t("WAL fsync"), " ms", (now, rate, mean) => mean("etcd_disk_wal_fsync_duration_seconds")],
+  [t("Peer round trip"), " ms", (now, rate, mean) => mean("etcd_network_peer_round_trip_time_seconds")],
 ];
 
 export class Charts {

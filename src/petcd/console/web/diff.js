@@ -54,6 +54,6 @@ export function showDiff(before, after) {
     if (isNear[at]) shown.push(h("div", { class: `line ${KIND[sign]}` }, h("b", {}, sign), line || " "));
     else if (isNear[at - 1] || (at === 0 && rows.length > 1)) shown.push(h("div", { class: "line skipped" }, "⋯"));
   });
-  if (!rows.some(([sign]) => sign !== " ")) return h("p", { class: "quiet" }, t("Both are the same."));
+  if (!rows.some(([sign]) => sign !== " ")) return h("p", { class: "quiet" }, t("No differences."));
   return h("div", { class: "diff", tabindex: 0 }, shown);
 }

@@ -129,7 +129,7 @@ export async function toClipboard(text) {
     field.select();
     const isDone = document.execCommand("copy");
     field.remove();
-    if (!isDone) return note(t("The browser does not let this page copy."), null, "bad");
+    if (!isDone) return note(t("The browser denied access to the clipboard."), null, "bad");
   }
   return note(t("Copied."));
 }

@@ -26,7 +26,7 @@ export const FORMATS = {
     name: "Hex",
     read: toHex,
     write: fromHex,
-    fault: (text) => (fromHex(text) === null ? t("Write pairs of the digits 0 to 9 and a to f") : ""),
+    fault: (text) => (fromHex(text) === null ? t("Enter pairs of hexadecimal digits (0-9, a-f)") : ""),
   },
   kubernetes: { name: "Kubernetes", read: describe, fault: () => "" },
 };

@@ -17,12 +17,12 @@ export function showHistory(kv, restore) {
   let [next, newer] = [kv, null];
 
   async function more() {
-    fill(foot, h("span", { class: "quiet" }, t("Reading…")));
+    fill(foot, h("span", { class: "quiet" }, t("Loading…")));
     let end = "";
     for (let read = 0; read < PAGE && !end; read += 1) {
       list.append(entry(next, newer, kv, restore));
       newer = next;
-      if (next.version === 1) end = t("Created here. What was before a deletion is not shown.");
+      if (next.version === 1) end = t("The key was created at this revision. Values from before a deletion are not shown.");
       else {
         try {
           next = await get(kv.key, next.revision - 1);
@@ -43,8 +43,8 @@ function entry(kv, newer, latest, restore) {
   const open = ({ target }) => {
     if (!target.open || body.childElementCount) return;
     fill(body,
-      isLatest ? h("p", { class: "quiet" }, t("This is what the key holds now.")) : showDiff(readable(latest.value), readable(kv.value)),
-      !isLatest && changeButton(t("Put this value into the editor"), () => restore(kv.value)));
+      isLatest ? h("p", { class: "quiet" }, t("This is the current value.")) : showDiff(readable(latest.value), readable(kv.value)),
+      !isLatest && changeButton(t("Load this value into the editor"), () => restore(kv.value)));
   };
   return h("li", {}, h("details", { ontoggle: open },
     h("summary", {}, h("b", {}, kv.revision.toLocaleString()), h("span", { class: "quiet" }, `v${kv.version}, ${size(kv.value.length)}`),

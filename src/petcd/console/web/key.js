@@ -55,7 +55,7 @@ export class KeyPane {
 
   close() {
     this.key = null;
-    fill(this.element, h("div", { class: "empty" }, h("p", {}, t("Choose a key to see what it holds."))));
+    fill(this.element, h("div", { class: "empty" }, h("p", {}, t("Select a key to view its value."))));
   }
 
   /** Restore the draft from before the page was reloaded or another key was opened. */
@@ -130,8 +130,8 @@ export class KeyPane {
 
   #drawNothing() {
     fill(this.element, this.#title(),
-      h("div", { class: "empty" }, h("p", {}, t("There is no such key, or it has been deleted.")),
-        changeButton(t("Create it"), () => { this.draft = ""; this.base = null; this.#draw(); }, "primary")));
+      h("div", { class: "empty" }, h("p", {}, t("This key does not exist or has been deleted.")),
+        changeButton(t("Create key"), () => { this.draft = ""; this.base = null; this.#draw(); }, "primary")));
   }
 
   #drawFault(error) {
@@ -141,18 +141,18 @@ export class KeyPane {
   #title() {
     return h("header", {}, iconButton("back", t("Back to the list"), this.leave, { class: "plain back" }),
       h("h2", { class: "key" }, show(this.key)),
-      iconButton("copy", t("Put the name on the clipboard"), () => toClipboard(textOf(this.key) ?? show(this.key))));
+      iconButton("copy", t("Copy the key name to the clipboard"), () => toClipboard(textOf(this.key) ?? show(this.key))));
   }
 
   #head() {
     const kv = this.latest ?? this.base;
     this.expiry = h("span", { class: "expiry" });
     const facts = kv && [
-      [t("version"), kv.version], [t("changed at"), kv.revision], [t("created at"), kv.created], [t("size"), size(kv.value.length)],
+      [t("version"), kv.version], [t("mod revision"), kv.revision], [t("create revision"), kv.created], [t("size"), size(kv.value.length)],
     ].map(([name, value]) => h("span", {}, `${name} `, h("b", {}, value.toLocaleString())));
     const act = (action) => () => attempt(() => action(kv, this));
     const actions = this.latest && [
-      changeButton(t("Time to live"), act(setTimeToLive)), changeButton(t("Rename"), act(copyOrRename(false))),
+      changeButton(t("Set TTL"), act(setTimeToLive)), changeButton(t("Rename"), act(copyOrRename(false))),
       changeButton(t("Copy"), act(copyOrRename(true))), changeButton(t("Delete"), act(removeKeys), "danger"),
     ];
     return [this.#title(), h("div", { class: "facts" }, facts, this.expiry), h("div", { class: "actions" }, actions)];
@@ -173,8 +173,8 @@ export class KeyPane {
     return h("div", { class: "editor" },
       h("div", { class: "bar" },
         select(formatsOf(this.draft), this.format, choose, { "aria-label": t("Format") }),
-        this.format === "json" && changeButton(t("Lay out"), () => { this.input.value = layOut(this.input.value); this.#typed(); }),
-        iconButton("copy", t("Put the value on the clipboard"), () => toClipboard(this.input.value)),
+        this.format === "json" && changeButton(t("Pretty-print"), () => { this.input.value = layOut(this.input.value); this.#typed(); }),
+        iconButton("copy", t("Copy the value to the clipboard"), () => toClipboard(this.input.value)),
         this.fault),
       this.input,
       h("div", { class: "bar end" }, this.discard, this.save));
@@ -208,8 +208,8 @@ export class KeyPane {
     this.notice.hidden = !isChanged;
     if (!isChanged) return;
     const text = this.latest
-      ? t("Somebody else has changed this key at revision {revision}. What you typed is kept.", { revision: this.latest.revision })
-      : t("This key has been deleted. Saving creates it again.");
+      ? t("Another client changed this key at revision {revision}. Your edits are preserved.", { revision: this.latest.revision })
+      : t("This key has been deleted. Saving will recreate it.");
     if (!this.latest) this.base = null;
     fill(this.notice, h("span", {}, text), this.latest && button(t("Compare"), () => this.#settle(), "link"));
     if (this.save) this.#showState();
@@ -229,7 +229,7 @@ export class KeyPane {
   #showExpiry() {
     if (!this.expiry) return;
     const left = Math.max(0, Math.round((this.expires - Date.now()) / 1000));
-    this.expiry.textContent = this.expires ? t("expires in {time}, unless it is renewed", { time: count(left, "{n} second", "{n} seconds") }) : "";
+    this.expiry.textContent = this.expires ? t("expires in {time} unless its lease is renewed", { time: count(left, "{n} second", "{n} seconds") }) : "";
   }
 
   // -- writing --------------------------------------------------------------------------------------
@@ -269,12 +269,12 @@ export class KeyPane {
     const theirs = this.latest;
     if (!theirs) return;
     const body = h("div", {},
-      h("h3", {}, t("What they changed")), showDiff(readable(this.base?.value ?? ""), readable(theirs.value)),
-      h("h3", {}, t("What yours would change now")), showDiff(readable(theirs.value), readable(this.draft)));
-    const choice = await ask(t("Somebody else has changed this key"), body, [
-      [t("Take theirs"), "", "theirs"],
-      [t("Write mine over it"), "danger", () => this.#write(theirs)],
-      [t("Go on editing"), "primary", "edit"],
+      h("h3", {}, t("Changes by the other client")), showDiff(readable(this.base?.value ?? ""), readable(theirs.value)),
+      h("h3", {}, t("Your version compared with the current value")), showDiff(readable(theirs.value), readable(this.draft)));
+    const choice = await ask(t("Another client changed this key"), body, [
+      [t("Discard my changes"), "", "theirs"],
+      [t("Overwrite"), "danger", () => this.#write(theirs)],
+      [t("Continue editing"), "primary", "edit"],
     ], { wide: true });
     if (choice === "changed") return this.#settle();
     if (choice === "theirs") return this.#discard();
@@ -294,7 +294,7 @@ export class KeyPane {
     Object.assign(this, { base: this.latest, draft: this.latest?.value ?? null });
     this.#keepDraft();
     this.#draw();
-    note(t("Your changes are discarded."), [t("Undo"), undo]);
+    note(t("Changes discarded."), [t("Undo"), undo]);
   }
 
   /** Load an older value into the editor. It is saved like any other edit. */

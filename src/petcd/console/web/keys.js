@@ -30,7 +30,7 @@ export class KeysPage {
       type: "search", placeholder: t("Search"), "aria-label": t("Search"), autocomplete: "off", spellcheck: "false",
       oninput: () => this.#search(), onkeydown: (event) => event.key === "ArrowDown" && this.rows.element.focus(),
     });
-    this.scope = select([["names", t("in keys")], ["start", t("at the start")], ["values", t("in values")]], "names", () => this.#search(), { "aria-label": t("Where to search") });
+    this.scope = select([["names", t("in keys")], ["start", t("by prefix")], ["values", t("in values")]], "names", () => this.#search(), { "aria-label": t("Search scope") });
     this.told = h("div", { class: "told quiet", role: "status" });
     this.element = h("div", { class: "keys" },
       h("section", { class: "list", "aria-label": t("Keys") },
@@ -82,7 +82,7 @@ export class KeysPage {
   }
 
   #draw(row) {
-    if (row.more) return { content: [h("span", { class: "quiet" }, t("Reading…"))], class: `deep-${Math.min(row.depth, 12)}` };
+    if (row.more) return { content: [h("span", { class: "quiet" }, t("Loading…"))], class: `deep-${Math.min(row.depth, 12)}` };
     const isFresh = this.#fresh.has(row.key);
     const classes = [`deep-${Math.min(row.depth ?? 0, 12)}`, isFresh && "fresh", row.key === this.pane.key && "chosen", row.isBranch && "branch"];
     const about = { class: classes.filter(Boolean).join(" "), title: show(row.key), "aria-selected": String(row.key === this.pane.key) };
@@ -181,10 +181,10 @@ export class KeysPage {
 
   #tellHits(found, lookedAt, started, next) {
     const ms = Math.round(performance.now() - started);
-    const hits = count(found, "{n} hit", "{n} hits");
+    const hits = count(found, "{n} match", "{n} matches");
     const isMore = next && found >= HITS_MAX;
-    const text = isMore ? t("The first {hits}; type more to see others", { hits }) : next ? t("{hits}, looking on…", { hits }) : t("{hits} in {ms} ms", { hits, ms });
-    fill(this.told, text, " ", lookedAt ? `(${count(lookedAt, "{n} key looked at", "{n} keys looked at")})` : "",
-      this.scope.value === "start" && found > 0 && !next && changeButton(t("Delete them all"), () => attempt(() => removeKeys({ key: bytesOf(this.input.value) }, null, true)), "link"));
+    const text = isMore ? t("Showing the first {hits}; refine the search to see others", { hits }) : next ? t("{hits} so far, still searching…", { hits }) : t("{hits} in {ms} ms", { hits, ms });
+    fill(this.told, text, " ", lookedAt ? `(${count(lookedAt, "{n} key scanned", "{n} keys scanned")})` : "",
+      this.scope.value === "start" && found > 0 && !next && changeButton(t("Delete all matching keys"), () => attempt(() => removeKeys({ key: bytesOf(this.input.value) }, null, true)), "link"));
   }
 }

@@ -29,8 +29,8 @@ export class LeasesPage {
       h("header", { class: "bar" }, h("h1", {}, t("Leases")), button(t("Refresh"), () => this.show())), this.#told,
       table(t("Locks and elections"), [t("Name"), t("Held by"), t("Since revision"), t("Waiting")], this.#queues),
       table(t("Services"), [t("Name"), t("Addresses"), t("Since revision")], this.#services),
-      table(t("Queues"), [t("Name"), t("Waiting"), t("Taken"), t("Given up")], this.#jobs),
-      table(t("Leases"), [t("Lease"), t("Time left"), t("Keys"), ""], this.#leases));
+      table(t("Queues"), [t("Name"), t("Waiting"), t("In progress"), t("Dead-lettered")], this.#jobs),
+      table(t("Leases"), [t("Lease"), t("Remaining TTL"), t("Keys"), ""], this.#leases));
   }
 
   async show() {
@@ -39,7 +39,7 @@ export class LeasesPage {
       const told = await Promise.all(leases.slice(0, LEASES_MAX).map(({ ID }) => timeToLive(ID, true)));
       const alive = told.filter(({ TTL }) => Number(TTL ?? -1) >= 0).map((one) => ({ ...one, keys: (one.keys ?? []).map(fromBase64) }));
       alive.sort((a, b) => Number(a.TTL ?? 0) - Number(b.TTL ?? 0));
-      this.#told.textContent = leases.length > LEASES_MAX ? t("{n} leases; the first {most} are shown", { n: leases.length, most: LEASES_MAX }) : count(leases.length, "{n} lease", "{n} leases");
+      this.#told.textContent = leases.length > LEASES_MAX ? t("{n} leases; showing the first {most}", { n: leases.length, most: LEASES_MAX }) : count(leases.length, "{n} lease", "{n} leases");
       fill(this.#leases, alive.map((lease) => this.#row(lease)));
       const keys = alive.flatMap((lease) => lease.keys);
       const rows = await Promise.all([queues(alive), services(), jobQueues(keys)]);
@@ -52,12 +52,12 @@ export class LeasesPage {
     return h("tr", {}, h("td", {}, h("code", {}, idOf(ID))),
       h("td", {}, t("{left} of {granted}", { left: seconds(Number(TTL)), granted: seconds(Number(grantedTTL)) })),
       h("td", {}, keys.slice(0, KEYS_SHOWN).map((key) => h("div", {}, linkTo(key))), more > 0 && t("and {n} more", { n: more })),
-      h("td", { class: "end" }, changeButton(t("End it"), () => this.#revoke(ID, keys), "danger")));
+      h("td", { class: "end" }, changeButton(t("Revoke"), () => this.#revoke(ID, keys), "danger")));
   }
 
   async #revoke(ID, keys) {
-    const text = t("{number} deleted with it. Whoever holds a lock by it loses that.", { number: count(keys.length, "{n} key", "{n} keys") });
-    if (await ask(t("End this lease?"), h("p", {}, text), [[t("End it"), "danger", () => call("v3/lease/revoke", { ID })]])) await this.show();
+    const text = t("Revoking the lease deletes {number} and releases any lock that is held with the lease.", { number: count(keys.length, "{n} key", "{n} keys") });
+    if (await ask(t("Revoke this lease?"), h("p", {}, text), [[t("Revoke"), "danger", () => call("v3/lease/revoke", { ID })]])) await this.show();
   }
 }
 

@@ -33,22 +33,22 @@ function frame() {
     h("a", { href: `#/${name}`, "data-page": name }, icon(name), h("span", {}, title)));
   const tools = h("div", { class: "tools" }, state, who, lock,
     button(language === "zh" ? "English" : "中文", () => choose(language === "zh" ? "en" : "zh"), "plain"),
-    iconButton("theme", t("Dark or light"), changeTheme));
+    iconButton("theme", t("Switch between the dark and light themes"), changeTheme));
   document.body.append(
     h("nav", { "aria-label": t("Pages") }, h("a", { class: "brand", href: "#/keys" }, h("img", { src: "icon.svg", alt: "" }), "petcd"), links),
     tools, content);
 }
 
 function changeMode() {
-  if (mode.isFixed) return note(t("petcd console was started with --read-only. It shows everything and refuses changes."));
+  if (mode.isFixed) return note(t("petcd console was started with --read-only, so it rejects all changes."));
   mode.toggle();
-  note(mode.isReadOnly ? t("Read-only in this tab: what would change something is hidden, and values cannot be edited.") : t("Changes are possible again."));
+  note(mode.isReadOnly ? t("Read-only mode is on in this tab. Editing controls are hidden, and values cannot be edited.") : t("Read-only mode is off."));
   return showMode();
 }
 
 function showMode() {
   lock.setAttribute("aria-pressed", String(mode.isReadOnly));
-  lock.title = mode.isReadOnly ? t("Read-only") : t("Change nothing by a slip: turn the read-only mode on");
+  lock.title = mode.isReadOnly ? t("Read-only") : t("Turn on read-only mode to prevent accidental changes");
   lock.setAttribute("aria-label", lock.title);
 }
 
@@ -83,7 +83,7 @@ async function askForLogin(why) {
   session.end();
   const name = h("input", { type: "text", name: "username", autocomplete: "username", value: before, required: true });
   const password = h("input", { type: "password", name: "password", autocomplete: "current-password" });
-  const text = before ? t("Your login has ended. What you typed is kept.") : t("This cluster has users. Log in to see what you may see.");
+  const text = before ? t("Your session has expired. Log in again; your input is preserved.") : t("This cluster requires authentication. Log in to continue.");
   const enter = async () => {
     const { token } = await call("v3/auth/authenticate", { name: name.value, password: password.value });
     session.begin(name.value, token);
@@ -126,7 +126,7 @@ async function begin() {
 }
 
 function showState(name) {
-  const texts = { on: t("live"), off: t("no connection"), busy: t("very busy: changes are shown in steps") };
+  const texts = { on: t("live"), off: t("disconnected"), busy: t("high write rate: refreshing periodically") };
   state.dataset.state = name;
   state.textContent = texts[name];
 }

@@ -51,6 +51,6 @@ export async function jobQueues(keys) {
     const [jobs, dead, ...held] = await Promise.all([read(jobsAt, endOf(jobsAt), then), read(deadAt, endOf(deadAt), then), ...ofClaims]);
     const taken = held.filter((job) => job.count).length;
     return h("tr", {}, h("td", {}, h("b", {}, show(name))), h("td", { "data-name": t("Waiting") }, jobs.count - taken),
-      h("td", { "data-name": t("Taken") }, taken), h("td", { "data-name": t("Given up") }, dead.count));
+      h("td", { "data-name": t("In progress") }, taken), h("td", { "data-name": t("Dead-lettered") }, dead.count));
   }));
 }

@@ -15,14 +15,14 @@ export class TransferPage {
   constructor() {
     this.start = h("input", { type: "text", placeholder: "/config/", autocomplete: "off", spellcheck: "false" });
     this.file = h("input", { type: "file", accept: ".jsonl,.json,.txt" });
-    this.existing = select([["keep", t("stay as they are")], ["replace", t("get the value from the file")]], "keep", () => null);
+    this.existing = select([["keep", t("Keep the current value")], ["replace", t("Overwrite with the value from the file")]], "keep", () => null);
     this.told = h("p", { class: "quiet", role: "status" });
     this.element = h("div", { class: "page narrow" },
       h("header", { class: "bar" }, h("h1", {}, t("Import and export"))),
-      h("section", { class: "card" }, h("h2", {}, t("Export")), labelled(t("Keys that begin with"), this.start, t("Empty: all keys.")),
+      h("section", { class: "card" }, h("h2", {}, t("Export")), labelled(t("Key prefix"), this.start, t("Leave empty for all keys.")),
         h("div", { class: "actions" }, button(t("Save as a file"), () => attempt(() => this.#export()), "primary")), this.told),
-      h("section", { class: "card change" }, h("h2", {}, t("Import")), labelled(t("File"), this.file), labelled(t("Keys that are there already"), this.existing),
-        h("div", { class: "actions" }, button(t("Look what would change"), () => attempt(() => this.#import()), "primary"))));
+      h("section", { class: "card change" }, h("h2", {}, t("Import")), labelled(t("File"), this.file), labelled(t("If a key already exists"), this.existing),
+        h("div", { class: "actions" }, button(t("Preview changes"), () => attempt(() => this.#import()), "primary"))));
   }
 
   async #export() {
@@ -57,8 +57,8 @@ export class TransferPage {
       else if (there.value !== pair.value) others.push({ ...pair, there });
     }
     const isReplacing = this.existing.value === "replace";
-    const rows = [t("{number} created", { number: keys(fresh.length) }), isReplacing ? t("{number} changed", { number: keys(others.length) }) : t("{number} left as they are, with another value", { number: keys(others.length) }),
-      t("{number} the same already", { number: keys(pairs.length - fresh.length - others.length) })];
+    const rows = [t("{number} to create", { number: keys(fresh.length) }), isReplacing ? t("{number} to overwrite", { number: keys(others.length) }) : t("{number} to skip (existing value differs)", { number: keys(others.length) }),
+      t("{number} already up to date", { number: keys(pairs.length - fresh.length - others.length) })];
     const load = async () => {
       const leases = new Map(); // granted with their full TTL; leases from an earlier attempt may have expired
       for (const { lease } of fresh) if (lease && !leases.has(lease)) leases.set(lease, await grant(lease.granted));
@@ -89,8 +89,8 @@ function parse(text) {
     return Object.entries(whole).map(([key, value]) => ({ key: bytesOf(key), value: bytesOf(typeof value === "string" ? value : JSON.stringify(value)) }));
   }
   const rows = lines.map((text) => (text.trim() ? Object(attemptJson(text)) : {}));
-  if (rows[0].api === 2) throw new Error(t("This is a dump of API 2. Use petcd load for it; nothing was written."));
-  if (rows[0].dump && !rows.some((row) => row.end)) throw new Error(t("The end of the file is missing; nothing was written."));
+  if (rows[0].api === 2) throw new Error(t("The console cannot import a v2 API dump. Use petcd load instead. Nothing was imported."));
+  if (rows[0].dump && !rows.some((row) => row.end)) throw new Error(t("The file is truncated. Nothing was imported."));
   const leases = new Map(rows.filter((row) => "granted" in row).map((row) => [row.lease, row]));
   return rows.flatMap((row, at) => {
     const isOther = !("key" in row || "key_base64" in row) && (row.dump || row.end || "granted" in row);
@@ -101,9 +101,9 @@ function parse(text) {
       return typeof found === "string" ? bytesOf(found) : typeof base64 === "string" ? fromBase64(base64) : null;
     };
     const [key, value] = [part("key"), part("value")];
-    if (!key || value === null) throw new Error(t("Line {number} of the file has no key and value; nothing was written.", { number: at + 1 }));
+    if (!key || value === null) throw new Error(t("Line {number} does not contain both a key and a value. Nothing was imported.", { number: at + 1 }));
     const lease = leases.get(row.lease);
-    if (row.lease && !lease) throw new Error(t("Line {number} of the file names a lease that is in no line; nothing was written.", { number: at + 1 }));
+    if (row.lease && !lease) throw new Error(t("Line {number} refers to a lease that the file does not define. Nothing was imported.", { number: at + 1 }));
     return lease?.remaining < 0 ? [] : [{ key, value, lease }]; // skip keys whose lease has expired
   });
 }

@@ -34,7 +34,7 @@ export class UsersPage {
       h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, title), add), h("div", { class: "scroll" }, h("table", {}, rows)));
     this.element = h("div", { class: "page" },
       h("header", { class: "bar" }, h("h1", {}, t("Users"))), this.#top,
-      h("section", { class: "card" }, h("h2", {}, t("Who may do what?")), h("div", { class: "bar" }, this.who, this.tried), this.#verdict),
+      h("section", { class: "card" }, h("h2", {}, t("Check permissions")), h("div", { class: "bar" }, this.who, this.tried), this.#verdict),
       table(t("Users"), this.#userRows, changeButton(t("Add a user"), () => this.#do(addUser))),
       table(t("Roles"), this.#roleRows, changeButton(t("Add a role"), () => this.#do(addRole))));
   }
@@ -62,8 +62,8 @@ export class UsersPage {
   }
 
   #draw(isOn) {
-    const text = isOn ? t("Everybody has to log in.") : t("Users are off: whoever reaches this cluster may do everything.");
-    const change = isOn ? changeButton(t("Turn users off"), () => this.#do(turnOff)) : changeButton(t("Turn users on"), () => this.#do(turnOn, this.#users), "primary");
+    const text = isOn ? t("Authentication is enabled: all clients must log in.") : t("Authentication is disabled: anyone who can reach this cluster has full access.");
+    const change = isOn ? changeButton(t("Disable authentication"), () => this.#do(turnOff)) : changeButton(t("Enable authentication"), () => this.#do(turnOn, this.#users), "primary");
     fill(this.#top, h("div", { class: "bar" }, h("span", {}, text), change));
     fill(this.who, [...this.#users.keys()].map((name) => h("option", {}, name)));
     fill(this.#userRows, [...this.#users].map(([name, roles]) => this.#userRow(name, roles)));
@@ -76,19 +76,19 @@ export class UsersPage {
   }
 
   #userRow(name, roles) {
-    const chips = roles.map((role) => this.#chip(role, t("Take away"), () => call("v3/auth/user/revoke", { name, role })));
+    const chips = roles.map((role) => this.#chip(role, t("Revoke"), () => call("v3/auth/user/revoke", { name, role })));
     return h("tr", {}, h("td", {}, h("b", {}, name)), h("td", {}, chips),
-      h("td", { class: "end" }, changeButton(t("Give a role"), () => this.#do(giveRole, name, [...this.#roles.keys()])), changeButton(t("Password"), () => this.#do(setPassword, name)),
+      h("td", { class: "end" }, changeButton(t("Grant a role"), () => this.#do(giveRole, name, [...this.#roles.keys()])), changeButton(t("Password"), () => this.#do(setPassword, name)),
         changeButton(t("Delete"), () => this.#do(remove, "user", name), "danger")));
   }
 
   #roleRow(role, permissions) {
     const chips = permissions.map((one) =>
-      this.#chip(`${kindName(one.kind)}: ${rangeName(one)}`, t("Take away"), () =>
+      this.#chip(`${kindName(one.kind)}: ${rangeName(one)}`, t("Revoke"), () =>
         call("v3/auth/role/revoke", { role, key: toBase64(one.key), range_end: toBase64(one.end) })));
-    const all = role === "root" && h("span", { class: "quiet" }, t("may do everything"));
+    const all = role === "root" && h("span", { class: "quiet" }, t("full access"));
     return h("tr", {}, h("td", {}, h("b", {}, role)), h("td", {}, all, chips),
-      h("td", { class: "end" }, changeButton(t("Allow something"), () => this.#do(allow, role)), changeButton(t("Delete"), () => this.#do(remove, "role", role), "danger")));
+      h("td", { class: "end" }, changeButton(t("Grant a permission"), () => this.#do(allow, role)), changeButton(t("Delete"), () => this.#do(remove, "role", role), "danger")));
   }
 
   /** Show whether the selected user can read and write the key, using the same rules as the cluster. */
@@ -96,8 +96,8 @@ export class UsersPage {
     const key = bytesOf(this.tried.value);
     const roles = this.#users.get(this.who.value) ?? [];
     const by = (kind) => roles.find((role) => role === "root" || (this.#roles.get(role) ?? []).some((one) => one.kind !== kind && covers(one, key)));
-    if (!key || !this.who.value) return fill(this.#verdict, h("span", { class: "quiet" }, t("Write a key to see whether this user may read and write it.")));
-    const verdict = (word, role) => h("span", { class: `verdict ${role ? "yes" : "no"}` }, role ? t("may {word} it, by the role {role}", { word, role }) : t("may not {word} it", { word }));
+    if (!key || !this.who.value) return fill(this.#verdict, h("span", { class: "quiet" }, t("Enter a key to check whether this user can read and write it.")));
+    const verdict = (word, role) => h("span", { class: `verdict ${role ? "yes" : "no"}` }, role ? t("{word} allowed by role {role}", { word, role }) : t("{word} denied", { word }));
     return fill(this.#verdict, verdict(t("read"), by("WRITE")), " ", verdict(t("write"), by("READ")));
   }
 }
@@ -121,7 +121,7 @@ function setPassword(name) {
 function giveRole(user, roles) {
   const role = select([...new Set([...roles, "root"])].map((name) => [name, name]), "", () => null);
   const give = () => call("v3/auth/user/grant", { user, role: role.value });
-  return ask(t("Give {name} a role", { name: user }), labelled(t("Role"), role), [[t("Give"), "primary", give]]);
+  return ask(t("Grant a role to {name}", { name: user }), labelled(t("Role"), role), [[t("Grant"), "primary", give]]);
 }
 
 function addRole() {
@@ -135,18 +135,18 @@ function allow(name) {
   const isPrefix = h("input", { type: "checkbox", checked: true });
   const grant = () => {
     const start = bytesOf(key.value);
-    if (!start && !isPrefix.checked) throw new Error(t("Write a name for the key."));
+    if (!start && !isPrefix.checked) throw new Error(t("Enter a key name."));
     const perm = { permType: kind.value, key: toBase64(start || "\0"), range_end: isPrefix.checked ? toBase64(endOf(start)) : "" };
     return call("v3/auth/role/grant", { name, perm });
   };
-  const hint = t("Empty: all keys.");
-  const body = h("div", {}, labelled(t("What"), kind), labelled(t("Key"), key, hint), h("label", { class: "check" }, isPrefix, " ", t("All keys that begin so")));
-  return ask(t("What may {name} do?", { name }), body, [[t("Allow"), "primary", grant]]);
+  const hint = t("Leave empty for all keys.");
+  const body = h("div", {}, labelled(t("Permission"), kind), labelled(t("Key"), key, hint), h("label", { class: "check" }, isPrefix, " ", t("Include all keys with this prefix")));
+  return ask(t("Grant a permission to {name}", { name }), body, [[t("Grant"), "primary", grant]]);
 }
 
 function remove(kind, name) {
   const body = kind === "user" ? { name } : { role: name };
-  const note = kind === "user" ? t("Who is logged in with this name is out at once.") : t("Its users lose what it allows.");
+  const note = kind === "user" ? t("Clients that are logged in as this user lose access immediately.") : t("Users with this role lose the role's permissions.");
   return ask(t("Delete {name}?", { name }), h("p", {}, note), [[t("Delete"), "danger", () => call(`v3/auth/${kind}/delete`, body)]]);
 }
 
@@ -162,9 +162,9 @@ function turnOn(users) {
     if (!users.get("root")?.includes("root")) await call("v3/auth/user/grant", { user: "root", role: "root" });
     await call("v3/auth/enable");
   };
-  const body = h("div", {}, h("p", {}, t("From then on all programs that use this cluster need a name and a password.")), !hasRoot && labelled(t("Password of the new user root"), password));
-  return ask(t("Turn users on?"), body, [[t("Turn users on"), "danger", begin]]);
+  const body = h("div", {}, h("p", {}, t("All clients of this cluster will need a user name and a password.")), !hasRoot && labelled(t("Password for the new root user"), password));
+  return ask(t("Enable authentication?"), body, [[t("Enable authentication"), "danger", begin]]);
 }
 
 const turnOff = () =>
-  ask(t("Turn users off?"), h("p", {}, t("Whoever reaches this cluster may then do everything.")), [[t("Turn users off"), "danger", () => call("v3/auth/disable")]]);
+  ask(t("Disable authentication?"), h("p", {}, t("Anyone who can reach this cluster will have full access.")), [[t("Disable authentication"), "danger", () => call("v3/auth/disable")]]);

@@ -13,8 +13,8 @@ export class WatchPage {
 
   constructor() {
     const draw = () => this.#draw();
-    this.start = h("input", { type: "text", placeholder: t("All keys, or those that begin with this"), "aria-label": t("Beginning of the keys"), autocomplete: "off", spellcheck: "false", oninput: draw });
-    this.kind = select([["", t("puts and deletions")], ["PUT", t("puts")], ["DELETE", t("deletions")]], "", draw, { "aria-label": t("Kind of change") });
+    this.start = h("input", { type: "text", placeholder: t("Filter by key prefix"), "aria-label": t("Key prefix"), autocomplete: "off", spellcheck: "false", oninput: draw });
+    this.kind = select([["", t("puts and deletions")], ["PUT", t("puts")], ["DELETE", t("deletions")]], "", draw, { "aria-label": t("Event type") });
     this.pause = button(t("Pause"), () => this.#toggle());
     this.list = h("ol", { class: "changes" });
     this.element = h("div", { class: "page" },
@@ -33,7 +33,7 @@ export class WatchPage {
 
   #toggle() {
     this.#isPaused = !this.#isPaused;
-    this.pause.textContent = this.#isPaused ? t("Go on") : t("Pause");
+    this.pause.textContent = this.#isPaused ? t("Resume") : t("Pause");
   }
 
   show() {
