@@ -9,7 +9,7 @@ import { t } from "./words.js";
 
 const ROOT = new URL("../", import.meta.url);
 const UNAUTHENTICATED = /invalid auth token|user name is empty|revision of auth store is old|token is not valid/;
-const PATIENCE_MS = 12000;
+const TIMEOUT_MS = 12000;
 
 export class ApiError extends Error {
   constructor(message, code = 0, status = 0) {
@@ -18,7 +18,7 @@ export class ApiError extends Error {
     this.status = status;
   }
   /** Whether a write may have been applied despite the error. */
-  get isUnsure() {
+  get mayHaveApplied() {
     return this.status === 0 || this.status >= 500 || this.status === 408;
   }
 }
@@ -48,9 +48,9 @@ function send(path, body, signal) {
 
 async function reach(path, body, signal) {
   try {
-    const answer = await send(path, body, signal);
+    const response = await send(path, body, signal);
     hooks.reached(true);
-    return answer;
+    return response;
   } catch (error) {
     if (signal?.aborted && signal.reason?.name !== "TimeoutError") throw error;
     hooks.reached(false);
@@ -58,13 +58,13 @@ async function reach(path, body, signal) {
   }
 }
 
-async function refusal(answer) {
-  const text = await answer.text();
+async function errorFrom(response) {
+  const text = await response.text();
   try {
     const { message, error, code } = JSON.parse(text);
-    return new ApiError(explain(message ?? error?.message ?? text), code, answer.status);
+    return new ApiError(explain(message ?? error?.message ?? text), code, response.status);
   } catch {
-    return new ApiError(text.trim() || `HTTP ${answer.status}`, 0, answer.status);
+    return new ApiError(text.trim() || `HTTP ${response.status}`, 0, response.status);
   }
 }
 
@@ -83,23 +83,23 @@ function explain(message) {
 }
 
 /** Send a request and return the parsed response. Throws ApiError. */
-export async function call(path, body = {}, { signal, patience = PATIENCE_MS } = {}) {
+export async function call(path, body = {}, { signal, timeoutMs = TIMEOUT_MS } = {}) {
   if (mode.isReadOnly && isChange(path, body)) throw new ApiError(t("Read-only mode is on. Nothing was changed."));
-  const limits = [signal, patience && AbortSignal.timeout(patience)].filter(Boolean);
-  const answer = await reach(path, body, AbortSignal.any(limits));
-  if (answer.ok) return answer.json();
-  const error = await refusal(answer);
+  const limits = [signal, timeoutMs && AbortSignal.timeout(timeoutMs)].filter(Boolean);
+  const response = await reach(path, body, AbortSignal.any(limits));
+  if (response.ok) return response.json();
+  const error = await errorFrom(response);
   if (UNAUTHENTICATED.test(error.message) && (await hooks.needLogin(error.message))) {
-    return call(path, body, { signal, patience });
+    return call(path, body, { signal, timeoutMs });
   }
   throw error;
 }
 
 /** Yield the `result` of each line of a streaming response. `body` may be a list of requests. */
 export async function* lines(path, body, signal) {
-  const answer = await reach(path, body, signal);
-  if (!answer.ok) throw await refusal(answer);
-  const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader();
+  const response = await reach(path, body, signal);
+  if (!response.ok) throw await errorFrom(response);
+  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";
   try {
     for (;;) {
@@ -133,11 +133,11 @@ export const pair = (kv) => ({
 const range = (key, end) => ({ key: toBase64(key || "\0"), ...(end && { range_end: toBase64(end) }) });
 
 export async function read(key, end = "", more = {}, options = {}) {
-  const answer = await call("v3/kv/range", { ...range(key, end), ...more }, options);
+  const response = await call("v3/kv/range", { ...range(key, end), ...more }, options);
   return {
-    kvs: (answer.kvs ?? []).map(pair),
-    count: Number(answer.count ?? 0),
-    revision: Number(answer.header.revision),
+    kvs: (response.kvs ?? []).map(pair),
+    count: Number(response.count ?? 0),
+    revision: Number(response.header.revision),
   };
 }
 
@@ -150,13 +150,13 @@ const REVISION = { target: "MOD", result: "EQUAL" };
  * the revision of the write, or 0 and the current key-value pair. */
 export async function write(key, value, { revision, lease = "0", keepLease = false }) {
   const put = { key: toBase64(key), value: toBase64(value), ...(keepLease ? { ignore_lease: true } : { lease }) };
-  const answer = await call("v3/kv/txn", {
+  const response = await call("v3/kv/txn", {
     compare: [{ ...REVISION, key: toBase64(key), mod_revision: revision }],
     success: [{ request_put: put }],
     failure: [{ request_range: { key: toBase64(key) } }],
   });
-  if (answer.succeeded) return { written: Number(answer.header.revision) };
-  const there = answer.responses[0].response_range?.kvs?.[0];
+  if (response.succeeded) return { written: Number(response.header.revision) };
+  const there = response.responses[0].response_range?.kvs?.[0];
   return { written: 0, there: there ? pair(there) : null };
 }
 
@@ -164,17 +164,17 @@ export async function write(key, value, { revision, lease = "0", keepLease = fal
 export async function rename(kv, name, keep) {
   const [from, to] = [toBase64(kv.key), toBase64(name)];
   const put = { request_put: { key: to, value: toBase64(kv.value), lease: kv.lease } };
-  const answer = await call("v3/kv/txn", {
+  const response = await call("v3/kv/txn", {
     compare: [{ ...REVISION, key: from, mod_revision: kv.revision }, { ...REVISION, key: to, mod_revision: 0 }],
     success: keep ? [put] : [put, { request_delete_range: { key: from } }],
   });
-  return Boolean(answer.succeeded);
+  return Boolean(response.succeeded);
 }
 
 /** Delete a range. Returns the number of deleted keys and the last revision that had them. */
 export async function remove(key, end = "") {
-  const answer = await call("v3/kv/deleterange", range(key, end));
-  return { deleted: Number(answer.deleted ?? 0), before: Number(answer.header.revision) - 1 };
+  const response = await call("v3/kv/deleterange", range(key, end));
+  return { deleted: Number(response.deleted ?? 0), before: Number(response.header.revision) - 1 };
 }
 
 /** Create the keys that do not exist yet, in batches. Returns the number created. */
@@ -222,26 +222,26 @@ export async function* pages(key, end, revision = 0, limit = 200) {
 
 export async function children(node, limit = 200) {
   const body = { ...range(node.next ?? node.start, node.end), prefix: toBase64(node.key), separator: toBase64("/"), limit };
-  const answer = await call("console/api/children", body);
+  const response = await call("console/api/children", body);
   return {
-    children: (answer.children ?? []).map((child) => ({
+    children: (response.children ?? []).map((child) => ({
       key: fromBase64(child.key),
       count: Number(child.count ?? 0),
       isBranch: Boolean(child.is_branch),
     })),
-    next: answer.next_key ? fromBase64(answer.next_key) : null,
-    total: Number(answer.count ?? 0),
-    revision: Number(answer.header.revision),
+    next: response.next_key ? fromBase64(response.next_key) : null,
+    total: Number(response.count ?? 0),
+    revision: Number(response.header.revision),
   };
 }
 
-export async function search(place, text, inValues, signal) {
-  const body = { ...range(place.next ?? place.start, place.end), text: toBase64(text), in_values: inValues };
-  const answer = await call("console/api/search", body, { signal });
+export async function search(span, text, inValues, signal) {
+  const body = { ...range(span.next ?? span.start, span.end), text: toBase64(text), in_values: inValues };
+  const response = await call("console/api/search", body, { signal });
   return {
-    found: (answer.found ?? []).map((one) => ({ key: fromBase64(one.key), excerpt: fromBase64(one.excerpt) })),
-    next: answer.next_key ? fromBase64(answer.next_key) : null,
-    lookedAt: Number(answer.looked_at ?? 0),
+    found: (response.found ?? []).map((one) => ({ key: fromBase64(one.key), excerpt: fromBase64(one.excerpt) })),
+    next: response.next_key ? fromBase64(response.next_key) : null,
+    scanned: Number(response.looked_at ?? 0),
   };
 }
 

@@ -21,9 +21,9 @@ export class Charts {
 
   async refresh() {
     if (sessionStorage.getItem("key")) return; // `petcd console` does not serve member metrics
-    const answer = await fetch(new URL("../metrics", import.meta.url)).catch(() => null);
-    if (!answer?.ok) return;
-    const now = { at: performance.now() / 1000, sums: sumsOf(await answer.text()) };
+    const response = await fetch(new URL("../metrics", import.meta.url)).catch(() => null);
+    if (!response?.ok) return;
+    const now = { at: performance.now() / 1000, sums: sumsOf(await response.text()) };
     const { at, sums } = this.#before ?? now;
     this.#before = now;
     if (now.at === at) return;

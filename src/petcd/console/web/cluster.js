@@ -40,7 +40,7 @@ export class ClusterPage {
     const [status, alarms, { members }] = await Promise.all([
       call("v3/maintenance/status"),
       // This request blocks without a leader. The other two are served locally.
-      call("v3/maintenance/alarm", { action: "GET" }, { patience: ALARMS_MS }).catch(() => ({})),
+      call("v3/maintenance/alarm", { action: "GET" }, { timeoutMs: ALARMS_MS }).catch(() => ({})),
       call("v3/cluster/member/list", { linearizable: false }),
       this.charts.refresh(),
     ]);
@@ -48,11 +48,11 @@ export class ClusterPage {
     this.#showFacts(status);
     fill(this.#alarms, !status.leader && this.#noLeader(), (alarms.alarms ?? []).map((alarm) => this.#alarm(alarm)));
     fill(this.#members, members.map((member) => this.#row(member)));
-    this.#askAll().catch(() => null);
+    this.#fetchStatuses().catch(() => null);
   }
 
   /** Fetch the status of all members in the background, since unreachable members are slow to time out. */
-  async #askAll() {
+  async #fetchStatuses() {
     if (this.isAsking) return;
     this.isAsking = true;
     try {
@@ -140,13 +140,13 @@ export class ClusterPage {
     const field = h("input", { type: "number", min: 1, max: revision, value: revision });
     const text = t("Compaction permanently discards earlier values of keys. Clients that are watching from an older revision must read the keys again. Current values are not affected.");
     const body = h("div", {}, h("p", {}, text), labelled(t("Discard history before revision"), field));
-    const compact = () => call("v3/kv/compaction", { revision: field.value, physical: true }, { patience: 0 });
+    const compact = () => call("v3/kv/compaction", { revision: field.value, physical: true }, { timeoutMs: 0 });
     if (await ask(t("Compact history"), body, [[t("Compact"), "danger", compact]])) note(t("History compacted."), null, "good");
   }
 
   async #defragment() {
     const text = t("Defragmentation releases this member's unused disk space. An etcd member blocks all requests until it finishes; a petcd member keeps serving.");
-    const start = () => call("v3/maintenance/defragment", {}, { patience: 0 });
+    const start = () => call("v3/maintenance/defragment", {}, { timeoutMs: 0 });
     if (!(await ask(t("Defragment this member?"), h("p", {}, text), [[t("Defragment"), "primary", start]]))) return;
     note(t("Member defragmented."), null, "good");
     await this.#refresh();
@@ -156,7 +156,7 @@ export class ClusterPage {
     const title = t("Defragment {member}?", { member: name(member) });
     if (this.takesWork) {
       const text = t("Defragmentation releases the member's unused disk space. An etcd member blocks all requests until it finishes; a petcd member keeps serving.");
-      const start = () => call("console/api/defragment", { ID: member.ID }, { patience: 0 });
+      const start = () => call("console/api/defragment", { ID: member.ID }, { timeoutMs: 0 });
       if (!(await ask(title, h("p", {}, text), [[t("Defragment"), "primary", start]]))) return;
       note(t("Member defragmented."), null, "good");
       return this.#refresh();

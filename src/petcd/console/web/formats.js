@@ -13,7 +13,7 @@ export const FORMATS = {
     name: "JSON",
     read: (bytes) => {
       const text = textOf(bytes);
-      return text !== null && isFlat(text) && !faultOf(text) ? layOut(text) : text;
+      return text !== null && isFlat(text) && !faultOf(text) ? prettyPrint(text) : text;
     },
     write: (text, before) => {
       const was = textOf(before) ?? "";
@@ -62,7 +62,7 @@ const TOKENS = /"(?:[^"\\]|\\.)*"|[{}[\],:]|[^\s{}[\],:"]+/g;
 const flatten = (text) => (text.match(TOKENS) ?? []).join("");
 
 /** Pretty-print JSON. */
-export function layOut(text) {
+export function prettyPrint(text) {
   const tokens = text.match(TOKENS) ?? [];
   let [depth, out] = [0, ""];
   const line = () => `\n${"  ".repeat(depth)}`;

@@ -8,7 +8,7 @@ import { get, timeToLive, write } from "./api.js";
 import { fromBase64, show, size, textOf, toBase64 } from "./bytes.js";
 import { showDiff } from "./diff.js";
 import { ask, attempt, button, changeButton, fill, h, iconButton, note, select, toClipboard } from "./dom.js";
-import { FORMATS, formatFor, formatsOf, layOut } from "./formats.js";
+import { FORMATS, formatFor, formatsOf, prettyPrint } from "./formats.js";
 import { showHistory } from "./history.js";
 import { copyOrRename, removeKeys, setTimeToLive } from "./key_actions.js";
 import { mode } from "./mode.js";
@@ -50,7 +50,7 @@ export class KeyPane {
     await this.#findDraft(kv);
     this.format = formatFor(this.draft ?? "");
     this.#draw();
-    this.#askExpiry();
+    this.#fetchExpiry();
   }
 
   close() {
@@ -97,7 +97,7 @@ export class KeyPane {
       this.element.classList.remove("fresh");
       void this.element.offsetWidth; // force a reflow to restart the animation
       this.element.classList.add("fresh");
-      this.#askExpiry();
+      this.#fetchExpiry();
     } else {
       this.#drawNotice();
     }
@@ -173,7 +173,7 @@ export class KeyPane {
     return h("div", { class: "editor" },
       h("div", { class: "bar" },
         select(formatsOf(this.draft), this.format, choose, { "aria-label": t("Format") }),
-        this.format === "json" && changeButton(t("Pretty-print"), () => { this.input.value = layOut(this.input.value); this.#typed(); }),
+        this.format === "json" && changeButton(t("Pretty-print"), () => { this.input.value = prettyPrint(this.input.value); this.#typed(); }),
         iconButton("copy", t("Copy the value to the clipboard"), () => toClipboard(this.input.value)),
         this.fault),
       this.input,
@@ -211,13 +211,13 @@ export class KeyPane {
       ? t("Another client changed this key at revision {revision}. Your edits are preserved.", { revision: this.latest.revision })
       : t("This key has been deleted. Saving will recreate it.");
     if (!this.latest) this.base = null;
-    fill(this.notice, h("span", {}, text), this.latest && button(t("Compare"), () => this.#settle(), "link"));
+    fill(this.notice, h("span", {}, text), this.latest && button(t("Compare"), () => this.#resolveConflict(), "link"));
     if (this.save) this.#showState();
   }
 
   // -- time to live ---------------------------------------------------------------------------------
 
-  async #askExpiry() {
+  async #fetchExpiry() {
     const { key, latest } = this;
     if (!latest || latest.lease === "0") return;
     const { TTL = "-1" } = await timeToLive(latest.lease).catch(() => ({}));
@@ -238,7 +238,7 @@ export class KeyPane {
     const difference = showDiff(readable(this.base?.value ?? ""), readable(this.draft));
     const title = this.base ? t("Write this change?") : t("Create this key?");
     const isDone = await ask(title, difference, [[t("Write"), "primary", () => this.#write(this.base)]], { wide: true });
-    if (isDone === "changed") await this.#settle();
+    if (isDone === "changed") await this.#resolveConflict();
   }
 
   /** Save the draft if the key still matches `base`. Returns "changed" on a conflict. */
@@ -264,7 +264,7 @@ export class KeyPane {
   }
 
   /** Resolve a conflict: show both changes and let the user choose. */
-  async #settle() {
+  async #resolveConflict() {
     this.#drawNotice();
     const theirs = this.latest;
     if (!theirs) return;
@@ -276,7 +276,7 @@ export class KeyPane {
       [t("Overwrite"), "danger", () => this.#write(theirs)],
       [t("Continue editing"), "primary", "edit"],
     ], { wide: true });
-    if (choice === "changed") return this.#settle();
+    if (choice === "changed") return this.#resolveConflict();
     if (choice === "theirs") return this.#discard();
     if (choice === "edit") this.base = theirs;
     if (choice === "edit") this.#keepDraft();

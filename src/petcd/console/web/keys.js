@@ -31,12 +31,12 @@ export class KeysPage {
       oninput: () => this.#search(), onkeydown: (event) => event.key === "ArrowDown" && this.rows.element.focus(),
     });
     this.scope = select([["names", t("in keys")], ["start", t("by prefix")], ["values", t("in values")]], "names", () => this.#search(), { "aria-label": t("Search scope") });
-    this.told = h("div", { class: "told quiet", role: "status" });
+    this.statusLine = h("div", { class: "told quiet", role: "status" });
     this.element = h("div", { class: "keys" },
       h("section", { class: "list", "aria-label": t("Keys") },
         h("div", { class: "bar" }, h("div", { class: "search" }, icon("search"), this.input, this.scope),
           iconButton("add", t("New key"), () => attempt(() => createKey(this.#folder(), (key) => this.#go(key))), { class: "primary change" })),
-        this.rows.element, this.told),
+        this.rows.element, this.statusLine),
       this.pane.element);
     this.#tree.onchange = () => this.#show();
     live.listen((changes) => this.#take(changes));
@@ -78,7 +78,7 @@ export class KeysPage {
     this.rows.show(rows);
     if (this.#hits) return;
     const all = this.#tree.total;
-    this.told.textContent = rows.length ? count(all, "{n} key", "{n} keys") : t("There are no keys yet.");
+    this.statusLine.textContent = rows.length ? count(all, "{n} key", "{n} keys") : t("There are no keys yet.");
   }
 
   #draw(row) {
@@ -156,35 +156,35 @@ export class KeysPage {
     if (stop.signal.aborted) return;
     const started = performance.now();
     const hits = [];
-    let lookedAt = 0;
+    let scanned = 0;
     try {
-      for (const place of this.#places(text)) {
+      for (const span of this.#searchRanges(text)) {
         do {
-          const page = await search(place, this.scope.value === "start" ? "" : text, this.scope.value === "values", stop.signal);
+          const page = await search(span, this.scope.value === "start" ? "" : text, this.scope.value === "values", stop.signal);
           hits.push(...page.found.map((hit) => ({ ...hit, depth: 0 })));
-          place.next = page.next;
-          lookedAt += page.lookedAt;
+          span.next = page.next;
+          scanned += page.scanned;
           this.#hits = hits;
           this.#show();
-          this.#tellHits(hits.length, lookedAt, started, place.next);
-        } while (place.next && hits.length < HITS_MAX);
+          this.#showMatchCount(hits.length, scanned, started, span.next);
+        } while (span.next && hits.length < HITS_MAX);
       }
     } catch (error) {
-      if (error.name !== "AbortError") this.told.textContent = error.message;
+      if (error.name !== "AbortError") this.statusLine.textContent = error.message;
     }
   }
 
-  #places(text) {
+  #searchRanges(text) {
     if (this.scope.value === "start") return [{ start: text, end: endOf(text) }];
     return this.ranges.map(({ start, end }) => ({ start, end }));
   }
 
-  #tellHits(found, lookedAt, started, next) {
+  #showMatchCount(found, scanned, started, next) {
     const ms = Math.round(performance.now() - started);
     const hits = count(found, "{n} match", "{n} matches");
     const isMore = next && found >= HITS_MAX;
     const text = isMore ? t("Showing the first {hits}; refine the search to see others", { hits }) : next ? t("{hits} so far, still searching…", { hits }) : t("{hits} in {ms} ms", { hits, ms });
-    fill(this.told, text, " ", lookedAt ? `(${count(lookedAt, "{n} key scanned", "{n} keys scanned")})` : "",
+    fill(this.statusLine, text, " ", scanned ? `(${count(scanned, "{n} key scanned", "{n} keys scanned")})` : "",
       this.scope.value === "start" && found > 0 && !next && changeButton(t("Delete all matching keys"), () => attempt(() => removeKeys({ key: bytesOf(this.input.value) }, null, true)), "link"));
   }
 }

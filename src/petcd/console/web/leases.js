@@ -16,7 +16,7 @@ const idOf = (lease) => BigInt(lease).toString(16);
 const linkTo = (key) => h("a", { href: `#/keys/${toPath(key)}` }, h("code", {}, show(key)));
 
 export class LeasesPage {
-  #told = h("p", { class: "quiet" });
+  #statusLine = h("p", { class: "quiet" });
   #queues = h("tbody", {});
   #services = h("tbody", {});
   #jobs = h("tbody", {});
@@ -26,7 +26,7 @@ export class LeasesPage {
     const table = (title, heads, rows) =>
       h("section", { class: "card" }, h("h2", {}, title), h("div", { class: "scroll" }, h("table", {}, h("thead", {}, h("tr", {}, heads.map((text) => h("th", {}, text)))), rows)));
     this.element = h("div", { class: "page" },
-      h("header", { class: "bar" }, h("h1", {}, t("Leases")), button(t("Refresh"), () => this.show())), this.#told,
+      h("header", { class: "bar" }, h("h1", {}, t("Leases")), button(t("Refresh"), () => this.show())), this.#statusLine,
       table(t("Locks and elections"), [t("Name"), t("Held by"), t("Since revision"), t("Waiting")], this.#queues),
       table(t("Services"), [t("Name"), t("Addresses"), t("Since revision")], this.#services),
       table(t("Queues"), [t("Name"), t("Waiting"), t("In progress"), t("Dead-lettered")], this.#jobs),
@@ -39,7 +39,7 @@ export class LeasesPage {
       const told = await Promise.all(leases.slice(0, LEASES_MAX).map(({ ID }) => timeToLive(ID, true)));
       const alive = told.filter(({ TTL }) => Number(TTL ?? -1) >= 0).map((one) => ({ ...one, keys: (one.keys ?? []).map(fromBase64) }));
       alive.sort((a, b) => Number(a.TTL ?? 0) - Number(b.TTL ?? 0));
-      this.#told.textContent = leases.length > LEASES_MAX ? t("{n} leases; showing the first {most}", { n: leases.length, most: LEASES_MAX }) : count(leases.length, "{n} lease", "{n} leases");
+      this.#statusLine.textContent = leases.length > LEASES_MAX ? t("{n} leases; showing the first {most}", { n: leases.length, most: LEASES_MAX }) : count(leases.length, "{n} lease", "{n} leases");
       fill(this.#leases, alive.map((lease) => this.#row(lease)));
       const keys = alive.flatMap((lease) => lease.keys);
       const rows = await Promise.all([queues(alive), services(), jobQueues(keys)]);
@@ -76,10 +76,10 @@ async function queues(leases) {
   }
   return Promise.all([...found].sort().map(async ([name, keys]) => {
     const found = (await Promise.all(keys.map((key) => get(key)))).filter(Boolean);
-    const places = found.filter((place) => !isCount(name, place)).sort((a, b) => a.created - b.created);
-    const [holder] = places;
+    const waiters = found.filter((waiter) => !isCount(name, waiter)).sort((a, b) => a.created - b.created);
+    const [holder] = waiters;
     if (!holder) return null;
     return h("tr", {}, h("td", {}, h("b", {}, show(name))), h("td", {}, linkTo(holder.key), holder.value && ` ${show(holder.value.slice(0, 80))}`),
-      h("td", { "data-name": t("Since revision") }, holder.created.toLocaleString()), h("td", { "data-name": t("Waiting") }, places.length - 1));
+      h("td", { "data-name": t("Since revision") }, holder.created.toLocaleString()), h("td", { "data-name": t("Waiting") }, waiters.length - 1));
   }));
 }

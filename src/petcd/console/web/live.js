@@ -58,7 +58,7 @@ export class Live {
         if (stop.signal.aborted) return;
         if (/compacted/.test(error.message)) this.#revisions.fill(0);
       }
-      if (this.state !== "busy") this.#tell("off");
+      if (this.state !== "busy") this.#setState("off");
       await new Promise((go) => setTimeout(go, this.state === "busy" ? PAUSE_MS : 1000));
     }
   }
@@ -76,21 +76,21 @@ export class Live {
     const hasGap = this.#revisions.includes(0);
     const begun = []; // the revision at which each watch was created
     let missing = requests.length; // watches that are not created yet
-    for await (const answer of lines("v3/watch", requests, signal)) {
+    for await (const response of lines("v3/watch", requests, signal)) {
       if (signal.aborted) return;
-      const at = Number(answer.watch_id) - 1;
-      if (answer.canceled) throw new Error(answer.cancel_reason || "compacted");
-      if (answer.created) {
-        this.#tell("on");
+      const at = Number(response.watch_id) - 1;
+      if (response.canceled) throw new Error(response.cancel_reason || "compacted");
+      if (response.created) {
+        this.#setState("on");
         missing -= 1;
-        begun[at] = Number(answer.header.revision);
+        begun[at] = Number(response.header.revision);
         if (hasGap && !missing) {
           this.#revisions = begun;
           this.#listeners.forEach((listener) => listener(null));
         }
       }
       if (hasGap && missing) continue; // listeners are about to reload everything
-      const changes = (answer.events ?? []).map(({ type = "PUT", kv }) => {
+      const changes = (response.events ?? []).map(({ type = "PUT", kv }) => {
         const now = pair(kv);
         return { kind: type, kv: now, isNew: type === "PUT" && now.version === 1, range: ranges[at] };
       });
@@ -98,7 +98,7 @@ export class Live {
       this.#revisions[at] = changes.at(-1).kv.revision;
       if (this.#isFlood(changes.length)) {
         this.#revisions.fill(0);
-        this.#tell("busy");
+        this.#setState("busy");
         return;
       }
       this.#listeners.forEach((listener) => listener(changes));
@@ -112,7 +112,7 @@ export class Live {
     return this.#seen[1] > CHANGES_MAX;
   }
 
-  #tell(state) {
+  #setState(state) {
     if (state === this.state) return;
     this.state = state;
     this.onstate(state);

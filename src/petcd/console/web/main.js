@@ -91,7 +91,7 @@ async function askForLogin(why) {
   const body = h("div", {}, h("p", { class: "quiet", title: why }, text), labelled(t("User"), name), labelled(t("Password"), password));
   const isIn = await ask(t("Log in"), body, [[t("Log in"), "primary", enter]]);
   showUser();
-  if (isIn && before !== session.user) setTimeout(startAnew, 0, before);
+  if (isIn && before !== session.user) setTimeout(reloadForUser, 0, before);
   return Boolean(isIn);
 }
 
@@ -101,7 +101,7 @@ function showUser() {
 }
 
 /** Reload after the user changed, so that the new user cannot see the previous user's data. */
-function startAnew(before) {
+function reloadForUser(before) {
   if (before) {
     addEventListener("beforeunload", (event) => event.stopImmediatePropagation(), { capture: true }); // skip the unsaved-changes prompt
     location.reload();

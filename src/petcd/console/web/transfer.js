@@ -16,11 +16,11 @@ export class TransferPage {
     this.start = h("input", { type: "text", placeholder: "/config/", autocomplete: "off", spellcheck: "false" });
     this.file = h("input", { type: "file", accept: ".jsonl,.json,.txt" });
     this.existing = select([["keep", t("Keep the current value")], ["replace", t("Overwrite with the value from the file")]], "keep", () => null);
-    this.told = h("p", { class: "quiet", role: "status" });
+    this.statusLine = h("p", { class: "quiet", role: "status" });
     this.element = h("div", { class: "page narrow" },
       h("header", { class: "bar" }, h("h1", {}, t("Import and export"))),
       h("section", { class: "card" }, h("h2", {}, t("Export")), labelled(t("Key prefix"), this.start, t("Leave empty for all keys.")),
-        h("div", { class: "actions" }, button(t("Save as a file"), () => attempt(() => this.#export()), "primary")), this.told),
+        h("div", { class: "actions" }, button(t("Save as a file"), () => attempt(() => this.#export()), "primary")), this.statusLine),
       h("section", { class: "card change" }, h("h2", {}, t("Import")), labelled(t("File"), this.file), labelled(t("If a key already exists"), this.existing),
         h("div", { class: "actions" }, button(t("Preview changes"), () => attempt(() => this.#import()), "primary"))));
   }
@@ -37,7 +37,7 @@ export class TransferPage {
       parts.push(...(await Promise.all(fresh.map(leaseLine))), ...kvs.map(keyLine));
       fresh.forEach((lease) => leases.add(lease));
       written += kvs.length;
-      this.told.textContent = t("{written} of {all}", { written: written.toLocaleString(), all: keys(all) });
+      this.statusLine.textContent = t("{written} of {all}", { written: written.toLocaleString(), all: keys(all) });
     }
     parts.push(line({ end: true }));
     const link = h("a", { href: URL.createObjectURL(new Blob(parts)), download: `keys-at-${revision}.jsonl` });

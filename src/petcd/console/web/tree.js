@@ -139,7 +139,7 @@ export class Tree {
 
   #childFor(node, key) {
     const name = childName(node, key);
-    const child = node.children[place(node.children, name)];
+    const child = node.children[indexIn(node.children, name)];
     return child?.key === name ? child : null;
   }
 
@@ -147,7 +147,7 @@ export class Tree {
     if (parent.next && key >= parent.next) return null;
     const name = childName(parent, key);
     const node = this.#node({ key: name, count: 1, isBranch: name.endsWith("/") && name !== key }, parent);
-    parent.children.splice(place(parent.children, node.key), 0, node);
+    parent.children.splice(indexIn(parent.children, node.key), 0, node);
     return node;
   }
 }
@@ -164,7 +164,7 @@ function revisionAt(node, key) {
 }
 
 /** Return the index of a key in a sorted list of nodes, or its insertion point. */
-function place(nodes, key) {
+function indexIn(nodes, key) {
   let [low, high] = [0, nodes.length];
   while (low < high) {
     const middle = (low + high) >> 1;

@@ -28,8 +28,8 @@ export class UsersPage {
   #roleRows = h("tbody", {});
 
   constructor() {
-    this.tried = h("input", { type: "text", placeholder: "/config/app", "aria-label": t("Key"), autocomplete: "off", oninput: () => this.#judge() });
-    this.who = h("select", { "aria-label": t("User"), onchange: () => this.#judge() });
+    this.tried = h("input", { type: "text", placeholder: "/config/app", "aria-label": t("Key"), autocomplete: "off", oninput: () => this.#checkPermissions() });
+    this.who = h("select", { "aria-label": t("User"), onchange: () => this.#checkPermissions() });
     const table = (title, rows, add) =>
       h("section", { class: "card" }, h("div", { class: "bar" }, h("h2", {}, title), add), h("div", { class: "scroll" }, h("table", {}, rows)));
     this.element = h("div", { class: "page" },
@@ -54,7 +54,7 @@ export class UsersPage {
   /** Load all users and roles for root, or only the current user's roles otherwise. */
   async #read() {
     const names = (path, field) =>
-      call(path).then((answer) => answer[field] ?? [], (error) => { if (!session.user) throw error; return null; });
+      call(path).then((response) => response[field] ?? [], (error) => { if (!session.user) throw error; return null; });
     const users = (await names("v3/auth/user/list", "users")) ?? [session.user];
     this.#users = new Map(await Promise.all(users.map(async (name) => [name, (await call("v3/auth/user/get", { name })).roles ?? []])));
     const roles = (await names("v3/auth/role/list", "roles")) ?? [...this.#users.values()].flat();
@@ -68,7 +68,7 @@ export class UsersPage {
     fill(this.who, [...this.#users.keys()].map((name) => h("option", {}, name)));
     fill(this.#userRows, [...this.#users].map(([name, roles]) => this.#userRow(name, roles)));
     fill(this.#roleRows, [...this.#roles].map(([name, permissions]) => this.#roleRow(name, permissions)));
-    this.#judge();
+    this.#checkPermissions();
   }
 
   #chip(text, title, work) {
@@ -92,7 +92,7 @@ export class UsersPage {
   }
 
   /** Show whether the selected user can read and write the key, using the same rules as the cluster. */
-  #judge() {
+  #checkPermissions() {
     const key = bytesOf(this.tried.value);
     const roles = this.#users.get(this.who.value) ?? [];
     const by = (kind) => roles.find((role) => role === "root" || (this.#roles.get(role) ?? []).some((one) => one.kind !== kind && covers(one, key)));
