@@ -14,14 +14,7 @@ import pytest
 SRC = Path(__file__).resolve().parents[2] / "src"
 
 # Known cycles, each as the names of its modules below `petcd`. Do not add to this list.
-ALLOWED_CYCLES: list[str] = [
-    "transport.http1.responder transport.http1.server",
-    "transport.http2.call transport.http2.deadlines transport.http2.exchange "
-    "transport.http2.responses transport.http2.server",
-    "transport.http2.client transport.http2.client_call",
-    "transport.http2.connection transport.http2.output transport.http2.stream",
-    "transport.listener transport.server_connection transport.tls.server_socket",
-]
+ALLOWED_CYCLES: list[str] = ["transport.listener transport.tls.server_socket"]
 
 
 def imports_of(module: str, sources: Mapping[str, str]) -> Iterator[str]:

@@ -17,19 +17,34 @@ import contextlib
 import socket
 import struct
 import sys
-from typing import TYPE_CHECKING, NamedTuple, cast
+import time
+from collections.abc import Callable
+from email.utils import formatdate
+from typing import NamedTuple, cast
 
-from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder
+from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder, SinkOpener
 from petcd.transport.http1.head import HttpError
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.http2.frame_format import INADEQUATE_SECURITY, PREFACE, Http2Error
 from petcd.transport.http2.server import Http2ServerEngine
+from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
 from petcd.transport.tcp_listening import address_text
+from petcd.transport.tls.handshakes import Handshakes
+from petcd.transport.tls.source_addresses import SourceAddresses
 
-if TYPE_CHECKING:
-    from petcd.transport.listener import Listener
+_DEADLINE_TICK_S = 0.02
+"""The timer checks new deadlines within this time."""
+DEADLINE_GRACE_S = 0.05
+"""How long after its deadline a call is ended with DEADLINE_EXCEEDED.
 
+etcd's Go client retries any call, even a write, that gets this status before the client's own timer
+has fired. The grace period covers a millisecond clock, clock drift and a late timer in the client.
+Clients enforce their deadlines themselves, so none waits longer because of it."""
+_TIMER_SLACK_S = 0.002
+"""uvloop's timers can fire 1.5 ms early, and the timer would then have to be set again."""
+_REASONS_MAX = 10
+"""The most distinct rejection reasons that are reported per second."""
 _SOCKET_BUFFER_BYTES = 256 << 10
 """With more unsent bytes than this, the transport calls `pause_writing`."""
 _LINGER_S = 1.0
@@ -61,10 +76,10 @@ class Offer(NamedTuple):
 class ServerConnection(asyncio.Protocol):
     """One accepted socket. `engine` is None until the client's protocol is known."""
 
-    def __init__(self, listener: Listener, offer: Offer | None = None) -> None:
+    def __init__(self, listener: ConnectionGroup, offer: Offer | None = None) -> None:
         """Without an `offer`, the socket serves everything that the listener has."""
         self.listener = listener
-        self.offer: Offer | Listener = listener if offer is None else offer
+        self.offer: Offer | ConnectionGroup = listener if offer is None else offer
         self.time = listener.loop.time
         self.transport: asyncio.Transport | None = None
         self.engine: Http2ServerEngine | Http1ServerEngine | None = None
@@ -311,6 +326,160 @@ class ServerConnection(asyncio.Protocol):
         if isinstance(self.engine, Http2ServerEngine):
             self.engine.give_up()
             self.flush()
+
+
+class ConnectionGroup:
+    """What the connections of one `Listener` share: handlers, limits, batched writes, the deadline
+    timer and counters. `Listener` adds the listening sockets and documents the callbacks."""
+
+    def __init__(
+        self, router: Router, http_handler: HttpHandler | None, limits: TransportLimits
+    ) -> None:
+        self.router = router
+        self.http_handler = http_handler
+        self.limits = limits
+        self.loop = asyncio.get_running_loop()
+        self.on_failure: Callable[[str, Exception], None] = self._log
+        self.after_receive: Callable[[], None] | None = None
+        self.open_sink: SinkOpener | None = None
+        self.on_refused: Callable[[int], None] | None = None
+        self.refused = 0
+        self.on_rejected: Callable[[str, str, int], None] | None = None
+        self._rejections: dict[str, tuple[str, int]] = {}
+        self.connections: set[ServerConnection] = set()
+        self.handshakes = Handshakes(self.loop)
+        self.sources = SourceAddresses()
+        """DNS lookups for the check of TLS clients' source addresses."""
+        self.receiving: ServerConnection | None = None
+        """The connection that `after_receive` runs for. It flushes itself afterwards."""
+        self._dirty: list[ServerConnection] = []
+        self._timed: set[ServerConnection] = set()
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_at = 0.0
+        self._gone_received = 0
+        self._gone_sent = 0
+        self._all_gone: asyncio.Future[None] | None = None
+        self.held = False
+        self.is_closed = False
+        """Also checked by sockets that were accepted just before `close` and arrive later."""
+        self.stop_reason = ""
+        """The reason for a graceful stop in progress, or empty."""
+        self._date = b""
+        self._date_at = 0
+
+    # -- output ----------------------------------------------------------------------------------
+
+    def schedule(self, connection: ServerConnection) -> None:
+        """Flush a connection's new output at the end of this loop iteration."""
+        if not self._dirty:
+            self.loop.call_soon(self.flush)
+        self._dirty.append(connection)
+
+    def has_lone_answer(self) -> bool:
+        """During `after_receive`: whether the input was a single call that already has its
+        response."""
+        engine = None if self.receiving is None else self.receiving.engine
+        return isinstance(engine, Http2ServerEngine) and engine.has_lone_answer()
+
+    def flush(self) -> None:
+        """Write the pending output of all connections now."""
+        if self.receiving is not None:
+            receiving, self.receiving = self.receiving, None
+            receiving.flush()
+        dirty, self._dirty = self._dirty, []
+        for connection in dirty:
+            connection.flush()
+
+    # -- counters --------------------------------------------------------------------------------
+
+    @property
+    def message_bytes_received(self) -> int:
+        """Bytes of gRPC messages received, on open and closed connections."""
+        return self._gone_received + sum(e.message_bytes_received for e in self._engines())
+
+    @property
+    def message_bytes_sent(self) -> int:
+        """Bytes of gRPC messages sent, on open and closed connections."""
+        return self._gone_sent + sum(e.message_bytes_sent for e in self._engines())
+
+    def _engines(self) -> list[Http2ServerEngine]:
+        engines = [connection.engine for connection in self.connections]
+        return [engine for engine in engines if isinstance(engine, Http2ServerEngine)]
+
+    # -- called by connections -------------------------------------------------------------------
+
+    def forget(self, connection: ServerConnection) -> None:
+        """Remove a closed connection, and keep its byte counts."""
+        if connection in self.connections:
+            self.connections.discard(connection)
+            self._timed.discard(connection)
+            engine = connection.engine
+            if isinstance(engine, Http2ServerEngine):
+                self._gone_received += engine.message_bytes_received
+                self._gone_sent += engine.message_bytes_sent
+        is_empty = not self.connections and not self.handshakes
+        if is_empty and self._all_gone is not None and not self._all_gone.done():
+            self._all_gone.set_result(None)
+
+    def rejected(self, peer: str, why: str) -> None:
+        """Count a connection that was rejected before its first request, for the next report."""
+        if why in self._rejections or len(self._rejections) < _REASONS_MAX:
+            first, count = self._rejections.get(why, (peer, 0))
+            self._rejections[why] = (first, count + 1)
+
+    def failed(self, what: str, error: Exception) -> None:
+        self.on_failure(what, error)
+
+    def _log(self, what: str, error: Exception) -> None:
+        self.loop.call_exception_handler(
+            {"message": f"handler of {what} failed", "exception": error}
+        )
+
+    def date(self) -> bytes:
+        """The value of the Date header, cached for a second."""
+        second = int(time.time())
+        if second != self._date_at:
+            self._date_at = second
+            self._date = formatdate(second, usegmt=True).encode("ascii")
+        return self._date
+
+    # -- time ------------------------------------------------------------------------------------
+
+    def note_deadline(self, connection: ServerConnection, at: float) -> None:
+        """Register a call on the connection whose deadline is the loop time `at`."""
+        self._timed.add(connection)
+        self._set_timer(min(at + DEADLINE_GRACE_S, self.loop.time() + _DEADLINE_TICK_S))
+
+    def _set_timer(self, at: float) -> None:
+        if self._timer is not None:
+            if self._timer_at <= at:
+                return
+            self._timer.cancel()
+        self._timer_at = at
+        self._timer = self.loop.call_at(at, self._expire)
+
+    def _expire(self) -> None:
+        self._timer = None
+        cutoff = self.loop.time() - DEADLINE_GRACE_S
+        timed, self._timed = self._timed, set()
+        for connection in timed:
+            engine = connection.engine
+            assert isinstance(engine, Http2ServerEngine)
+            following = engine.expire(cutoff)
+            if following is not None:
+                self._timed.add(connection)
+                self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
+
+    def report_rejections(self) -> None:
+        """Pass the counts of dropped and rejected connections to their callbacks, and reset the
+        counts."""
+        if self.refused and self.on_refused is not None:
+            self.on_refused(self.refused)
+        self.refused = 0
+        rejections, self._rejections = self._rejections, {}
+        if self.on_rejected is not None:
+            for why, (peer, count) in rejections.items():
+                self.on_rejected(why, peer, count)
 
 
 def _delivered_bytes(transport: asyncio.Transport) -> int:

@@ -16,9 +16,10 @@ from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.call import Call
 from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.server import Http2ServerEngine
-from petcd.transport.listener import DEADLINE_GRACE_S, Listener
+from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.server_connection import DEADLINE_GRACE_S
 
 
 class Timer:

@@ -8,12 +8,9 @@ sending to the engine (`http1_server`). Source: RFC 9110, RFC 9112.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 from petcd.transport.http import Header
-
-if TYPE_CHECKING:
-    from petcd.transport.http1.server import Http1ServerEngine
 
 REASONS: Final = {
     100: b"Continue",
@@ -101,6 +98,70 @@ def status_line(status: int) -> bytes:
     return _STATUS_LINES.get(status) or b"HTTP/1.1 %d status code %d\r\n" % (status, status)
 
 
+class Http1Output:
+    """The part of a server connection that a responder uses: the output buffer, and the properties
+    of the current request that decide the framing."""
+
+    __slots__ = (
+        "_idle",
+        "_out",
+        "_out_bytes",
+        "close_after",
+        "closed",
+        "http_date",
+        "last_head",
+        "method",
+        "minor",
+        "on_output",
+        "torn",
+    )
+
+    def __init__(self, http_date: Callable[[], bytes]) -> None:
+        self._idle = True
+        self._out: list[bytes] = []
+        self._out_bytes = 0
+        self.close_after = False
+        self.closed = False
+        self.http_date = http_date
+        self.last_head = LastHead()
+        self.method = ""
+        self.minor = 1
+        self.on_output: Callable[[], None] = lambda: None
+        self.torn = False
+        """Closed within an answer that the connection's end ends: only a reset shows that."""
+
+    @property
+    def queued_bytes(self) -> int:
+        """Bytes that the socket has not taken."""
+        return self._out_bytes
+
+    def put(self, data: bytes) -> None:
+        """Queue bytes of the current answer."""
+        self._out.append(data)
+        self._out_bytes += len(data)
+        if self._idle:
+            self._idle = False
+            self.on_output()
+
+    def lose(self, responder: Http1Responder) -> None:
+        """An answer that began and can't be completed: cut the connection."""
+        self.closed = True
+        self.torn = not self.minor
+        responder.abandon()
+
+    def answered(self) -> None:
+        """Called when the current response is complete."""
+        raise NotImplementedError
+
+    def switch(self, take: Callable[[bytes], None]) -> None:
+        """Pass all further input to `take` instead of parsing it as HTTP."""
+        raise NotImplementedError
+
+    def take_more(self, wanted: bool) -> None:
+        """Resume or pause reading after a protocol switch."""
+        raise NotImplementedError
+
+
 class Http1Responder:
     """One answer; see `http.HttpResponder`."""
 
@@ -115,7 +176,7 @@ class Http1Responder:
         "on_drain",
     )
 
-    def __init__(self, engine: Http1ServerEngine) -> None:
+    def __init__(self, engine: Http1Output) -> None:
         self._engine = engine
         self._started = False
         self._chunked = False

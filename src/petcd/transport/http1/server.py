@@ -30,7 +30,12 @@ from petcd.transport.http1.head import (
     parse_header_section,
     parse_request_line,
 )
-from petcd.transport.http1.responder import REASONS, Http1Responder, LastHead, status_line
+from petcd.transport.http1.responder import (
+    REASONS,
+    Http1Output,
+    Http1Responder,
+    status_line,
+)
 from petcd.transport.limits import (
     HALF_CLOSED_S,
     HEAD_CACHE_BLOCK_BYTES_MAX,
@@ -42,7 +47,7 @@ from petcd.transport.limits import (
 from petcd.transport.options import TransportLimits
 
 
-class Http1ServerEngine:
+class Http1ServerEngine(Http1Output):
     """One client's connection.
 
     `closed` asks the shell to write what is left and close; `wants_input` false to stop reading.
@@ -58,10 +63,7 @@ class Http1ServerEngine:
         "_handler",
         "_head",
         "_head_from",
-        "_idle",
         "_line",
-        "_out",
-        "_out_bytes",
         "_paused_at",
         "_responder",
         "_rest",
@@ -73,22 +75,14 @@ class Http1ServerEngine:
         "_switched",
         "_takes_more",
         "_working",
-        "close_after",
-        "closed",
         "common_name",
         "draining",
-        "http_date",
-        "last_head",
         "limits",
         "lingers",
-        "method",
-        "minor",
         "now",
         "on_failure",
-        "on_output",
         "open_sink",
         "peer",
-        "torn",
         "wants_input",
         "write_paused",
     )
@@ -100,36 +94,25 @@ class Http1ServerEngine:
         peer: str,
         http_date: Callable[[], bytes],
     ) -> None:
+        super().__init__(http_date)
         self._handler = handler
         self.limits = limits
         self.peer = peer
         self.common_name = ""
-        self.http_date = http_date
-        self.on_output: Callable[[], None] = lambda: None
         self.on_failure: Callable[[str, Exception], None] = lambda what, error: None
         self.open_sink: SinkOpener | None = None
         self.now = 0.0
-        self.closed = False
         self.lingers = False
         """Closed because of what the client sent: it may still be sending and has to be heard out,
         or a TCP reset would destroy the answer."""
-        self.torn = False
-        """Closed within an answer that the connection's end ends: only a reset shows that."""
         self.draining = False
-        self.close_after = False
         self.wants_input = True
         self.write_paused = False
-        self.last_head = LastHead()
-        self.method = ""
-        self.minor = 1
         self._paused_at = 0.0
-        self._out: list[bytes] = []
-        self._out_bytes = 0
         self._drain_due = False
         self._ended_at: float | None = None
         """When the client closed its half of the connection."""
         self._share = Share()
-        self._idle = True
         self._rest = b""
         self._head_from = 0
         self._head = b""
@@ -358,12 +341,6 @@ class Http1ServerEngine:
             else:
                 responder.send(500, [], b"")
 
-    def lose(self, responder: Http1Responder) -> None:
-        """An answer that began and can't be completed: cut the connection."""
-        self.closed = True
-        self.torn = not self.minor
-        responder.abandon()
-
     def refuse(self, error: HttpError) -> None:
         """Answer what cannot be served, and close."""
         responder = self._responder
@@ -414,19 +391,6 @@ class Http1ServerEngine:
             self.wants_input = self._takes_more and not self.write_paused
 
     # -- output ----------------------------------------------------------------------------------
-
-    @property
-    def queued_bytes(self) -> int:
-        """Bytes that the socket has not taken."""
-        return self._out_bytes
-
-    def put(self, data: bytes) -> None:
-        """Queue bytes of the current answer."""
-        self._out.append(data)
-        self._out_bytes += len(data)
-        if self._idle:
-            self._idle = False
-            self.on_output()
 
     def answered(self) -> None:
         """The current answer is complete: go on with the next request."""

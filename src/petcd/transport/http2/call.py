@@ -11,18 +11,21 @@ It does not frame: the connection does (`h2_server`).
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
 from petcd.transport import grpc_status as status
 from petcd.transport.hpack import Field
+from petcd.transport.http import HttpHandler
 from petcd.transport.http2.compression import CannotInflate, inflate
-from petcd.transport.http2.stream import DONE, MessageStream, prefix_refusal
+from petcd.transport.http2.responses import Http2Answers, ResponseStream
+from petcd.transport.http2.stream import DONE, OPEN, Intake, prefix_refusal
+from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method
 
 if TYPE_CHECKING:
     from petcd.transport.http2.request_headers import RequestHead
-    from petcd.transport.http2.server import Http2ServerEngine
 
 
 class UnaryCall(Protocol):
@@ -46,30 +49,25 @@ class LastingCall(UnaryCall, Protocol):
     on_cancel: Callable[[], Any] | None
 
 
-class Call(MessageStream):
+class Call(ResponseStream):
     """One call. `deadline` is in the clock's seconds (None: none), `context` is the handler's
     own."""
 
     __slots__ = (
-        "code",
         "context",
         "deadline",
         "engine",
         "head",
-        "headers_sent",
         "identity",
         "message",
-        "method",
         "on_cancel",
         "on_half_close",
         "on_message",
-        "text",
-        "trailers",
     )
 
     def __init__(
         self,
-        engine: Http2ServerEngine,
+        engine: Http2Dispatcher,
         sid: bytes,
         state: int,
         started: float,
@@ -77,7 +75,7 @@ class Call(MessageStream):
         method: Method,
         deadline: float | None,
     ) -> None:
-        self.connection = engine
+        # `Stream.__init__` is inlined to save a function call per request.
         self.sid = sid
         self.state = state
         self.started = started
@@ -99,8 +97,7 @@ class Call(MessageStream):
         self.context: Any = None
         self.code = 0
         self.text = ""
-        self.trailers: list[Field] | None = None
-        """Metadata that goes out with the status; names in lower case, values as they travel."""
+        self.trailers = None
 
     # -- what the client sent ----------------------------------------------------------------------
 
@@ -164,6 +161,11 @@ class Call(MessageStream):
         """Finish a call whose handler does not know why: it is told as when the client leaves."""
         self.finish(code, message)
         self.cancel()
+
+    def resume_reading(self) -> None:
+        """Undo `pause_reading`, and send the flow-control credit that was withheld."""
+        self.read_paused = False
+        self.engine.replenish(self)
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
@@ -245,3 +247,87 @@ class Call(MessageStream):
 
     def sent(self) -> None:
         self.engine.close(self)
+
+
+def no_log(what: str, error: Exception) -> None:
+    """Nobody wants to know."""
+
+
+def no_date() -> bytes:
+    """Without a clock every answer is of the beginning of time."""
+    return b"Thu, 01 Jan 1970 00:00:00 GMT"
+
+
+class Http2Dispatcher(Http2Answers):
+    """The part of a server connection that its calls use: running handlers, with backpressure."""
+
+    __slots__ = (
+        "common_name",
+        "held",
+        "http_date",
+        "http_handler",
+        "limits",
+        "message_bytes_received",
+        "on_failure",
+        "peer",
+    )
+
+    def __init__(
+        self, limits: TransportLimits, peer: str, http_handler: HttpHandler | None
+    ) -> None:
+        super().__init__()
+        self.common_name = ""
+        self.held: OrderedDict[bytes, Call] = OrderedDict()
+        self.http_date: Callable[[], bytes] = no_date
+        self.http_handler = http_handler
+        self.limits = limits
+        self.message_bytes_received = 0
+        self.on_failure: Callable[[str, Exception], None] = no_log
+        self.peer = peer
+
+    def dispatch(self, call: Call, body: bytes) -> None:
+        """A unary request is complete: run its handler, or hold it while too much is unsent."""
+        call.state = OPEN
+        call.half_closed = True
+        if self.queued_bytes and self.is_full():
+            self._hold(call, body)
+            return
+        method = call.method
+        method.msg_received += 1
+        self.message_bytes_received += len(body)
+        try:
+            method.handler(call, body)
+        except Exception as error:
+            self._failed(call, error)
+
+    def is_full(self) -> bool:
+        """Whether too much of what was asked for is unsent. Watches do not count: a client may well
+        wait for a put before it reads on."""
+        return self.queued_bytes - self.streaming_bytes > self.limits.output_bytes_max
+
+    def _hold(self, call: Call, body: bytes) -> None:
+        call.message = body
+        self.held[call.sid] = call
+        if call.intake is None:
+            call.intake = Intake(self.stream_window)
+        self.recount(call, call.intake)
+
+    def on_room(self) -> None:
+        held = self.held
+        while held and not self.is_full():
+            call = held.popitem(last=False)[1]
+            body, intake = call.take_message(), call.intake
+            assert intake is not None
+            self.recount(call, intake)
+            self.dispatch(call, body)
+
+    def guard(self, call: Call, callback: Callable[..., Any], *args: object) -> None:
+        """Run a handler's callback; an exception ends the call, not the connection."""
+        try:
+            callback(*args)
+        except Exception as error:
+            self._failed(call, error)
+
+    def _failed(self, call: Call, error: Exception) -> None:
+        self.on_failure(call.method.path.decode(), error)
+        call.end(status.INTERNAL, "internal error")

@@ -20,22 +20,20 @@ does not choose endpoints. Importing it must stay cheap: command-line tools star
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Sequence
 
 from petcd.transport import grpc_status as status
 from petcd.transport.grpc_status import is_grpc, percent_decode, status_of_http
 from petcd.transport.hpack import Field
 from petcd.transport.http2 import frame_format as f
-from petcd.transport.http2.client_call import ClientCall
+from petcd.transport.http2.client_call import CallSender, ClientCall
 from petcd.transport.http2.client_headers import ClientHeads
-from petcd.transport.http2.connection import Http2Connection, decode_block
+from petcd.transport.http2.connection import decode_block
 from petcd.transport.http2.frame_format import Http2Error
 from petcd.transport.http2.stream import (
     DONE,
     PREFIX_BYTES,
     Intake,
-    Sender,
     Stream,
 )
 from petcd.transport.limits import (
@@ -67,7 +65,7 @@ _NEVER: Final = b"\xff" * 5
 """The start of a frame that nobody may send."""
 
 
-class Http2ClientEngine(Http2Connection):
+class Http2ClientEngine(CallSender):
     """One connection to a server.
 
     `authority` is the server's `host:port`, `scheme` b"http" or b"https". `goaway` is (code,
@@ -88,12 +86,10 @@ class Http2ClientEngine(Http2Connection):
         "head_block",
         "head_start",
         "heads",
-        "max_message_bytes",
         "max_streams",
         "next_id",
         "pongs",
         "request_heads",
-        "waiting",
     )
 
     def __init__(
@@ -104,9 +100,8 @@ class Http2ClientEngine(Http2Connection):
         user_agent: bytes = b"petcd",
         max_message_bytes: int = RECEIVE_BYTES_MAX,
     ) -> None:
-        super().__init__()
+        super().__init__(max_message_bytes)
         self.request_heads = ClientHeads(authority=authority, scheme=scheme, user_agent=user_agent)
-        self.max_message_bytes = max_message_bytes
         self.stream_window = CLIENT_STREAM_WINDOW
         self.goaway: tuple[int, str] | None = None
         self.heads: dict[bytes, list[Field]] = {}
@@ -119,7 +114,6 @@ class Http2ClientEngine(Http2Connection):
         self.max_streams = UNLIMITED_STREAMS
         self.next_id = 1
         self.pongs = 0
-        self.waiting: deque[ClientCall] = deque()
         self.portion_bytes = WINDOW_MAX
         self.out.append(f.PREFACE)
         self.out.append(
@@ -221,49 +215,6 @@ class Http2ClientEngine(Http2Connection):
         self.last_sid = call.sid = sid
         self.streams[sid] = call
         return sid
-
-    def send(self, call: ClientCall, data: bytes, last: bool) -> None:
-        """Framed bytes of a call; see `ClientCall.send`."""
-        if call.state == DONE or call.half_sent:
-            return
-        if not call.sid:
-            call.pending.append((data, last))
-            return
-        call.half_sent = last
-        size = len(data)
-        sender = self.sender_of(call)
-        if last and not sender.chunks and size <= self._room(sender):
-            self.send_window -= size
-            sender.window -= size
-            start = f.frame_start(f.DATA, f.FLAG_END_STREAM, size)
-            self.out.append(b"".join((start, call.sid, data)))
-            self.idle_frames = 0
-            if self.idle:
-                self.wake()
-            return
-        self.send_data(sender, data)
-        if last:
-            self.close_sender(sender)
-
-    def _room(self, sender: Sender) -> int:
-        """How many bytes one DATA frame may carry on a stream right now."""
-        if self.write_paused:
-            return 0
-        return min(self.send_window, self.peer_window + sender.window, self.peer_frame_bytes)
-
-    def cancel(self, call: ClientCall, code: int, details: str) -> None:
-        """End a call from our side; see `ClientCall.cancel`."""
-        if call.state == DONE:
-            return
-        if call.sid:
-            self.control(f.rst_stream(call.sid, f.CANCEL))
-            if self.idle:
-                self.wake()
-        elif call in self.waiting:
-            self.waiting.remove(call)
-        call.cancelled = True
-        self.forget(call)
-        call.end(code, details)
 
     def ping(self, data: bytes = bytes(8)) -> None:
         """Send a PING of 8 bytes; its answer raises `pongs`."""

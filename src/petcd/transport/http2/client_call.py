@@ -11,13 +11,13 @@ from collections.abc import Callable
 from petcd.transport import grpc_status as status
 from petcd.transport.grpc_status import status_of_reset
 from petcd.transport.hpack import Field
-from petcd.transport.http2.stream import OPEN, MessageStream, prefix_refusal
+from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.connection import Http2Connection
+from petcd.transport.http2.stream import DONE, OPEN, MessageStream, Sender, prefix_refusal
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Any, Final
-
-    from petcd.transport.http2.client import Http2ClientEngine
 
 
 _NEVER: Final = float("inf")
@@ -44,8 +44,8 @@ class ClientCall(MessageStream):
         "waiter",
     )
 
-    def __init__(self, engine: Http2ClientEngine, block: bytes) -> None:
-        self.connection = engine  # as `Stream` does it: one call less for each of ours
+    def __init__(self, engine: CallSender, block: bytes) -> None:
+        # `Stream.__init__` is inlined to save a function call per request.
         self.sid = b""
         self.state = OPEN
         self.started = engine.now
@@ -85,6 +85,11 @@ class ClientCall(MessageStream):
     def cancel(self, code: int = status.CANCELLED, details: str = "context canceled") -> None:
         """End the call now with the given status; the server is told to stop."""
         self.engine.cancel(self, code, details)
+
+    def resume_reading(self) -> None:
+        """Undo `pause_reading`, and send the flow-control credit that was withheld."""
+        self.read_paused = False
+        self.engine.replenish(self)
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
@@ -133,3 +138,58 @@ class ClientCall(MessageStream):
 
     def sent(self) -> None:
         """Our half is closed; the stream stays until the server's half is."""
+
+
+class CallSender(Http2Connection):
+    """The part of a client connection that a `ClientCall` uses: sending messages and cancelling."""
+
+    __slots__ = ("max_message_bytes", "waiting")
+
+    def __init__(self, max_message_bytes: int) -> None:
+        super().__init__()
+        self.max_message_bytes = max_message_bytes
+        self.waiting: deque[ClientCall] = deque()
+        """Calls that have no stream yet because of the server's concurrency limit."""
+
+    def send(self, call: ClientCall, data: bytes, last: bool) -> None:
+        """Framed bytes of a call; see `ClientCall.send`."""
+        if call.state == DONE or call.half_sent:
+            return
+        if not call.sid:
+            call.pending.append((data, last))
+            return
+        call.half_sent = last
+        size = len(data)
+        sender = self.sender_of(call)
+        if last and not sender.chunks and size <= self._room(sender):
+            self.send_window -= size
+            sender.window -= size
+            start = f.frame_start(f.DATA, f.FLAG_END_STREAM, size)
+            self.out.append(b"".join((start, call.sid, data)))
+            self.idle_frames = 0
+            if self.idle:
+                self.wake()
+            return
+        self.send_data(sender, data)
+        if last:
+            self.close_sender(sender)
+
+    def _room(self, sender: Sender) -> int:
+        """How many bytes one DATA frame may carry on a stream right now."""
+        if self.write_paused:
+            return 0
+        return min(self.send_window, self.peer_window + sender.window, self.peer_frame_bytes)
+
+    def cancel(self, call: ClientCall, code: int, details: str) -> None:
+        """End a call from our side; see `ClientCall.cancel`."""
+        if call.state == DONE:
+            return
+        if call.sid:
+            self.control(f.rst_stream(call.sid, f.CANCEL))
+            if self.idle:
+                self.wake()
+        elif call in self.waiting:
+            self.waiting.remove(call)
+        call.cancelled = True
+        self.forget(call)
+        call.end(code, details)

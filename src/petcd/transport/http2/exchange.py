@@ -14,11 +14,11 @@ from typing import TYPE_CHECKING, Any, Final
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import Header, HttpRequest, Share, target_text
 from petcd.transport.http2 import frame_format as f
+from petcd.transport.http2.call import Http2Dispatcher
 from petcd.transport.http2.stream import DONE, OPEN, Stream
 
 if TYPE_CHECKING:
     from petcd.transport.http2.request_headers import RequestHead
-    from petcd.transport.http2.server import Http2ServerEngine
 
 _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding", b"upgrade"))
 
@@ -26,11 +26,23 @@ _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding",
 class Http2Exchange(Stream):
     """One request and its answer."""
 
-    __slots__ = ("body", "closed", "engine", "head", "on_close", "started_answer", "without_body")
+    __slots__ = (
+        "body",
+        "closed",
+        "engine",
+        "exchanges",
+        "head",
+        "on_close",
+        "started_answer",
+        "without_body",
+    )
 
-    def __init__(self, engine: Http2ServerEngine, sid: bytes, head: RequestHead) -> None:
-        super().__init__(engine, sid, OPEN, engine.now)
+    def __init__(
+        self, engine: Http2Dispatcher, exchanges: Exchanges, sid: bytes, head: RequestHead
+    ) -> None:
+        super().__init__(sid, OPEN, engine.now)
         self.engine = engine
+        self.exchanges = exchanges
         self.head = head
         self.body = bytearray()
         self.closed = False
@@ -66,7 +78,7 @@ class Http2Exchange(Stream):
         if length is not None and length != b"%d" % len(self.body):
             self.engine.reset(self, f.PROTOCOL_ERROR)
         else:
-            self.engine.exchanges.serve(self)
+            self.exchanges.serve(self)
 
     def take_request(self) -> HttpRequest:
         """The whole request, for the last time."""
@@ -95,7 +107,7 @@ class Http2Exchange(Stream):
     def _close(self) -> None:
         if not self.closed:
             self.closed = True
-            self.engine.exchanges.forget(self.sid)
+            self.exchanges.forget(self.sid)
             if self.cancelled and self.on_close is not None:
                 self.on_close()
 
@@ -171,7 +183,7 @@ class Exchanges:
 
     __slots__ = ("_engine", "_left_bytes", "_share", "_waiting")
 
-    def __init__(self, engine: Http2ServerEngine) -> None:
+    def __init__(self, engine: Http2Dispatcher) -> None:
         self._engine = engine
         self._share = Share()
         self._left_bytes = 0

@@ -16,11 +16,11 @@ It reads no frames and runs no handlers: `h2_server` does. The blocks themselves
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import TypeVar
 
 from petcd.transport import grpc_status as status
 from petcd.transport.hpack import Field, encode_block
 from petcd.transport.http2 import frame_format as f
-from petcd.transport.http2.call import Call
 from petcd.transport.http2.connection import Http2Connection
 from petcd.transport.http2.grpc_responses import (
     DATA_START,
@@ -31,12 +31,29 @@ from petcd.transport.http2.grpc_responses import (
     TAIL_START,
     AnswerBlocks,
 )
-from petcd.transport.http2.stream import DONE, OPEN, Stream
+from petcd.transport.http2.stream import DONE, OPEN, MessageStream, Stream
+from petcd.transport.router import Method
 
 
 def no_time() -> float:
     """Everything is done at once."""
     return 0.0
+
+
+class ResponseStream(MessageStream):
+    """The state of a gRPC call that is needed to write its response. `Call` initializes it."""
+
+    __slots__ = ("code", "headers_sent", "method", "text", "trailers")
+
+    method: Method
+    headers_sent: bool
+    code: int
+    text: str
+    trailers: list[Field] | None
+    """Metadata to send with the status. Names are lower case, and values are in wire format."""
+
+
+_StreamT = TypeVar("_StreamT", bound=ResponseStream)
 
 
 class Http2Answers(Http2Connection):
@@ -55,7 +72,7 @@ class Http2Answers(Http2Connection):
         self.draining = False
         self.message_bytes_sent = 0
 
-    def reply(self, call: Call, body: bytes) -> None:
+    def reply(self, call: ResponseStream, body: bytes) -> None:
         """Answer a unary call: one message, status OK."""
         size = len(body)
         if (
@@ -98,7 +115,7 @@ class Http2Answers(Http2Connection):
         if self.idle:
             self.wake()
 
-    def reply_many(self, calls: list[Call], bodies: list[bytes]) -> None:
+    def reply_many(self, calls: list[_StreamT], bodies: list[bytes]) -> None:
         """`reply` to calls of one method; no body is shorter than the one before it."""
         method, streams, size = calls[0].method, self.streams, len(bodies[0])
         if (
@@ -136,13 +153,13 @@ class Http2Answers(Http2Connection):
         """Whether all that waits to be sent is one short answer."""
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 
-    def begin(self, call: Call, metadata: list[Field]) -> None:
+    def begin(self, call: ResponseStream, metadata: list[Field]) -> None:
         """The response headers, when they have not been sent."""
         if not call.headers_sent:
             call.headers_sent = True
             self.send_block(call.sid, 0, self.answers.head() + encode_block(metadata))
 
-    def send_message(self, call: Call, body: bytes) -> None:
+    def send_message(self, call: ResponseStream, body: bytes) -> None:
         """One message of an answer, after the response headers."""
         if not call.headers_sent:
             call.headers_sent = True
@@ -153,7 +170,7 @@ class Http2Answers(Http2Connection):
         prefix = MESSAGE_PREFIX[size] if size < SMALL_BODY else b"\0" + size.to_bytes(4, "big")
         self.send_data(self.sender_of(call), prefix + body)
 
-    def send_messages(self, call: Call, bodies: list[bytes]) -> None:
+    def send_messages(self, call: ResponseStream, bodies: list[bytes]) -> None:
         """Several messages of an answer, in as few frames as they fit in."""
         if not call.headers_sent:
             call.headers_sent = True
@@ -174,7 +191,7 @@ class Http2Answers(Http2Connection):
             gathered += size + 5
         self.send_data(sender, b"".join(parts))
 
-    def send_parts(self, call: Call, parts: list[bytes]) -> None:
+    def send_parts(self, call: ResponseStream, parts: list[bytes]) -> None:
         """One message in parts, for an answer so large that joining it would hold up the others."""
         if not call.headers_sent:
             call.headers_sent = True
@@ -187,7 +204,7 @@ class Http2Answers(Http2Connection):
         for part in parts:
             self.send_data(sender, part)
 
-    def finish(self, call: Call, code: int, message: str) -> None:
+    def finish(self, call: ResponseStream, code: int, message: str) -> None:
         """End a call with its status: trailers, or headers alone when nothing was sent."""
         self.count(call, code)
         call.state = DONE
@@ -195,14 +212,14 @@ class Http2Answers(Http2Connection):
         call.text = message
         self.close_sender(self.sender_of(call))
 
-    def count(self, call: Call, code: int) -> None:
+    def count(self, call: ResponseStream, code: int) -> None:
         """A call has ended with this status."""
         method = call.method
         method.handled[code if 0 <= code <= 16 else status.UNKNOWN] += 1
         if method.observe_s is not None:
             method.observe_s(self.clock() - call.started, code)
 
-    def status_frames(self, call: Call) -> bytes:
+    def status_frames(self, call: ResponseStream) -> bytes:
         """The frames that end a call; made when they leave, for they depend on the peer's table."""
         if not call.headers_sent:
             block = self.answers.status_only(call.code, call.text)

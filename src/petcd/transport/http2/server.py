@@ -19,23 +19,21 @@ It does not understand requests (`head_cache`), make answers (`h2_answers`), que
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
 from petcd.transport import grpc_status as status
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2 import timeouts as h2_timeouts
 from petcd.transport.http2.abuse_limits import AbuseLimits
-from petcd.transport.http2.call import Call
+from petcd.transport.http2.call import Call, Http2Dispatcher
 from petcd.transport.http2.deadlines import Deadlines
 from petcd.transport.http2.exchange import Exchanges, Http2Exchange
 from petcd.transport.http2.frame_format import Http2Error
 from petcd.transport.http2.header_cache import HeadCache
 from petcd.transport.http2.request_headers import Refusal, RequestHead
-from petcd.transport.http2.responses import Http2Answers
-from petcd.transport.http2.stream import AWAITS_UNARY, DONE, OPEN, Intake, Stream
+from petcd.transport.http2.stream import AWAITS_UNARY, DONE, OPEN, Stream
 from petcd.transport.http2.timeouts import ClientTimeouts
 from petcd.transport.limits import (
     ANNOUNCED_TABLE_BYTES,
@@ -65,16 +63,7 @@ def no_clock(at: float) -> None:
     """No shell keeps time."""
 
 
-def no_log(what: str, error: Exception) -> None:
-    """Nobody wants to know."""
-
-
-def no_date() -> bytes:
-    """Without a clock every answer is of the beginning of time."""
-    return b"Thu, 01 Jan 1970 00:00:00 GMT"
-
-
-class Http2ServerEngine(Http2Answers):
+class Http2ServerEngine(Http2Dispatcher):
     """One client's connection.
 
     `peer` is its address as text, `common_name` the CN of its verified certificate, or empty. The
@@ -86,20 +75,12 @@ class Http2ServerEngine(Http2Answers):
 
     __slots__ = (
         "abuse",
-        "common_name",
         "deadlines",
         "exchanges",
         "farewell",
-        "held",
-        "http_date",
-        "http_handler",
-        "limits",
         "max_streams",
         "memory",
-        "message_bytes_received",
         "on_deadline",
-        "on_failure",
-        "peer",
         "preface",
         "router",
         "timeouts",
@@ -112,25 +93,17 @@ class Http2ServerEngine(Http2Answers):
         peer: str = "",
         http_handler: HttpHandler | None = None,
     ) -> None:
-        super().__init__()
+        super().__init__(limits, peer, http_handler)
         self.router = router
-        self.limits = limits
-        self.peer = peer
-        self.common_name = ""
-        self.http_handler = http_handler
-        self.http_date: Callable[[], bytes] = no_date
         self.on_deadline: Callable[[float], None] = no_clock
-        self.on_failure: Callable[[str, Exception], None] = no_log
         self.max_streams = min(limits.max_concurrent_streams, limits.hard_concurrent_streams)
         self.preface = True
         self.memory = HeadCache(self.decoder, router, http_handler is not None)
-        self.held: OrderedDict[bytes, Call] = OrderedDict()
         self.exchanges = Exchanges(self)
         self.farewell = ""
         self.deadlines = Deadlines()
         self.abuse = AbuseLimits()
         self.timeouts = ClientTimeouts(limits)
-        self.message_bytes_received = 0
         settings = [
             (f.SETTINGS_HEADER_TABLE_SIZE, ANNOUNCED_TABLE_BYTES),
             (f.SETTINGS_MAX_HEADER_LIST_SIZE, HEADER_LIST_BYTES_MAX),
@@ -261,58 +234,11 @@ class Http2ServerEngine(Http2Answers):
                 self._failed(call, error)
             return True
 
-    def dispatch(self, call: Call, body: bytes) -> None:
-        """A unary request is complete: run its handler, or hold it while too much is unsent."""
-        call.state = OPEN
-        call.half_closed = True
-        if self.queued_bytes and self.is_full():
-            self._hold(call, body)
-            return
-        method = call.method
-        method.msg_received += 1
-        self.message_bytes_received += len(body)
-        try:
-            method.handler(call, body)
-        except Exception as error:
-            self._failed(call, error)
-
-    def is_full(self) -> bool:
-        """Whether too much of what was asked for is unsent. Watches do not count: a client may well
-        wait for a put before it reads on."""
-        return self.queued_bytes - self.streaming_bytes > self.limits.output_bytes_max
-
-    def _hold(self, call: Call, body: bytes) -> None:
-        call.message = body
-        self.held[call.sid] = call
-        if call.intake is None:
-            call.intake = Intake(self.stream_window)
-        self.recount(call, call.intake)
-
-    def on_room(self) -> None:
-        held = self.held
-        while held and not self.is_full():
-            call = held.popitem(last=False)[1]
-            body, intake = call.take_message(), call.intake
-            assert intake is not None
-            self.recount(call, intake)
-            self.dispatch(call, body)
-
     def on_overfull(self, stream: Stream) -> None:
         if isinstance(stream, Call):
             stream.end(status.RESOURCE_EXHAUSTED, "too many request bytes on this connection")
         elif isinstance(stream, Http2Exchange):
             stream.refuse(503, b"too many request bytes on this connection\n")
-
-    def guard(self, call: Call, callback: Callable[..., Any], *args: object) -> None:
-        """Run a handler's callback; an exception ends the call, not the connection."""
-        try:
-            callback(*args)
-        except Exception as error:
-            self._failed(call, error)
-
-    def _failed(self, call: Call, error: Exception) -> None:
-        self.on_failure(call.method.path.decode(), error)
-        call.end(status.INTERNAL, "internal error")
 
     # -- requests --------------------------------------------------------------------------------
 
@@ -381,7 +307,7 @@ class Http2ServerEngine(Http2Answers):
         elif head.refusal is not None:
             self._refuse(sid, head.refusal)
         else:
-            self.streams[sid] = Http2Exchange(self, sid, head)
+            self.streams[sid] = Http2Exchange(self, self.exchanges, sid, head)
 
     def _refuse(self, sid: bytes, refusal: Refusal) -> None:
         block = self.answers.status_only(refusal.code, refusal.text, refusal.http_status)

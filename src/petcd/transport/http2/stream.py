@@ -21,8 +21,6 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final
 
-    from petcd.transport.http2.connection import Http2Connection
-
 AWAITS_UNARY: Final = 0
 """A unary gRPC call of which nothing but the headers has come: the fast path's state."""
 OPEN: Final = 1
@@ -89,7 +87,6 @@ class Stream:
 
     __slots__ = (
         "cancelled",
-        "connection",
         "half_closed",
         "intake",
         "read_paused",
@@ -99,8 +96,7 @@ class Stream:
         "state",
     )
 
-    def __init__(self, connection: Http2Connection, sid: bytes, state: int, started: float) -> None:
-        self.connection = connection
+    def __init__(self, sid: bytes, state: int, started: float) -> None:
         self.sid = sid
         self.state = state
         self.started = started
@@ -152,10 +148,6 @@ class Stream:
     def pause_reading(self) -> None:
         """Give the peer no more credit on this stream: it may still send what it has credit for."""
         self.read_paused = True
-
-    def resume_reading(self) -> None:
-        self.read_paused = False
-        self.connection.replenish(self)
 
 
 class MessageStream(Stream):
