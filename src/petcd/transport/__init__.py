@@ -1,17 +1,19 @@
-"""One port for gRPC and HTTP: sans-IO HTTP/2 + gRPC engines and the asyncio listener around them.
+"""gRPC and HTTP on one port: sans-IO protocol engines, and the asyncio listener that drives them.
 
-Public names, each imported from its own module (this package imports nothing, so that a client
-starts fast):
+An engine is the state machine of one connection. It takes bytes and the current time, and returns
+bytes. Its driver is the code that owns the socket and the timers.
 
-| name | module | what |
+This package imports nothing, so that clients start quickly. Import each name from its module:
+
+| name | module | purpose |
 | --- | --- | --- |
-| `Method`, `Router`, `UNARY`, `SERVER_STREAM`, ... | `router` | RPCs by path, counters |
-| `Call` | `call` | one call: `reply`, `fail`, `send`, `finish`, `metadata`, `on_*` callbacks |
-| `HttpRequest`, `HttpResponder`, `HttpHandler` | `http` | the seam of what is not gRPC |
+| `Method`, `Router`, `UNARY`, `SERVER_STREAM`, ... | `router` | RPCs by path, with counters |
+| `Call` | `http2.call` | a server call: `reply`, `fail`, `send`, `finish`, `metadata`, `on_*` |
+| `HttpRequest`, `HttpResponder`, `HttpHandler` | `http` | the interface of plain HTTP handlers |
 | `Listener` | `listener` | asyncio sockets: `start`, `stop`, `close`, `flush`, byte counters |
-| `TlsSettings`, `ServerTls`, `client_context` | `tls_contexts` | certificates, and who gets in |
-| `TransportLimits` | `options` | settable bounds; fixed ones in `limits` |
-| `Http2ClientEngine` | `h2_client` | the client role, sans-IO |
-| `ClientCall` | `client_call` | one call from the client's side |
-| status codes, `percent_encode`, ... | `grpc_status` | gRPC's vocabulary |
+| `TlsSettings`, `ServerTls`, `client_context` | modules of `tls` | certificates and verification |
+| `TransportLimits` | `options` | configurable limits; the fixed limits are in `limits` |
+| `Http2ClientEngine` | `http2.client` | the sans-IO gRPC client |
+| `ClientCall` | `http2.client_call` | a client call |
+| status codes, `percent_encode`, ... | `grpc_status` | gRPC status codes and header encodings |
 """

@@ -1,9 +1,9 @@
-"""Connect to a host at whichever of its addresses answers first.
+"""Connects to whichever of a host's addresses responds first (Happy Eyeballs, RFC 8305).
 
-An address that refuses is left at once. One that stays silent, as behind a firewall that drops
-packets, is kept while the next is tried beside it: it costs `STAGGER_S` and not the whole time-out.
-Go's dialer does so with the first addresses of both families; here all take part.
-Source: RFC 8305.
+If an address refuses the connection, the next address is tried immediately. If an address does not
+respond, for example because a firewall drops packets, the attempt continues while the next address
+is tried in parallel. Such an address costs `STAGGER_S` instead of the whole timeout. Go's dialer
+races only the first address of each family, whereas this dialer races all addresses.
 """
 
 from __future__ import annotations
@@ -18,21 +18,22 @@ from typing import Protocol, TypeVar
 from petcd.transport.name_lookups import HostAddress, NameLookups
 
 STAGGER_S = 0.3
-"""Head start of an address before the next is tried beside it; Go's."""
+"""The delay before the next address is tried in parallel, as in Go."""
 
 Connect = Callable[[HostAddress, int], Awaitable[socket.socket]]
 """Connects a socket to a port of an address. Raises OSError."""
 
 
 class Dialer:
-    """Connects TCP sockets. Belongs to one event loop."""
+    """Connects TCP sockets. Use an instance from only one event loop."""
 
     def __init__(self, lookups: NameLookups | None = None, connect: Connect | None = None) -> None:
         self._lookups = lookups or NameLookups()
         self._connect = connect or connect_socket
 
     async def dial(self, host: str, port: int) -> socket.socket:
-        """A connected socket that does not block. Raises OSError; waits as long as it takes."""
+        """Return a connected non-blocking socket. Raises OSError. The caller must apply a timeout.
+        """
         addresses = await self._lookups.addresses(host)
         if len(addresses) == 1:
             return await self._connect(addresses[0], port)
@@ -40,18 +41,21 @@ class Dialer:
 
 
 class Closable(Protocol):
-    """What a race is for."""
+    """The result of an attempt in `race`, which closes the results that it does not return."""
 
     def close(self) -> None:
-        """Let it go."""
+        """Release the resource."""
 
 
 _Closable = TypeVar("_Closable", bound=Closable)
 
 
 async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closable:
-    """What the first attempt that succeeds has made. They begin in order, each once the one before
-    has failed or lasts longer than `STAGGER_S`. Raises what the first that failed has raised."""
+    """Return the result of the first attempt that succeeds.
+
+    Attempts start in order, each when the previous attempt has failed or has run for `STAGGER_S`.
+    If all attempts fail, the first failure is raised.
+    """
     waiting = deque(attempts)
     running: set[asyncio.Future[_Closable]] = set()
     failures: list[BaseException] = []
@@ -73,17 +77,17 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
     finally:
         for attempt in running:
             _give_up(attempt)
-        await asyncio.gather(*running, return_exceptions=True)  # nothing is left on the loop
+        await asyncio.gather(*running, return_exceptions=True)  # leave no task running
 
 
 def _give_up(attempt: asyncio.Future[_Closable]) -> None:
-    """End an attempt that nobody needs, or close what it has made."""
+    """Cancel an attempt that lost the race, or close its result if it has already succeeded."""
     if not attempt.cancel() and attempt.exception() is None:
         attempt.result().close()
 
 
 async def connect_socket(address: HostAddress, port: int) -> socket.socket:
-    """See `Connect`."""
+    """Connect a non-blocking socket with TCP_NODELAY. Raises OSError."""
     sock = socket.socket(address.family, socket.SOCK_STREAM)
     try:
         sock.setblocking(False)

@@ -1,6 +1,6 @@
 """gRPC over HTTP/2: status codes, `grpc-message` escaping, `grpc-timeout`, metadata values.
 
-Source: the gRPC protocol page "gRPC over HTTP2"; texts as grpc-go answers them.
+Source: the specification "gRPC over HTTP2". The error texts match grpc-go's.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ CODE_NAMES: Final = (
     "DataLoss",
     "Unauthenticated",
 )
-"""Go's names of the codes, by number: error texts and metrics carry them."""
+"""Go's names of the status codes, indexed by code. Error messages and metrics use them."""
 
 _TIMEOUT_UNITS: Final = {
     ord("H"): 3600.0,
@@ -69,7 +69,7 @@ _TIMEOUT_UNITS: Final = {
     ord("n"): 1e-9,
 }
 _TIMEOUT_S_MAX: Final = 292.0 * 365 * 86400
-"""grpc-go clamps at what an int64 of nanoseconds holds."""
+"""grpc-go clamps timeouts to the range of an int64 of nanoseconds."""
 _PLAIN: Final = frozenset(range(0x20, 0x7F)) - {0x25}
 
 
@@ -87,8 +87,7 @@ def status_message(text: str) -> str:
 
 
 def percent_encode(message: str) -> bytes:
-    """`grpc-message` as it goes on the wire: UTF-8, printable ASCII but `%` as it is, the rest
-    %XX."""
+    """Encode a `grpc-message` as UTF-8, escaping `%` and all but printable ASCII as %XX."""
     raw = message.encode("utf-8", "replace")
     if all(byte in _PLAIN for byte in raw):
         return raw
@@ -96,8 +95,7 @@ def percent_encode(message: str) -> bytes:
 
 
 def percent_decode(value: bytes) -> str:
-    """The text of a `grpc-message`; stray percent signs stay as they are, broken UTF-8 is
-    replaced."""
+    """Decode a `grpc-message`. Stray percent signs are kept, and invalid UTF-8 is replaced."""
     if b"%" not in value:
         return value.decode("utf-8", "replace")
     head, *rest = value.split(b"%")
@@ -115,7 +113,7 @@ def percent_decode(value: bytes) -> str:
 
 
 def parse_timeout(value: bytes) -> float:
-    """Seconds of a `grpc-timeout`. Raises ValueError with grpc-go's text."""
+    """Parse a `grpc-timeout` into seconds. Raises ValueError with grpc-go's text."""
     digits = value[:-1]
     if len(value) <= 9 and digits.isdigit():
         unit = _TIMEOUT_UNITS.get(value[-1])
@@ -136,7 +134,8 @@ def _timeout_fault(value: bytes) -> str:
 
 
 def format_timeout(seconds: float) -> bytes:
-    """`grpc-timeout` of at most eight digits, rounded up so that it is never shorter than asked."""
+    """Format a `grpc-timeout` of at most eight digits, rounded up so that it never expires early.
+    """
     if seconds <= 0:
         return b"0n"
     for unit, size in ((b"u", 1e-6), (b"m", 1e-3), (b"S", 1.0), (b"M", 60.0)):
@@ -149,7 +148,7 @@ def format_timeout(seconds: float) -> bytes:
 
 
 def decode_binary(value: bytes) -> bytes:
-    """A `-bin` metadata value (base64 with or without padding). Raises ValueError."""
+    """Decode a `-bin` metadata value (base64 with or without padding). Raises ValueError."""
     try:
         return a2b_base64(value + b"=" * (-len(value) % 4), strict_mode=True)
     except Base64Error as error:
@@ -157,7 +156,7 @@ def decode_binary(value: bytes) -> bytes:
 
 
 def encode_binary(value: bytes) -> bytes:
-    """A value as it travels under a `-bin` name: base64 without padding."""
+    """Encode a `-bin` metadata value as base64 without padding."""
     return b2a_base64(value, newline=False).rstrip(b"=")
 
 
@@ -187,7 +186,7 @@ _OF_RESET: Final = {
 
 
 def status_of_http(http_status: int) -> int:
-    """gRPC code for an answer that is plain HTTP."""
+    """Return the gRPC status code for a plain HTTP response."""
     return _OF_HTTP.get(http_status, UNKNOWN)
 
 

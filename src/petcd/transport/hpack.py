@@ -1,15 +1,14 @@
-"""HPACK: header blocks to header fields in one pass, and fields to blocks without state (RFC 7541).
+"""HPACK (RFC 7541): a single-pass decoder and a stateless encoder for header blocks.
 
-Decoding: `HpackDecoder` keeps the peer's dynamic table as a list, newest entry last, so that an
-index is one list lookup. `changes` grows with whatever alters the table: a block that leaves it
-alone means the same fields whenever the same bytes come again before the next change, which lets a
-connection remember whole blocks.
+`HpackDecoder` stores the peer's dynamic table as a list with the newest entry last, so resolving an
+index is one list lookup. `changes` increases whenever the table changes. Until the next change,
+identical blocks decode to identical fields, so a connection can cache whole blocks.
 
-Encoding: every field goes out as a literal without indexing (with a static name where there is
-one). Such blocks need no table, may be cached and repeated, and let the receiver cache them too.
+The encoder never uses the dynamic table. It writes static indices and literals without indexing, so
+both the sender and the receiver can cache its blocks.
 
-Bounds: table size, number of fields and size of the decoded list; each refusal is an HpackError,
-after which the connection is lost, since the table can't be trusted any more.
+The table size, the number of fields and the decoded size are limited. A violation raises
+HpackError. The connection must then close, because the table may be out of sync.
 """
 
 from __future__ import annotations
@@ -30,16 +29,16 @@ Field = tuple[bytes, bytes]
 
 _FIRST_DYNAMIC: Final = len(STATIC_TABLE)
 _INTEGER_MAX: Final = 1 << 28
-"""No length or index of a valid block comes near; stops endless continuation bytes."""
+"""Far above any valid length or index. It stops an endless run of continuation bytes."""
 
 
 RESIZE_CHANGES: Final = 128
-"""A table size update in `HpackDecoder.changes`, where an entry counts 1."""
+"""What a table size update adds to `HpackDecoder.changes`. Inserting an entry adds 1."""
 
 
 class HpackError(ValueError):
-    """The block is malformed or breaks a bound; the connection must end. `too_large` tells the two
-    apart."""
+    """The block is malformed or, if `too_large` is set, exceeds a limit. The connection must close.
+    """
 
     def __init__(self, why: str, too_large: bool = False) -> None:
         super().__init__(why)
@@ -47,7 +46,7 @@ class HpackError(ValueError):
 
 
 class HpackDecoder:
-    """One direction of one connection. `size` <= `max_size` <= `HEADER_TABLE_BYTES`."""
+    """Decodes one direction of a connection. `size` <= `max_size` <= `HEADER_TABLE_BYTES`."""
 
     __slots__ = ("changes", "max_size", "size", "table")
 
@@ -58,7 +57,7 @@ class HpackDecoder:
         self.changes = 0
 
     def decode(self, block: bytes) -> list[Field]:
-        """The fields of a complete header block in order. Raises HpackError."""
+        """Return the fields of a complete header block, in order. Raises HpackError."""
         fields: list[Field] = []
         table = self.table
         pos = 0
@@ -68,7 +67,7 @@ class HpackDecoder:
                 byte = block[pos]
                 pos += 1
                 if 0xBE <= byte < 0xFF:
-                    fields.append(table[0xBD - byte])  # index 62 is the last, -1
+                    fields.append(table[0xBD - byte])  # index 62 is the newest entry, table[-1]
                 elif 0x80 < byte < 0xBE:
                     fields.append(STATIC_TABLE[byte - 0x80])
                 elif byte & 0xE0 == 0x20:
@@ -88,7 +87,7 @@ class HpackDecoder:
         return fields
 
     def _far_index(self, block: bytes, byte: int, pos: int, fields: list[Field]) -> int:
-        """An index of more than one byte, or the forbidden index 0."""
+        """Decode a multi-byte index, or reject the invalid index 0."""
         if byte == 0x80:
             raise HpackError("index 0")
         index, pos = _integer(block, pos, 0x7F)
@@ -96,8 +95,8 @@ class HpackDecoder:
         return pos
 
     def _literal(self, block: bytes, byte: int, pos: int, fields: list[Field]) -> int:
-        """A field with a literal value; 01xxxxxx also enters the table. Returns the position behind
-        it."""
+        """Decode a field with a literal value, and return the position after it. The bit pattern
+        01xxxxxx also inserts the field into the table."""
         mask = 0x3F if byte & 0x40 else 0x0F
         index = byte & mask
         if index == mask:
@@ -126,7 +125,7 @@ class HpackDecoder:
         return pos
 
     def insert(self, field: Field) -> None:
-        """Enter a field as the newest entry, at index 62; older ones go when there is no room."""
+        """Insert a field at index 62, evicting the oldest entries if the table is full."""
         self.changes += 1
         self.table.append(field)
         self.size += len(field[0]) + len(field[1]) + 32
@@ -134,7 +133,7 @@ class HpackDecoder:
             self.evict()
 
     def evict(self) -> None:
-        """Let the oldest entries go until the table fits."""
+        """Evict the oldest entries until the table fits its maximum size."""
         while self.size > self.max_size:
             name, value = self.table.pop(0)
             self.size -= len(name) + len(value) + 32
@@ -160,8 +159,8 @@ def _check_list_size(fields: list[Field]) -> None:
 
 
 def _integer(block: bytes, pos: int, prefix: int) -> tuple[int, int]:
-    """The rest of an integer whose prefix bits were all ones (RFC 7541, 5.1), and the position
-    behind it."""
+    """Decode the rest of an integer whose prefix bits were all ones (RFC 7541, 5.1). Return the
+    value and the position after it."""
     value = prefix
     shift = 0
     while True:
@@ -176,7 +175,7 @@ def _integer(block: bytes, pos: int, prefix: int) -> tuple[int, int]:
 
 
 def _string(block: bytes, pos: int) -> tuple[bytes, int]:
-    """A string literal (RFC 7541, 5.2) and the position behind it."""
+    """Return a string literal (RFC 7541, 5.2) and the position after it."""
     byte = block[pos]
     pos += 1
     size = byte & 0x7F
@@ -207,8 +206,8 @@ _FIELD_INDEX: dict[Field, int] = {
 
 
 def encode_integer(value: int, prefix: int, first: int) -> bytes:
-    """An integer with `prefix` (a mask such as 0x7F) low bits in a byte whose high bits are
-    `first`."""
+    """Encode an integer. In the first byte, the mask `prefix` (such as 0x7F) selects the bits for
+    the value, and `first` supplies the other bits."""
     if value < prefix:
         return bytes((first | value,))
     out = bytearray((first | prefix,))
@@ -221,13 +220,13 @@ def encode_integer(value: int, prefix: int, first: int) -> bytes:
 
 
 def encode_string(value: bytes) -> bytes:
-    """A plain (not Huffman) string literal."""
+    """Encode a string literal without Huffman coding."""
     return encode_integer(len(value), 0x7F, 0) + value
 
 
 def encode_literal(name: bytes, value: bytes, first: int = 0) -> bytes:
-    """A literal field; `first` is 0 (without indexing), 0x10 (never indexed) or 0x40 (enters the
-    table)."""
+    """Encode a literal field. `first` is 0 (without indexing), 0x10 (never indexed) or 0x40 (with
+    incremental indexing)."""
     mask = 0x3F if first == 0x40 else 0x0F
     index = _NAME_INDEX.get(name)
     if index is None:
@@ -236,8 +235,7 @@ def encode_literal(name: bytes, value: bytes, first: int = 0) -> bytes:
 
 
 def encode_field(name: bytes, value: bytes) -> bytes:
-    """A field without touching any table: static index when name and value are there, else a
-    literal."""
+    """Encode a field as a static index if the static table has it, otherwise as a literal."""
     index = _FIELD_INDEX.get((name, value))
     if index is not None:
         return bytes((0x80 | index,))
@@ -245,5 +243,5 @@ def encode_field(name: bytes, value: bytes) -> bytes:
 
 
 def encode_block(fields: list[Field]) -> bytes:
-    """A whole header block without touching any table."""
+    """Encode a header block without using the dynamic table."""
     return b"".join([encode_field(name, value) for name, value in fields])

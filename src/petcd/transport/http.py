@@ -1,8 +1,9 @@
-"""HTTP requests and answers as handlers see them, whether they came over HTTP/1.1 or HTTP/2.
+"""The interface between plain HTTP handlers and the HTTP/1.1 and HTTP/2 engines.
 
-A handler is called as `handler(request, respond)` with the whole request, and answers now or later,
-exactly once: `send`, or `start`, any number of `write`, and `end`. When the client is gone `closed`
-is true, `on_close` has been called once, and answers are dropped in silence.
+A handler is called as `handler(request, respond)` with the complete request. It responds exactly
+once, immediately or later: either with `send`, or with `start`, any number of `write` calls, and
+`end`. If the client disconnects, `closed` becomes true, `on_close` is called once, and further
+output is discarded.
 """
 
 from __future__ import annotations
@@ -18,16 +19,16 @@ _HIGH: Final = re.compile(rb"[\x80-\xff]")
 
 
 def target_text(raw: bytes) -> str:
-    """A request's target in ASCII: bytes beyond that, which some clients send as they are, become
-    %XX."""
+    """Return a request target as ASCII. Non-ASCII bytes, which some clients send unescaped, are
+    percent-encoded."""
     if not raw.isascii():
         raw = _HIGH.sub(lambda found: b"%%%02X" % found[0][0], raw)
     return raw.decode("ascii")
 
 
 class HttpRequest:
-    """One request: `method` and `target` as text (the target undecoded), header names in lower
-    case; `common_name` is that of the connection's verified certificate, or empty."""
+    """An HTTP request. `target` is still percent-encoded, and header names are lower case.
+    `common_name` is the CN of the client's verified certificate, or empty."""
 
     __slots__ = ("body", "common_name", "headers", "method", "peer", "target")
 
@@ -48,7 +49,7 @@ class HttpRequest:
         self.common_name = common_name
 
     def header(self, name: bytes) -> bytes | None:
-        """The first value of a header (lower-case name), None when it is absent."""
+        """Return the first value of the header with this lower-case name, or None."""
         for field in self.headers:
             if field[0] == name:
                 return field[1]
@@ -56,7 +57,8 @@ class HttpRequest:
 
 
 class HttpResponder(Protocol):
-    """Where an answer goes. Header names are lower case; framing headers are added here."""
+    """Writes one response. Pass header names in lower case. The responder adds the framing headers.
+    """
 
     closed: bool
     on_close: Callable[[], Any] | None
@@ -64,35 +66,35 @@ class HttpResponder(Protocol):
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes given to us that the client has not accepted yet; `on_drain` tells when they are
-        few."""
+        """Bytes written but not yet accepted by the client. `on_drain` is called when few remain.
+        """
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """A whole answer; its length is announced."""
+        """Send a complete response with a Content-Length."""
 
     def start(self, status: int, headers: Sequence[Header]) -> None:
-        """Begin an answer of unknown length."""
+        """Start a response of unknown length."""
 
     def write(self, data: bytes) -> None:
-        """Some bytes of it."""
+        """Send part of the body, after `start`."""
 
     def end(self) -> None:
-        """That was all."""
+        """Complete the response, after `start`."""
 
     def cut(self) -> None:
-        """An answer that began cannot be completed, and the client is to see that: over HTTP/1.1
-        the connection ends before the body does, over HTTP/2 the stream is reset."""
+        """Abort a started response so that the client sees it as incomplete. HTTP/1.1 closes the
+        connection before the body ends, and HTTP/2 resets the stream."""
 
 
 HttpHandler = Callable[[HttpRequest, HttpResponder], None]
 
 
 class Share:
-    """How much plain HTTP one connection gets done in a turn of the loop.
+    """Limits the plain HTTP work of one connection per event-loop iteration.
 
-    An engine asks `may_serve` before it begins with a request, and counts those that it `served`.
-    When there is no output left to take it calls `ended`, which tells whether to ask the shell for
-    another turn; that one begins with `begins`, which is true when requests have waited for it.
+    An engine calls `may_serve` before each request and increments `served`. When its output is
+    empty, the engine calls `ended` to learn whether it must ask the driver for another iteration.
+    At the start of an iteration, `begins` reports whether deferred requests can now be served.
     """
 
     __slots__ = ("_asked", "_waits", "served")
@@ -110,7 +112,7 @@ class Share:
         return False
 
     def ended(self) -> bool:
-        """A turn is over, and the socket has its output; whether another one is wanted."""
+        """End an iteration whose output is written. Return whether to request another iteration."""
         self.served = 0
         if not self._waits or self._asked:
             return False
@@ -118,7 +120,7 @@ class Share:
         return True
 
     def begins(self) -> bool:
-        """A turn begins; whether it is one that was asked for."""
+        """Start an iteration. Return whether it was requested for deferred requests."""
         if not self._asked:
             return False
         self._asked = self._waits = False
@@ -126,30 +128,31 @@ class Share:
 
     @property
     def waits(self) -> bool:
-        """Whether requests wait for another turn."""
+        """Whether requests are deferred to a later iteration."""
         return self._waits
 
 
 class BodySink(Protocol):
-    """Takes the body of a request in pieces, so that it need not fit into memory, and answers.
+    """Consumes a request body in chunks, so that the body need not fit in memory, and responds.
 
-    It may answer before the body is complete: the rest is then not read and the connection closed.
+    If the sink responds before the body is complete, the rest is not read and the connection
+    closes.
     """
 
     @property
     def full(self) -> bool:
-        """Wants no more for now. When that changes it calls its `more_wanted`."""
+        """Whether input should pause. The sink calls `more_wanted` when it can take more."""
 
     more_wanted: Callable[[], None]
     """Set by the connection."""
 
     def write(self, piece: bytes) -> None:
-        """The next bytes."""
+        """Consume the next chunk of the body."""
 
     def end(self) -> None:
-        """That was all."""
+        """Called when the body is complete."""
 
 
 SinkOpener = Callable[[HttpRequest, HttpResponder], BodySink | None]
-"""Asked when a request's head is there (its body is still empty): a sink, or None to have the whole
-body gathered for the handler."""
+"""Called when a request's headers have arrived, with an empty body. Returns a sink, or None to
+buffer the whole body for the normal handler."""

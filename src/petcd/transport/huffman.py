@@ -1,15 +1,15 @@
 """Huffman decoding of HPACK strings by table lookup (RFC 7541, section 5.2 and appendix B).
 
-The code is canonical, so the 257 code lengths say everything. Decoding is a machine over whole
-bytes: a step maps (state, byte) to (next state, bytes that came out), where a state is an inner
-node of the code tree. Steps are made when first needed: a client's header values use a few hundred
-of the 65,536, and a program that never meets a Huffman string pays nothing. All of them together
-stay below 10 MB.
+The code is canonical, so the 257 code lengths define it completely. The decoder is a state machine
+that consumes whole bytes: a step maps (state, byte) to (next state, output), where a state is an
+inner node of the code tree. Steps are computed on first use. A client's headers need a few hundred
+of the 65,536 steps, and a process that never sees a Huffman string pays nothing. All steps together
+take less than 10 MB.
 
-States 0..7 are the nodes on the all-ones path, so a string may end there (padding is at most seven
-ones, the beginning of the end-of-string symbol) and nowhere else.
+States 0 to 7 are the nodes on the all-ones path. A string may end only in these states, because
+padding is a prefix of the end-of-string symbol of at most seven ones.
 
-It does not encode: the strings that we send go out plain.
+There is no encoder: petcd sends strings without Huffman coding.
 """
 
 from __future__ import annotations
@@ -39,8 +39,8 @@ class HuffmanError(ValueError):
 
 
 def _children() -> list[list[int]]:
-    """Inner nodes as [zero, one]: >= 0 an inner node, < 0 the leaf of symbol -1-n. Nodes 0..7 are
-    0, 1, 11, ..."""
+    """Build the code tree. Each inner node lists its children for bits 0 and 1. A child n >= 0 is
+    an inner node, and n < 0 is the leaf of symbol -1-n. Nodes 0 to 7 form the all-ones path."""
     nodes = [[0, 0] for _ in range(8)]
     for number in range(7):
         nodes[number][1] = number + 1
@@ -83,11 +83,11 @@ def _make_step(key: int) -> tuple[int, bytes]:
 
 
 _known: dict[bytes, bytes] = {}
-"""Short strings already decoded: names, paths and tokens come again and again."""
+"""A cache of short decoded strings. Header names, paths and tokens repeat often."""
 
 
 def huffman_decode(data: bytes) -> bytes:
-    """The plain string. Raises HuffmanError."""
+    """Decode a Huffman-coded string. Raises HuffmanError."""
     text = _known.get(data)
     if text is None:
         text = _decode(data)

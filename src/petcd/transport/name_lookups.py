@@ -1,18 +1,17 @@
-"""Where hosts are: names are looked up, one at a time each, for all who want to know.
+"""Resolves host names, with at most one lookup in flight per name.
 
 ```
-  addresses("m2") --.                            .--> what it finds
-  addresses("m2") ---+--> one look-up of "m2" --+
-  addresses("m3") -------> one look-up of "m3"   '--> or, if there was one: the last answer
+  addresses("m2") --.                           .--> the lookup's result
+  addresses("m2") ---+--> one lookup of "m2" --+
+  addresses("m3") -------> one lookup of "m3"   '--> or the last known addresses
 ```
 
-The system's resolver blocks, for ten seconds and more when no name server answers, and event loops
-have few threads for it: with one name that nobody answers for, callers that try again would take
-all of them from the others. So each look-up has a thread of its own, which nobody waits for at the
-end of the process, and whoever asks meanwhile shares it. A name that was found before is reached
-at its last addresses while its look-up fails or lasts longer than `PATIENCE_S`.
+The system resolver blocks for ten seconds or more when no name server responds. An event loop has
+few resolver threads, so retries for one unresolvable name could occupy all of them. Each lookup
+therefore runs in its own daemon thread, and concurrent callers share its result.
 
-Does not do: keeping answers that can be had anew. A name may lead elsewhere at any time.
+If a lookup fails or takes longer than `STALE_FALLBACK_S`, the name's last known addresses are used.
+Results are not cached otherwise, because a name can point to a new address at any time.
 """
 
 from __future__ import annotations
@@ -26,33 +25,33 @@ from itertools import chain, zip_longest
 from typing import NamedTuple, TypeVar
 
 PATIENCE_S = 0.3
-"""So long a new answer is waited for where there is an old one."""
+"""How long to wait for a lookup before using the last known addresses."""
 KNOWN_MAX = 1024
-"""Names whose last addresses are kept; a cluster has some dozens."""
+"""The most names whose last addresses are stored. A cluster has a few dozen names."""
 
 _Found = TypeVar("_Found")
 
 
 class HostAddress(NamedTuple):
-    """One address of a host. `scope` is the interface of a link-local one, for IPv6."""
+    """One address of a host. `scope` is the interface index of a link-local IPv6 address."""
 
     family: int
     ip: str
     scope: int = 0
 
     def at(self, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
-        """What a socket is connected to."""
+        """Return the socket address for this port."""
         if self.family == socket.AF_INET6:
             return self.ip, port, 0, self.scope
         return self.ip, port
 
 
 LookUp = Callable[[str], "asyncio.Future[Sequence[HostAddress]]"]
-"""Begins to look a name up; the future raises OSError."""
+"""Starts the lookup of a name. The future fails with OSError."""
 
 
 class NameLookups:
-    """Belongs to one event loop."""
+    """Shares lookups between callers. Use an instance from only one event loop."""
 
     def __init__(self, look_up: LookUp | None = None) -> None:
         self._look_up = look_up or look_up_in_thread
@@ -60,7 +59,7 @@ class NameLookups:
         self._known: dict[str, Sequence[HostAddress]] = {}
 
     async def addresses(self, host: str) -> Sequence[HostAddress]:
-        """All addresses of a host, the best first. Raises OSError."""
+        """Return all addresses of a host, in order of preference. Raises OSError."""
         written = _written_address(host)
         if written:
             return written
@@ -87,7 +86,7 @@ class NameLookups:
 
 
 def look_up_in_thread(host: str) -> asyncio.Future[Sequence[HostAddress]]:
-    """Ask the system's resolver."""
+    """Resolve a name with the system resolver, in a new thread."""
 
     def ask() -> Sequence[HostAddress]:
         try:
@@ -99,7 +98,7 @@ def look_up_in_thread(host: str) -> asyncio.Future[Sequence[HostAddress]]:
 
 
 def ask_in_thread(name: str, ask: Callable[[], _Found]) -> asyncio.Future[_Found]:
-    """What `ask` returns, or its OSError, from a thread that nobody waits for."""
+    """Run a function in a daemon thread, and return a future of its result or its OSError."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[_Found] = loop.create_future()
 
@@ -125,7 +124,7 @@ def ask_in_thread(name: str, ask: Callable[[], _Found]) -> asyncio.Future[_Found
 
 
 def _written_address(host: str) -> Sequence[HostAddress]:
-    """The address that a host is written as; none when it is a name."""
+    """Parse a host that is an IP address literal. Return an empty sequence for a name."""
     try:
         return _ask_system(host, socket.AI_NUMERICHOST)
     except (OSError, UnicodeError):
@@ -143,7 +142,8 @@ def _ask_system(host: str, flags: int = 0) -> Sequence[HostAddress]:
 
 
 def _alternating(found: Sequence[HostAddress]) -> Sequence[HostAddress]:
-    """IPv6 and IPv4 in turn, beginning with the system's choice: often only one of them works."""
+    """Interleave IPv6 and IPv4 addresses, starting with the system's preference, because often only
+    one family works."""
     first = [each for each in found if each.family == found[0].family]
     second = [each for each in found if each.family != found[0].family]
     return [each for each in chain(*zip_longest(first, second)) if each is not None]

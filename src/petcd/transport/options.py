@@ -1,6 +1,6 @@
-"""What an operator may set about the transport.
+"""The transport limits that can be configured.
 
-The fixed bounds, with their reasons, are in `limits`. Times are seconds, sizes bytes.
+Times are in seconds and sizes in bytes. The fixed limits are in `limits`.
 """
 
 from __future__ import annotations
@@ -12,40 +12,42 @@ from petcd.transport.limits import UNLIMITED_STREAMS
 
 @dataclass(frozen=True, slots=True)
 class TransportLimits:
-    """Settable bounds of one listener; the defaults are etcd's where etcd has the setting."""
+    """The configurable limits of a listener. Where etcd has the setting, the default is etcd's."""
 
     max_concurrent_streams: int = UNLIMITED_STREAMS
     """Announced to clients when below 2^32-1 (`--max-concurrent-streams`)."""
     hard_concurrent_streams: int = 100_000
-    """Refused above this even when nothing was announced. etcd has no such bound."""
+    """Streams beyond this number are rejected even if no limit is announced. etcd has no such
+    limit."""
     max_connections: int = 20_000
-    """Of one listener; more are dropped at once. etcd has no such bound."""
+    """Per listener. Further connections are closed immediately. etcd has no such limit."""
     max_message_bytes: int = (1536 + 512) << 10
     """Default receive limit of a method: etcd's max-request-bytes + 512 KiB."""
     max_http_body_bytes: int = 4 << 20
-    """Request body of the HTTP side; base64 makes a 1.5 MiB value 2 MiB."""
+    """The largest plain HTTP request body. A 1.5 MiB value takes 2 MiB in base64."""
     long_body_target: str = ""
-    """The target whose request bodies may have `max_long_body_bytes`."""
+    """The one request target for which `max_long_body_bytes` applies instead."""
     max_long_body_bytes: int = 0
     output_bytes_max: int = 16 << 20
-    """Unsent bytes of one connection beyond which its new requests wait."""
+    """While a connection has more unsent bytes than this, its new requests wait."""
     keepalive_min_time_s: float = 5.0
-    """`--grpc-keepalive-min-time`: pings of a client with open streams may come this often."""
+    """`--grpc-keepalive-min-time`: the minimum ping interval for a client with open streams."""
     keepalive_interval_s: float = 7200.0
-    """`--grpc-keepalive-interval`: a silent connection is pinged after this."""
+    """`--grpc-keepalive-interval`: the server pings a connection that is idle for this long."""
     keepalive_timeout_s: float = 20.0
-    """`--grpc-keepalive-timeout`: and closed when nothing came back for this long."""
+    """`--grpc-keepalive-timeout`: the connection closes if nothing arrives this long after a ping.
+    """
     preface_timeout_s: float = 5.0
-    """From accept until a connection has shown which protocol it speaks."""
+    """The time a client has after connecting to show which protocol it uses."""
     header_timeout_s: float = 10.0
-    """From a request's first byte until its head is complete (slowloris)."""
+    """The time from a request's first byte to the end of its headers (slowloris protection)."""
     idle_timeout_s: float = 300.0
     """An HTTP/1.1 connection without a request is closed after this."""
     body_bytes_per_s_min: int = 240
-    """HTTP/1.1 request body: slower than this on average after `header_timeout_s` is cut off
-    (408)."""
+    """After `header_timeout_s`, an HTTP/1.1 request whose body arrives at a lower average rate gets
+    status 408."""
 
     def body_bytes_max(self, target: str) -> int:
-        """How long the body of an HTTP request for this target may be."""
+        """Return the maximum size of an HTTP request body for this target."""
         is_long = target == self.long_body_target
         return self.max_long_body_bytes if is_long else self.max_http_body_bytes

@@ -1,7 +1,7 @@
-"""gRPC methods by path.
+"""The table of gRPC methods.
 
-A `Method` is one RPC: its path, its shape, its handler and its counters. A `Router` finds it.
-Nothing here reads or writes the wire.
+A `Method` holds an RPC's path, streaming kind, handler and counters. A `Router` finds methods by
+path. This module does no I/O.
 """
 
 from __future__ import annotations
@@ -17,15 +17,15 @@ CLIENT_STREAM: Final = 2
 BIDI: Final = 3
 
 
-# What clients say of their version in the metadata `client-api-version`. For each method so many
-# are counted apart, since anybody may send anything; the others together.
+# Calls are counted by the value of the `client-api-version` metadata. Clients can send any value,
+# so each method tracks a limited number of versions and counts the rest together.
 VERSIONS_MAX: Final = 20
 VERSION_CHARACTERS_MAX: Final = 40
 UNKNOWN_VERSION, OTHER_VERSIONS = "unknown", "other"
 
 
 class StartedCalls:
-    """Calls of one method by clients of one version."""
+    """Counts the calls of one method from clients of one version."""
 
     __slots__ = ("count",)
 
@@ -37,16 +37,17 @@ class Method:
     """One RPC.
 
     `path` is `b"/package.Service/Method"`. A UNARY handler is called as `handler(call, body)` with
-    the whole request message; the other kinds as `handler(call)` when the request's headers are in.
-    `max_message_bytes` None means the listener's default.
+    the complete request message. Streaming handlers are called as `handler(call)` when the request
+    headers arrive. If `max_message_bytes` is None, the listener's limit applies.
 
-    `take_many(calls, bodies)` may take several unary calls that came together in place of the
-    handler; when it returns False it has done nothing, and the handler gets each. It stands for the
-    handler that the method was made with: while that is replaced, it is not asked.
+    `take_many(calls, bodies)` is an optional batch handler for unary calls that arrived together.
+    If it returns False, it must have done nothing, and `handler` is called for each call. It is
+    bypassed while `handler` differs from the handler given to the constructor.
 
-    Counters (plain ints, for the metrics): `started_by` version of the client, `handled[code]`
-    ended calls by status code, `msg_received` and `msg_sent` messages. `observe_s`, when set, is
-    told of each ended call how long it took, by the connection's `clock`, and its status code.
+    The counters feed the metrics: `started_by` counts calls by client version, `handled` counts
+    finished calls by status code, and `msg_received` and `msg_sent` count messages. If `observe_s`
+    is set, it receives each finished call's duration, measured with the connection's `clock`, and
+    status code.
     """
 
     __slots__ = (
@@ -92,7 +93,7 @@ class Method:
         self.msg_sent = 0
 
     def offer(self, calls: list[Any], bodies: list[bytes]) -> bool:
-        """Whether `take_many` has taken these calls."""
+        """Offer the calls to `take_many`, and return whether it handled them."""
         if self.take_many is None or self.handler is not self._first_handler:
             return False
         return self.take_many(calls, bodies)
@@ -103,7 +104,7 @@ class Method:
         return sum([calls.count for calls in self.started_by.values()])
 
     def calls_of(self, version: bytes | None) -> StartedCalls:
-        """Where calls of clients of this version are counted."""
+        """Return the counter for clients of this version."""
         text = version.decode("utf-8", "replace") if version else UNKNOWN_VERSION
         known = self.started_by.get(text)
         if known is not None:
@@ -114,9 +115,9 @@ class Method:
 
 
 class Router:
-    """Methods by path. Filled at start; a connection remembers what it looked up.
+    """Maps paths to methods. Add all methods at startup, because connections cache their lookups.
 
-    `fallback` takes the calls of all other paths, for those who pass calls on.
+    `fallback` handles all unknown paths. Proxies use it to forward calls.
     """
 
     __slots__ = ("_fallback", "_methods", "_services")

@@ -1,6 +1,6 @@
-"""TCP keepalive: a machine that went away without a word is found out by the system.
+"""TCP keepalive, which lets the kernel detect a peer that vanished without closing its connection.
 
-Connections that a socket accepts have it from the socket that listens.
+Accepted connections inherit the setting from the listening socket.
 """
 
 from __future__ import annotations
@@ -11,8 +11,8 @@ import sys
 
 
 def keep_alive(sock: socket.socket, period_s: int) -> None:
-    """Ask the other side for a sign of life after `period_s` of silence, and as often again."""
-    with contextlib.suppress(OSError):  # macOS refuses it to a connection that is gone already
+    """Send a keepalive probe after `period_s` of idleness, and repeat it at that interval."""
+    with contextlib.suppress(OSError):  # macOS fails this for a closed connection
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         if sys.platform == "linux":
             sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, period_s)

@@ -1,10 +1,10 @@
-"""Which address a TCP server listens on, as Go's `net.Listen` chooses it.
+"""Chooses a TCP server's listen address in the same way as Go's `net.Listen`.
 
 | host | listens on |
 | --- | --- |
-| `0.0.0.0`, `::` or none | every address of the machine, of IPv4 and IPv6, by one socket |
-| a name such as `localhost` | its first IPv4 address, whichever the system names first |
-| an address | that one |
+| `0.0.0.0`, `::` or empty | all IPv4 and IPv6 addresses, with one dual-stack socket |
+| a name such as `localhost` | the name's first IPv4 address, even if IPv6 is listed first |
+| an IP address | that address |
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ WILDCARDS = ("", "0.0.0.0", "::")
 def bind_tcp(
     host: str, port: int, *, reuse_port: bool = False, own_family: bool = False
 ) -> socket.socket:
-    """A bound socket that does not listen yet. Raises OSError.
+    """Return a socket that is bound but not yet listening. Raises OSError.
 
-    With `own_family` a wildcard takes the family alone that it is written in.
+    With `own_family`, `0.0.0.0` binds only IPv4 and `::` binds only IPv6.
     """
     takes_both = host in WILDCARDS and not own_family
     family, address = _to_bind(host or "0.0.0.0", port, takes_both)
@@ -39,13 +39,14 @@ def bind_tcp(
 
 
 def address_text(name: tuple[str, int] | tuple[str, int, int, int]) -> str:
-    """A socket's address for people. A socket for both families shows IPv4 callers as IPv6."""
+    """Format a socket address as `host:port`. IPv4-mapped addresses, which a dual-stack socket
+    reports for IPv4 clients, are shown as IPv4."""
     host, port = name[0].removeprefix("::ffff:"), name[1]
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _to_bind(host: str, port: int, takes_both: bool) -> tuple[int, Any]:
-    """Family and socket address."""
+    """Return the address family and the socket address to bind."""
     if takes_both:
         if socket.has_dualstack_ipv6():
             return socket.AF_INET6, ("::", port)

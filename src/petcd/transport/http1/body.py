@@ -1,11 +1,10 @@
-"""The body of an HTTP/1.1 request, by length or in chunks.
+"""Reads an HTTP/1.1 body that has a Content-Length or is chunked.
 
-```
-  feed(data, pos) -> position behind what was taken;   done, then `body` is whole
-```
+Call `feed` until `done` is true. `body` is then complete.
 
-Strict: CRLF everywhere, plain hexadecimal sizes; chunk extensions and trailers are bounded, read
-and dropped. Raises `HttpError`. Source: RFC 9112, sections 6 and 7.
+Parsing is strict: every line ends with CRLF, and chunk sizes are plain hexadecimal. Chunk
+extensions and trailers are limited in size and discarded. Violations raise `HttpError`. Source: RFC
+9112, sections 6 and 7.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ _HEX: Final = frozenset(b"0123456789abcdefABCDEF")
 
 
 class BodyReader:
-    """One body; `left` is what the current chunk or the whole body still lacks."""
+    """Reads one body. `_left` is the number of bytes missing from the current chunk or the body."""
 
     __slots__ = (
         "_chunked",
@@ -40,11 +39,11 @@ class BodyReader:
     )
 
     def __init__(self, length: int, limit: int) -> None:
-        """`length` is the announced size, -1 for chunks; `limit` the largest body that is taken."""
+        """`length` is the Content-Length, or -1 if chunked. `limit` is the maximum body size."""
         if length > limit:
             raise HttpError(413, "request body too large")
         self.body = bytearray()
-        """What was taken; the caller may clear it when it passes the pieces on."""
+        """The bytes read. A caller that streams the body may clear this buffer."""
         self.taken = 0
         """Bytes of the body so far."""
         self._limit = limit
@@ -56,7 +55,7 @@ class BodyReader:
         self.done = length == 0
 
     def feed(self, data: bytes, pos: int) -> int:
-        """Take what belongs to the body from `data[pos:]`; returns the position behind it."""
+        """Consume the body's bytes from `data[pos:]`, and return the position after them."""
         end = len(data)
         while pos < end and not self.done:
             if self._state == _DATA:

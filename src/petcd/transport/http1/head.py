@@ -1,13 +1,12 @@
-"""The head of an HTTP/1.1 request: strict, by one rule each, so that no two readers can differ.
+"""Parses an HTTP/1.1 request line and headers strictly, to prevent request smuggling.
 
-Refused: bare CR or LF, control characters, folded lines, white space before a colon, a missing or
-second Host, Content-Length together with Transfer-Encoding, differing or odd lengths, any transfer
-coding but `chunked`, versions other than 1.0 and 1.1. These are the ways by which requests are
-smuggled past a proxy.
+The parser rejects input that a proxy might interpret differently: a bare CR or LF, control
+characters, folded lines, whitespace before a colon, a missing or repeated Host, Content-Length
+together with Transfer-Encoding, conflicting or malformed lengths, any transfer coding except
+`chunked`, and versions other than 1.0 and 1.1.
 
-Pure: bytes in, `RequestLine` and `HeaderSection` out, `HttpError` for anything else. The header
-section rarely changes from one request of a client to the next, so callers may remember it by its
-bytes. Source: RFC 9112.
+The functions are pure and raise `HttpError` for invalid input. A client's headers rarely change
+between requests, so callers may cache a `HeaderSection` by its bytes. Source: RFC 9112.
 """
 
 from __future__ import annotations
@@ -30,7 +29,7 @@ _LENGTH: Final = re.compile(rb"\d{1,15}")
 
 
 class HttpError(Exception):
-    """The request is answered with `status` and the connection closed."""
+    """An invalid request. The server responds with `status` and closes the connection."""
 
     def __init__(self, status: int, why: str) -> None:
         super().__init__(f"{status} {why}")
@@ -50,10 +49,11 @@ class RequestLine:
 
 
 class HeaderSection:
-    """Fields with lower-case names, and what the framing rules read out of them.
+    """Header fields with lower-case names, and the framing that they specify.
 
-    `length` is the body's size, -1 when it is chunked. `close` and `keep_alive` are the connection
-    options that the client named; `expects_continue` that it waits for `100 Continue`.
+    `length` is the body size, or -1 if the body is chunked. `close` and `keep_alive` are the
+    options in the Connection header. `expects_continue` means that the client waits for `100
+    Continue`.
     """
 
     __slots__ = ("close", "expects_continue", "fields", "has_host", "keep_alive", "length")
@@ -68,7 +68,7 @@ class HeaderSection:
 
 
 def parse_request_line(line: bytes) -> RequestLine:
-    """The first line, without its CRLF. Raises HttpError."""
+    """Parse a request line, given without its CRLF. Raises HttpError."""
     match = _REQUEST_LINE.fullmatch(line)
     if match is None:
         raise HttpError(400, "malformed request line")
@@ -87,7 +87,7 @@ def parse_request_line(line: bytes) -> RequestLine:
 
 
 def parse_header_section(section: bytes) -> HeaderSection:
-    """The header lines, each with its CRLF, without the empty line. Raises HttpError."""
+    """Parse header lines, each ending in CRLF, without the final empty line. Raises HttpError."""
     fields: list[Header] = []
     lines = section.split(b"\r\n")
     if lines.pop():
@@ -133,7 +133,7 @@ def _read_framing(section: HeaderSection) -> HeaderSection:
 
 
 def check_version(line: RequestLine, section: HeaderSection) -> None:
-    """The rules that need both parts. Raises HttpError."""
+    """Check the header rules that depend on the HTTP version. Raises HttpError."""
     if line.minor and not section.has_host:
         raise HttpError(400, "missing required Host header")
     if not line.minor and section.length < 0:

@@ -1,11 +1,11 @@
-"""The client role of HTTP/1.1, sans-IO: bytes of one answer in, its head and body out.
+"""Parses an HTTP/1.1 response for a client, sans-IO.
 
-Made for answers that never end, so a body is given piece by piece as it comes, free of its framing.
-Strict like the server role, whose header and body rules it shares. A `100 Continue` before the
-answer is skipped.
+Responses may stream indefinitely, so the body is returned in chunks as it arrives, with the framing
+removed. The server's strict rules for headers and bodies apply here too. Interim responses such as
+`100 Continue` are skipped.
 
-It does not write requests, decode compression or follow redirects. `MalformedAnswer` is the only
-error. Source: RFC 9112.
+This module does not write requests, decompress bodies or follow redirects. It raises only
+`MalformedResponse`. Source: RFC 9112.
 """
 
 from __future__ import annotations
@@ -19,19 +19,20 @@ from petcd.transport.limits import HTTP_HEAD_BYTES_MAX
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})(?: [\t\x20-\x7e\x80-\xff]*)?")
 _ENDLESS = 1 << 62
-"""Bytes of a body are counted by whoever reads it; a stream may be open for years."""
+"""Effectively no limit, because a stream may stay open for years. Callers limit the body size."""
 
 
 class ExchangeFailed(Exception):
-    """A request got no answer, or not the whole of it; the text is for the log."""
+    """A request got no response or an incomplete response. The message is meant for the log."""
 
 
 class MalformedAnswer(ExchangeFailed):
-    """What came is no HTTP answer."""
+    """The received bytes are not a valid HTTP response."""
 
 
 class ResponseHead:
-    """Status and headers (names in lower case) of an answer; whether its connection stays open."""
+    """A response's status, its headers (with lower-case names), and whether the connection can be
+    reused."""
 
     __slots__ = ("headers", "keep_alive", "status")
 
@@ -41,7 +42,7 @@ class ResponseHead:
         self.keep_alive = keep_alive
 
     def header(self, name: bytes) -> bytes | None:
-        """The first value of a header (lower-case name), None when it is absent."""
+        """Return the first value of the header with this lower-case name, or None."""
         for field in self.headers:
             if field[0] == name:
                 return field[1]
@@ -49,8 +50,9 @@ class ResponseHead:
 
 
 class ResponseReader:
-    """One answer. `head` is None until it is complete; `done` when the body is too. `bodiless`:
-    there is none whatever the head says, as HEAD asks for."""
+    """Parses one response. `head` is None until the headers are complete, and `done` becomes true
+    when the body is complete. Pass `bodiless` for a response to HEAD, which has no body regardless
+    of its headers."""
 
     __slots__ = ("_bodiless", "_body", "_rest", "done", "head", "surplus")
 
@@ -59,12 +61,13 @@ class ResponseReader:
         self.head: ResponseHead | None = None
         self.done = False
         self.surplus = False
-        """Bytes came behind the end of the answer: the connection can't be used again."""
+        """Whether bytes followed the end of the response. If so, the connection cannot be reused.
+        """
         self._rest = b""
-        self._body: BodyReader | None = None  # None while the end of the connection ends the body
+        self._body: BodyReader | None = None  # None if the body lasts until the connection closes
 
     def feed(self, data: bytes) -> bytes:
-        """What of the body is in these bytes. Raises `MalformedAnswer`."""
+        """Consume input and return the body bytes in it. Raises `MalformedResponse`."""
         try:
             if self.head is None:
                 data = self._take_head(self._rest + data)
@@ -75,7 +78,8 @@ class ResponseReader:
             raise MalformedAnswer(f"http answer: {error.why}") from None
 
     def finish(self) -> None:
-        """The connection has ended. Raises `MalformedAnswer` when the answer has not."""
+        """Handle the end of the connection. Raises `MalformedResponse` if the response is cut off.
+        """
         if self.done:
             return
         if self.head is None or self._body is not None:
@@ -83,7 +87,8 @@ class ResponseReader:
         self.done = True
 
     def _take_head(self, data: bytes) -> bytes:
-        """Look for the head; what is behind it."""
+        """Parse the status line and headers if they are complete, and return the remaining bytes.
+        """
         end = data.find(b"\r\n\r\n")
         if end > HTTP_HEAD_BYTES_MAX or (end < 0 and len(data) > HTTP_HEAD_BYTES_MAX):
             raise HttpError(431, "head too large")

@@ -1,11 +1,11 @@
-"""WebSocket frames: the server's side of the protocol, bytes in and messages out.
+"""The server side of the WebSocket protocol, sans-IO.
 
-    accept_key             proves to the client that its request was understood
-    WebSocketReader.feed   messages out of what the socket brings, put together from their frames
-    frame                  one message for the client
+    accept_key             computes the handshake's response header
+    WebSocketReader.feed   reassembles messages from the client's frames
+    frame                  encodes a message for the client
 
-A client that breaks a rule gets a `WebSocketError` with the status for the close frame. There are
-no extensions, so nothing is compressed. Source: RFC 6455.
+A protocol violation raises `WebSocketError` with the status for the close frame. Extensions,
+including compression, are not supported. Source: RFC 6455.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 
 class WebSocketError(Exception):
-    """The connection is closed with this status."""
+    """The client violated the protocol or a limit. Close the connection with `status`."""
 
     def __init__(self, status: int, why: str) -> None:
         super().__init__(why)
@@ -46,7 +46,7 @@ def accept_key(key: bytes) -> bytes:
 
 
 def frame(opcode: int, payload: bytes) -> bytes:
-    """A message in one frame."""
+    """Encode a message as a single frame."""
     size = len(payload)
     if size < 126:
         head = bytes((_FINAL | opcode, size))
@@ -58,19 +58,19 @@ def frame(opcode: int, payload: bytes) -> bytes:
 
 
 def close_frame(status: int, why: str = "") -> bytes:
-    """The last frame."""
+    """Encode a close frame. The reason is truncated to fit."""
     return frame(CLOSE, status.to_bytes(2, "big") + why.encode()[: _CONTROL_BYTES_MAX - 2])
 
 
 class WebSocketReader:
-    """What one client sends. Messages may have `message_bytes_max`."""
+    """Parses one client's frames into messages of at most `message_bytes_max` bytes."""
 
     def __init__(self, message_bytes_max: int) -> None:
         self._message_bytes_max = message_bytes_max
         self._rest = bytearray()
         self._opcode = 0
         self._parts = bytearray()
-        """The message whose last frame has not come; `_opcode` is 0 without one."""
+        """The fragments of an incomplete message. `_opcode` is 0 if there is no such message."""
 
     def feed(self, data: bytes) -> list[tuple[int, bytes]]:
         """The messages that are now complete, with their opcodes. Raises WebSocketError."""
@@ -96,8 +96,7 @@ class WebSocketReader:
                 self._parts.clear()
 
     def _frame(self) -> tuple[int, bool, bytes] | None:
-        """Opcode, whether it ends a message, and payload of the next frame, if all of it is
-        there."""
+        """Return the next frame's opcode, FIN flag and payload, or None if it is incomplete."""
         rest = self._rest
         if len(rest) < 2:
             return None

@@ -1,6 +1,6 @@
-"""What a client may do before it is sent away: rapid resets and pings.
+"""Detects clients that reset streams or send pings too often.
 
-Pure bookkeeping; time is passed in. A refusal is an `Http2Error` with ENHANCE_YOUR_CALM.
+The caller passes in the time. A violation raises `Http2Error` with ENHANCE_YOUR_CALM.
 """
 
 from __future__ import annotations
@@ -16,11 +16,13 @@ from petcd.transport.limits import (
 
 
 class AbuseLimits:
-    """One client's record.
+    """Tracks the resets and pings of one connection.
 
-    Resets: a token bucket over streams that end by reset while they are young (CVE-2023-44487).
-    Calls that were given up after a while, as when a deadline passes, are no abuse and not counted.
-    Pings: grpc-go's rule; early pings without an answer of ours in between are strikes.
+    A token bucket limits resets of newly opened streams (CVE-2023-44487). Resets of older streams,
+    for example after a deadline, are not counted.
+
+    Pings follow grpc-go's rule: a ping is a strike if it comes too early and the server has sent no
+    response data since the previous ping.
     """
 
     __slots__ = ("_last_ping", "_strikes", "_tokens", "_tokens_at")
@@ -32,7 +34,7 @@ class AbuseLimits:
         self._strikes = 0
 
     def reset(self, started: float, now: float) -> None:
-        """A stream that was opened at `started` ends by reset."""
+        """Record the reset of a stream that was opened at the time `started`."""
         if now - started > RAPID_RESET_AGE_S:
             return
         tokens = self._tokens + (now - self._tokens_at) * RAPID_RESETS_PER_S
@@ -42,8 +44,8 @@ class AbuseLimits:
             raise Http2Error(ENHANCE_YOUR_CALM, "too many resets")
 
     def ping(self, answered: bool, allowed_s: float, now: float) -> None:
-        """A PING came; pings are due every `allowed_s`, or whenever there was an answer of ours
-        since the last one."""
+        """Record a PING. It is allowed if `allowed_s` has passed, or the server has sent response
+        data, since the previous PING."""
         elapsed = now - self._last_ping
         self._last_ping = now
         if answered:

@@ -1,7 +1,7 @@
-"""The heads of a client's requests, encoded: those of one connection are much alike.
+"""Encodes a client's request headers, which are mostly identical between calls.
 
-A head is made of three pieces, which need no table of the receiver's: what all calls of a path have
-in common, the metadata, and the timeout. Each is kept for the next call.
+A header block has three parts: the fixed headers of a path, the metadata, and the timeout. No part
+uses the HPACK dynamic table, so each part can be cached.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Final
 
-_TIMEOUT_NAME: Final = b"\0" + encode_string(b"grpc-timeout")  # a literal's, not to be indexed
+_TIMEOUT_NAME: Final = b"\0" + encode_string(b"grpc-timeout")  # a literal without indexing
 
 
 class ClientHeads:
-    """See the module."""
+    """Builds and caches the request header blocks of one connection."""
 
     __slots__ = (
         "authority",
@@ -41,13 +41,13 @@ class ClientHeads:
         self.user_agent = user_agent
         self.prefixes: dict[bytes, bytes] = {}
         self.metadata_blocks: dict[tuple[Field, ...], bytes] = {}
-        # Of the last call.
+        # The values of the most recent call.
         self.path = self.timeout_block = self.last_block = b""
         self.metadata: tuple[Field, ...] | None = None
         self.timeout_s: float | None = None
 
     def block(self, path: bytes, metadata: Sequence[Field], timeout_s: float | None) -> bytes:
-        """The header block of a call."""
+        """Return the encoded header block for a call."""
         if path is not self.path or metadata is not self.metadata or timeout_s != self.timeout_s:
             self.last_block = self._block(path, tuple(metadata), timeout_s)
             self.path, self.metadata, self.timeout_s = path, tuple(metadata), timeout_s

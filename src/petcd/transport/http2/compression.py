@@ -1,7 +1,6 @@
-"""Messages that come compressed: gzip, which etcd takes too. Answers go out as they are.
+"""Decompresses gzip request messages, which etcd also accepts. Responses are never compressed.
 
-Pure. What a message becomes is bounded while it is inflated, so that a few bytes cannot fill the
-memory.
+The size limit is enforced during decompression, so a small message cannot exhaust memory.
 """
 
 from __future__ import annotations
@@ -15,7 +14,7 @@ _WITH_GZIP_HEADER = 16 + zlib.MAX_WBITS
 
 
 class CannotInflate(Exception):
-    """Status code and grpc-go's text for a message that is damaged or too large."""
+    """A message is corrupt or too large. Carries the status code and grpc-go's text."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -24,7 +23,7 @@ class CannotInflate(Exception):
 
 
 def inflate(data: bytes, bytes_max: int) -> bytes:
-    """The message in `data`; CannotInflate when it has more than `bytes_max` bytes or is none."""
+    """Decompress a message. Raises CannotInflate if it is corrupt or exceeds `bytes_max`."""
     stream = zlib.decompressobj(_WITH_GZIP_HEADER)
     try:
         message = stream.decompress(data, bytes_max + 1)

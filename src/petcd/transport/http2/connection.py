@@ -1,22 +1,22 @@
-"""The receiving half of an HTTP/2 connection, as both roles share it: frames, settings, credit,
-headers.
+"""The receiving half of an HTTP/2 connection, shared by the client and the server: frames,
+settings, flow control and header blocks.
 
 ```
-  receive (role) -> hot frames (role)
-                 -> frame -> DATA      -> a stream's feed, ended
-                          -> HEADERS   -> role: on_headers
-                          -> the rest  -> settings, ping, windows; role: on_reset, on_goaway
+  receive (subclass) -> fast path (subclass)
+                     -> frame -> DATA      -> the stream's feed, ended
+                              -> HEADERS   -> subclass: on_headers
+                              -> others    -> settings, ping, windows; on_reset, on_goaway
 ```
 
-Sans-IO: bytes come in through a role's `receive`, and leave as `h2_output` tells. A peer that
-breaks the protocol gets GOAWAY: `receive` raises nothing, it sets `error` and `closed`, after which
-the shell writes what is left and closes the socket.
+Input enters through the subclass's `receive`, and output leaves through `take_output`. `receive`
+never raises. On a protocol violation it queues GOAWAY and sets `error` and `closed`. The driver
+then writes the remaining output and closes the socket.
 
-Receive credit: a stream has `stream_window`, given back as its bytes are consumed. A message longer
-than that gets the rest out of a reserve which the connection's streams share, first come first
-served, so that memory is bounded and yet every message that got its credit can complete.
+Each stream has `stream_window` bytes of receive credit, which is returned as data is consumed. A
+longer message gets the remaining credit from a reserve that the connection's streams share in FIFO
+order. Memory is therefore bounded, and every message that was granted credit can complete.
 
-It has no clock (the shell passes `now`) and no socket. Source: RFC 9113.
+This module has no socket and no clock: the driver passes in `now`. Source: RFC 9113.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ from petcd.transport.limits import (
 
 
 class Http2Connection(Http2Output):
-    """State of one connection, whichever role."""
+    """The state of a client or server connection."""
 
     __slots__ = (
         "block",
@@ -91,7 +91,7 @@ class Http2Connection(Http2Output):
         self.reserve_used = 0
         self.reserve_waiting: deque[Stream] = deque()
 
-    # -- what a role adds --------------------------------------------------------------------------
+    # -- hooks for the client and the server -------------------------------------------------------
 
     def on_headers(self, sid: bytes, flags: int, block: bytes) -> None:
         raise NotImplementedError
@@ -103,36 +103,36 @@ class Http2Connection(Http2Output):
         raise NotImplementedError
 
     def on_ping(self) -> None:
-        """A PING that is no acknowledgement came; raise Http2Error to refuse it."""
+        """Called for each PING that is not an acknowledgement. Raise Http2Error to reject it."""
 
     def answer_ping(self, data: bytes) -> None:
-        """Send back what a PING of the peer brought."""
+        """Acknowledge the peer's PING, echoing its payload."""
         self.control(f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, data))
 
     def on_pong(self, data: bytes) -> None:
         """Our PING was acknowledged."""
 
     def on_setting(self, number: int, value: int) -> None:
-        """A setting that the shared part has no use for."""
+        """Called for each setting that this class does not handle."""
 
     def last_peer_sid(self) -> bytes:
-        """The newest stream of the peer that we may have acted on, for GOAWAY."""
+        """Return the ID, for GOAWAY, of the peer's newest stream that may have been processed."""
         return self.last_sid
 
     def on_stream_error(self) -> None:
-        """The peer broke a rule of one stream, which is being reset; raise Http2Error to end it
-        all."""
+        """Called before a stream is reset for a protocol violation. Raise Http2Error to close the
+        whole connection."""
 
     def on_overfull(self, stream: Stream) -> None:
-        """The connection keeps more than `KEPT_BYTES_MAX`, and this stream just added to it."""
+        """Called when this stream's input takes the connection's buffers over `KEPT_BYTES_MAX`."""
 
     def on_drained(self, stream: Stream) -> None:
         self.replenish(stream)
 
-    # -- the end -----------------------------------------------------------------------------------
+    # -- closing -----------------------------------------------------------------------------------
 
     def connection_lost(self) -> None:
-        """The socket is gone: every stream is aborted."""
+        """Abort every stream because the socket has closed."""
         self.closed = True
         self.abort_streams(f.CANCEL)
         self.out.clear()
@@ -143,7 +143,7 @@ class Http2Connection(Http2Output):
             self.abort(stream, code)
 
     def fail(self, error: Http2Error) -> None:
-        """End the connection: GOAWAY, every stream aborted."""
+        """Close the connection: send GOAWAY and abort every stream."""
         self.error = error
         self.closed = True
         self.rest = b""
@@ -156,8 +156,7 @@ class Http2Connection(Http2Output):
     # -- frames ------------------------------------------------------------------------------------
 
     def frame(self, data: bytes, pos: int, end: int) -> int:
-        """Handle the frame at `pos`. Returns the position behind it, or -1 when it is not all there
-        yet."""
+        """Handle the frame at `pos`. Return the position after it, or -1 if it is incomplete."""
         header: tuple[int, int, bytes] = f.FRAME_HEADER.unpack_from(data, pos)
         word, flags, sid = header
         size = word >> 8
@@ -256,7 +255,7 @@ class Http2Connection(Http2Output):
                 raise Http2Error(f.FLOW_CONTROL_ERROR, "initial window too large")
             grown = value > self.peer_window
             self.peer_window = value
-            self.idle_frames += len(self.streams) >> 4  # the walk below is work, too
+            self.idle_frames += len(self.streams) >> 4  # charge the peer for the loop below
             for stream in self.streams.values():
                 sender = stream.sender
                 if sender is None:
@@ -339,13 +338,13 @@ class Http2Connection(Http2Output):
                 stream.ended()
         elif stream.state != DONE:
             self.replenish(stream)
-        if stream.state == DONE:  # the rest of the request is of no use
+        if stream.state == DONE:  # the rest of the request is not needed
             intake.buffer.clear()
             stream.drop_request()
         self.recount(stream, intake)
 
     def recount(self, stream: Stream, intake: Intake) -> None:
-        """Bring `kept_bytes` up to date for a stream, and turn it away when they are too many."""
+        """Update `kept_bytes` for a stream, and call `on_overfull` if the limit is exceeded."""
         kept = len(intake.buffer) + stream.kept_bytes()
         self.kept_bytes += kept - intake.kept
         intake.kept = kept
@@ -353,8 +352,8 @@ class Http2Connection(Http2Output):
             self.on_overfull(stream)
 
     def replenish(self, stream: Stream) -> None:
-        """Give the peer credit for what was consumed, and for the rest of a long message as the
-        reserve allows."""
+        """Return credit for consumed data. For a long message, also request credit from the
+        reserve."""
         intake = stream.intake
         if intake is None or stream.half_closed or stream.read_paused or stream.state == DONE:
             return
@@ -362,7 +361,7 @@ class Http2Connection(Http2Output):
         if intake.reserved and missing <= 0:
             self.release(intake)
         if stream.queued_bytes > STREAM_OUTPUT_HIGH_BYTES:
-            return  # asked again when the queue has drained
+            return  # `on_drained` tries again
         if missing > intake.window:
             if missing <= self.stream_window:
                 self._credit(stream, intake, self.stream_window - intake.window)
@@ -398,7 +397,7 @@ class Http2Connection(Http2Output):
             self._credit(stream, intake, credit)
 
     def release(self, intake: Intake) -> None:
-        """Give back what a message had from the reserve."""
+        """Return a message's credit to the reserve."""
         intake.waiting = False
         if intake.reserved:
             self.reserve_used -= intake.reserved
@@ -407,8 +406,7 @@ class Http2Connection(Http2Output):
             self._grant_reserve()
 
     def return_credit(self) -> None:
-        """Connection-level credit for what came in; called at the end of a turn when half of it is
-        used."""
+        """Return connection-level credit. `receive` calls this when half of the window is used."""
         self.out.append(f.window_update(f.CONNECTION, self.received))
         self.received = 0
 
@@ -437,10 +435,10 @@ class Http2Connection(Http2Output):
         else:
             self.make_ready(sender)
 
-    # -- ends of streams ---------------------------------------------------------------------------
+    # -- closing streams ---------------------------------------------------------------------------
 
     def reset(self, stream: Stream, code: int) -> None:
-        """Answer a stream error: RST_STREAM, and the stream is aborted."""
+        """Handle a stream error: send RST_STREAM and abort the stream."""
         self.on_stream_error()
         self.control(f.rst_stream(stream.sid, code))
         if self.idle:
@@ -448,15 +446,14 @@ class Http2Connection(Http2Output):
         self.abort(stream, code)
 
     def abort(self, stream: Stream, code: int) -> None:
-        """Nothing more can be sent on a stream: drop it and, if it was still open, tell its
-        owner."""
+        """Remove a stream that can no longer send. If it was still open, call its `aborted`."""
         was_open = stream.state != DONE
         self.forget(stream)
         if was_open:
             stream.aborted(code)
 
     def forget(self, stream: Stream) -> None:
-        """Drop a stream with everything that waits on it."""
+        """Remove a stream, discarding its queued output and releasing its receive buffers."""
         stream.state = DONE
         self.streams.pop(stream.sid, None)
         sender = stream.sender
@@ -475,7 +472,7 @@ class Http2Connection(Http2Output):
 
 
 def decode_block(decoder: HpackDecoder, block: bytes) -> list[Field]:
-    """The fields of a block. Raises Http2Error, for a bad block spoils the table for good."""
+    """Decode a header block. Raises Http2Error, because a bad block corrupts the HPACK table."""
     try:
         return decoder.decode(block)
     except HpackError as error:

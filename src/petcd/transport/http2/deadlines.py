@@ -1,8 +1,8 @@
-"""Deadlines of one connection's calls.
+"""Tracks the deadlines of one connection's calls.
 
-Most calls with a deadline are answered long before it. So nothing is noted when a call begins;
-`expire` walks the streams opened since its last run, newest first, and keeps those that are still
-open in a heap. `armed` tells whether a run has been asked for.
+Most calls finish long before their deadline, so nothing is recorded when a call starts. Instead,
+`expire` scans the streams opened since its last run, newest first, and adds the calls that are
+still open to a heap. `armed` is true while a run is scheduled.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ class Deadlines:
         self.armed = False
 
     def expire(self, streams: dict[bytes, Stream], now: float) -> tuple[list[Call], float | None]:
-        """The open calls whose deadline has passed, and the next deadline (None: there is none)."""
+        """Return the open calls whose deadline has passed, and the next deadline or None."""
         self.armed = False
         heap = self._heap
         seen = self._seen

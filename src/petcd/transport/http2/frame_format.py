@@ -1,8 +1,8 @@
-"""HTTP/2 frame shapes and numbers (RFC 9113), and ready-made frames.
+"""HTTP/2 frame layouts, constants and frame builders (RFC 9113).
 
-A stream id stands as its four wire bytes (`sid`) throughout the engines: it is cut out of the input
-and put into the output as it is, works as a dictionary key, and compares like the number because it
-is big-endian.
+The engines represent a stream ID (`sid`) by its four wire bytes. It can be copied from input to
+output without conversion, works as a dictionary key, and sorts like the number because it is
+big-endian.
 """
 
 from __future__ import annotations
@@ -80,18 +80,18 @@ CONNECTION: Final = b"\0\0\0\0"
 FRAME_HEADER: Final = Struct(">IB4s")
 """(length << 8 | type, flags, sid)."""
 MESSAGE_FRAME_HEADER: Final = Struct(">IB4sBI")
-"""A frame header and, when it is DATA, the gRPC message prefix behind it."""
+"""A frame header followed by the gRPC message prefix, which is meaningful only for DATA."""
 read_message_frame_header: Final[Callable[[bytes, int], tuple[int, int, bytes, int, int]]] = (
     MESSAGE_FRAME_HEADER.unpack_from
 )
-"""The same with types, so that compiled code takes the numbers for such."""
+"""`unpack_from` with a precise type, so that mypyc treats the results as native integers."""
 WORD_MAX: Final = (FRAME_BYTES_MAX << 8) + 0xFF
-"""First field of a frame header with the longest payload that we accept."""
+"""The largest accepted value of a frame header's first field (length << 8 | type)."""
 SETTING: Final = Struct(">HI")
 
 
 class Http2Error(Exception):
-    """The connection must end: `code` goes into GOAWAY, `reason` into its debug data."""
+    """A connection error. GOAWAY carries `code`, with `reason` as its debug data."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(f"{reason} (HTTP/2 error {code})")
@@ -100,7 +100,7 @@ class Http2Error(Exception):
 
 
 def frame(kind: int, flags: int, sid: bytes, payload: bytes) -> bytes:
-    """One whole frame."""
+    """Encode a complete frame."""
     return b"".join((len(payload).to_bytes(3, "big"), bytes((kind, flags)), sid, payload))
 
 
@@ -110,7 +110,8 @@ def frame_start(kind: int, flags: int, size: int) -> bytes:
 
 
 def headers_frames(sid: bytes, flags: int, block: bytes, size_max: int) -> bytes:
-    """A header block as HEADERS (with `flags`, without END_HEADERS) and CONTINUATION frames."""
+    """Encode a header block as a HEADERS frame with `flags`, plus CONTINUATION frames if needed.
+    This function sets END_HEADERS on the last frame."""
     if len(block) <= size_max:
         return frame(HEADERS, flags | FLAG_END_HEADERS, sid, block)
     out = [frame(HEADERS, flags, sid, block[:size_max])]

@@ -1,12 +1,13 @@
-"""Request heads by header block, so that a request is understood once however often it comes.
+"""Caches parsed request headers, so that a connection parses each distinct request only once.
 
 ```
-  heads    block bytes -> head          while the HPACK table stands as it is
-  timed    the same but for a timeout   Go's clients with deadlines (timed_heads)
-  shapes   decoded fields -> head       everything else
+  heads    block bytes -> headers          valid until the HPACK table changes
+  timed    block without its timeout       for Go clients with deadlines (`timed_headers`)
+  shapes   decoded fields -> headers       for all other requests
 ```
 
-One memory per connection; the HPACK decoder is its own. Bounds are in `limits`.
+Each connection has its own cache, which uses the connection's HPACK decoder. The size limits are in
+`limits`.
 """
 
 from __future__ import annotations
@@ -21,13 +22,16 @@ from petcd.transport.router import Router
 
 
 class HeadCache:
-    """`heads` may be looked into directly; its heads carry their timeout. After `read` the timeout
-    is `timeout_s`."""
+    """Maps header blocks to `RequestHeaders`.
+
+    The fast path may read `heads` directly, because those entries include their timeout. After
+    `read` or `read_new`, take the request's timeout from `timeout_s`.
+    """
 
     __slots__ = ("_decoder", "_http", "_router", "_shapes", "_timed", "heads", "timeout_s")
 
     def __init__(self, decoder: HpackDecoder, router: Router, http: bool) -> None:
-        """`http` tells whether requests that are not gRPC have somewhere to go."""
+        """`http` says whether there is a handler for requests that are not gRPC."""
         self._decoder = decoder
         self._router = router
         self._http = http
@@ -37,7 +41,7 @@ class HeadCache:
         self.timeout_s: float | None = None
 
     def read(self, block: bytes) -> RequestHead:
-        """The head of any block. Raises Http2Error."""
+        """Return the parsed headers of a block. Raises Http2Error."""
         head = self.heads.get(block)
         if head is None:
             return self.read_new(block)
@@ -45,7 +49,7 @@ class HeadCache:
         return head
 
     def read_new(self, block: bytes) -> RequestHead:
-        """The head of a block that is not in `heads`. Raises Http2Error."""
+        """Return the parsed headers of a block that is not in `heads`. Raises Http2Error."""
         timed = self._timed
         head = timed.find(block)
         if head is None:
@@ -56,7 +60,7 @@ class HeadCache:
         return head
 
     def pass_over(self, block: bytes) -> None:
-        """Decode a block that begins no request. Raises Http2Error."""
+        """Decode a trailer block only to keep the HPACK table in sync. Raises Http2Error."""
         changes = self._decoder.changes
         decode_block(self._decoder, block)
         if changes != self._decoder.changes:

@@ -1,17 +1,19 @@
-"""The sending half of an HTTP/2 connection: one buffer, flow control, and streams that take turns.
+"""The sending half of an HTTP/2 connection: the output buffer, flow control and stream scheduling.
 
 ```
-  send_data -> out                          when every window, the socket and the stream's queue
-  allow
-            -> Sender's queue -> pump -> out   else, one frame per stream in turn
-  out -> take_output -> the shell's socket
+  send_data -> out                             if the windows, socket and stream queue allow
+            -> Sender's queue -> pump -> out   otherwise, round-robin, one frame per stream
+  out -> take_output -> the driver's socket
 ```
 
-Invariants: `queued_bytes` is the sum over all senders and not negative; a sender is in `ready`
-exactly when its `ready` flag is set, and then it has something queued or is passed over; no DATA
-exceeds the peer's windows; bytes of one stream leave in the order in which they were given.
+Invariants:
 
-It parses nothing. Source: RFC 9113, section 5.2 and 6.9.
+* `queued_bytes` is the sum over all senders and is never negative.
+* A sender is in `ready` exactly when its `ready` flag is set. `pump` skips it if its queue is
+  empty.
+* DATA never exceeds the peer's windows, and each stream's bytes are sent in order.
+
+Source: RFC 9113, sections 5.2 and 6.9.
 """
 
 from __future__ import annotations
@@ -32,14 +34,14 @@ from petcd.transport.limits import (
 
 
 def _nobody() -> None:
-    """No shell listens for output."""
+    """The default `on_output`, which does nothing."""
 
 
 class Http2Output:
-    """What is to be sent on one connection.
+    """The pending output of one connection.
 
-    `on_output` is called once when output appears outside `receive` (`idle` is true then), so that
-    the shell can schedule one write for everything that happens in its turn.
+    `on_output` is called once when output appears outside `receive`, that is, while `idle` is true.
+    The driver can then schedule one write for all output of the event-loop iteration.
     """
 
     __slots__ = (
@@ -74,25 +76,26 @@ class Http2Output:
         self.ready: deque[Sender] = deque()
         self.queued_bytes = 0
         self.streaming_bytes = 0
-        """Those of `queued_bytes` that belong to answers without an end of their own."""
+        """The part of `queued_bytes` that belongs to streaming responses."""
         self.unsent_control_bytes = 0
         self.turn_bytes = 0
-        """Stream DATA in `out`: what exceeds a portion is queued, and so counted, instead."""
+        """Bytes of DATA in `out`. Once a chunk is full, further DATA goes to the stream queues,
+        where it counts toward backpressure."""
         self.idle_frames = 0
-        self.answered = False  # since the last PING of the peer
-        """Control frames of the peer since the last progress: see `IDLE_FRAMES_MAX`."""
+        self.answered = False  # whether response data was sent since the peer's last PING
 
     def on_drained(self, stream: Stream) -> None:
-        """A stream's queue has become short."""
+        """Called when a stream's queue has fallen to the low-water mark."""
         raise NotImplementedError
 
     def on_room(self) -> None:
-        """`queued_bytes` fell."""
+        """Called when `queued_bytes` has decreased."""
 
     def take_output(self) -> bytes:
-        """What is to be written now; empty when nothing is.
+        """Return the bytes to write now, or empty bytes.
 
-        A server gets long answers in portions: call again after the socket took one.
+        A server's long responses come in chunks, so call this again after the socket accepts a
+        chunk.
         """
         if self.ready:
             self.idle = False
@@ -108,7 +111,7 @@ class Http2Output:
         return data
 
     def pause_writing(self) -> None:
-        """The socket's buffer is full: DATA waits in the streams' queues, where it is counted."""
+        """Handle a full socket: DATA now waits in the stream queues, where it is counted."""
         self.write_paused = True
         self.set_fast_limit()
 
@@ -119,12 +122,13 @@ class Http2Output:
             self.wake()
 
     def wake(self) -> None:
-        """Output appeared outside `receive`: tell the shell, once."""
+        """Notify the driver, once, of output that appeared outside `receive`."""
         self.idle = False
         self.on_output()
 
     def control(self, data: bytes) -> None:
-        """Queue an answer that the peer provoked; bounded while the socket does not take them."""
+        """Queue a control frame that the peer triggered. Raises Http2Error if too many such frames
+        wait for a full socket."""
         self.out.append(data)
         if self.write_paused:
             self.unsent_control_bytes += len(data)
@@ -138,8 +142,8 @@ class Http2Output:
             self.wake()
 
     def set_fast_limit(self) -> None:
-        """Largest DATA payload that a fresh stream may send without looking further; -1 is
-        never."""
+        """Compute the largest DATA payload that a new stream may send on the fast path. A value of
+        -1 disables the fast path."""
         self.fast_limit = -1 if self.write_paused else min(self.peer_window, self.peer_frame_bytes)
 
     def sender_of(self, stream: Stream) -> Sender:
@@ -149,7 +153,8 @@ class Http2Output:
         return sender
 
     def send_data(self, sender: Sender, data: bytes) -> None:
-        """Send bytes on a stream as far as flow control and the socket allow; the rest waits."""
+        """Send bytes on a stream as far as flow control and the socket allow, and queue the rest.
+        """
         size = len(data)
         if (
             size <= self.send_window
@@ -176,7 +181,7 @@ class Http2Output:
             self.wake()
 
     def close_sender(self, sender: Sender) -> None:
-        """Let the stream's last frames follow its last queued byte."""
+        """End the stream after its last queued byte."""
         if sender.chunks:
             sender.closing = True
         else:
@@ -191,8 +196,8 @@ class Http2Output:
             self.ready.append(sender)
 
     def pump(self) -> None:
-        """Move queued DATA into `out`, one frame per stream in turn, until a window or the portion
-        is used up."""
+        """Move queued DATA into `out`, round-robin with one frame per stream, until the windows or
+        the output chunk are used up."""
         room = self.portion_bytes
         ready = self.ready
         before = self.queued_bytes
@@ -221,8 +226,7 @@ class Http2Output:
         self.on_drained(sender.stream)
 
     def _send_portion(self, sender: Sender, allowed: int) -> int:
-        """One DATA frame of at most `allowed` bytes out of the queue; returns its payload's
-        size."""
+        """Send one DATA frame of at most `allowed` queued bytes, and return its payload size."""
         chunks = sender.chunks
         pieces: list[bytes | memoryview] = []
         size = 0

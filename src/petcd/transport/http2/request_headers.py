@@ -1,9 +1,9 @@
-"""A request's header fields understood once: which method, which deadline, or why it is refused.
+"""Classifies a request by its headers: the method and timeout, or the reason to reject it.
 
-`understand` is pure. A connection remembers its results by header block, so that a repeated request
-costs one lookup. Refusals follow grpc-go: a malformed request is reset, a gRPC request that breaks
-gRPC's own rules gets an HTTP status with a gRPC status beside it, an unknown method gets status 200
-and UNIMPLEMENTED.
+`classify_request` is pure. A connection caches the results by header block, so a repeated request
+costs one lookup. Rejections follow grpc-go: a request that is malformed in HTTP/2 is reset, a
+violation of gRPC's rules gets both an HTTP error status and a gRPC status, and an unknown method
+gets HTTP status 200 with UNIMPLEMENTED.
 """
 
 from __future__ import annotations
@@ -36,11 +36,11 @@ _CONNECTION_SPECIFIC: Final = frozenset(
 _REQUEST_PSEUDO: Final = frozenset((b":method", b":scheme", b":path", b":authority"))
 
 
-_NO_CALLS: Final = StartedCalls()  # of what is no gRPC
+_NO_CALLS: Final = StartedCalls()  # a placeholder for requests without a gRPC method
 
 
 class Refusal:
-    """How a gRPC request is turned away before any handler sees it."""
+    """The response to a gRPC request that is rejected before it reaches a handler."""
 
     __slots__ = ("code", "http_status", "text")
 
@@ -51,9 +51,11 @@ class Refusal:
 
 
 class RequestHead:
-    """What a header block asks for. Exactly one of: `method`, `refusal`, `is_http`, `malformed`.
+    """A classified request. Exactly one of `method`, `rejection`, `is_http` and `malformed` is set.
 
-    With `is_gzip` its messages may be compressed. `calls` counts those of a method."""
+    If `is_gzip` is true, messages may be compressed. `calls` is the counter to increment for each
+    call.
+    """
 
     __slots__ = (
         "calls", "fields", "is_gzip", "is_http", "malformed", "method", "refusal", "timeout_s",
@@ -70,7 +72,7 @@ class RequestHead:
         self.timeout_s: float | None = None
 
     def with_timeout(self, timeout_s: float) -> RequestHead:
-        """The same request with a timeout."""
+        """Return a copy with the given timeout."""
         head = RequestHead(self.fields)
         head.method = self.method
         head.calls = self.calls
@@ -82,7 +84,7 @@ class RequestHead:
         return head
 
     def metadata(self) -> dict[bytes, bytes]:
-        """Names to values as a handler sees them: without HTTP/2's and gRPC's own, `-bin`
+        """Return the metadata for a handler, without reserved headers and with `-bin` values
         decoded."""
         found: dict[bytes, bytes] = {}
         for name, value in self.fields:
@@ -92,7 +94,7 @@ class RequestHead:
         return found
 
     def first(self, name: bytes) -> bytes | None:
-        """The first value of a field, None when it is absent."""
+        """Return the first value of a field, or None if it is absent."""
         for field in self.fields:
             if field[0] == name:
                 return field[1]
@@ -100,7 +102,7 @@ class RequestHead:
 
 
 def understand(fields: list[Field], router: Router, http: bool) -> RequestHead:
-    """Classify a request. `http` tells whether requests that are not gRPC have somewhere to go."""
+    """Classify a request. `http` says whether there is a handler for requests that are not gRPC."""
     head = RequestHead(fields)
     head.malformed = _malformed(fields)
     if head.malformed:

@@ -1,20 +1,20 @@
-"""Header blocks that differ only in their `grpc-timeout`, as Go's clients with deadlines send them.
+"""Caches header blocks that differ only in `grpc-timeout`, as sent by Go clients with deadlines.
 
-Such a client enters each new timeout into the HPACK table, which moves every other entry: the same
-request never has the same bytes again. But an entry's absolute number (how many were entered before
-it) stays. So a block of this form
+Such a client inserts every new timeout into the HPACK table. This shifts the index of every other
+entry, so a repeated request never has the same bytes. However, an entry's absolute number (the
+count of earlier insertions) is stable. This module handles blocks of the form
 
 ```
-  indexed fields (a byte each) | 0x7e, size, value: name at index 62, enters the table | indexed
-  fields
+  one-byte indexed fields | 0x7e, size, value | one-byte indexed fields
 ```
 
-is reduced to its absolute numbers, modulo 128, by one `bytes.translate`, and that key finds the
-head. The table never holds more than 128 entries (4096 bytes, at least 32 each), so of the numbers
-that one key may stand for at most one is in the table; a key that refers to an older one is no hit.
+where 0x7e is a literal that takes its name from index 62 and is inserted into the table. One
+`bytes.translate` converts the indices to absolute numbers modulo 128, which form the cache key. The
+table holds at most 128 entries (4096 bytes, at least 32 per entry), so a number matches at most one
+live entry. A key that refers to an evicted entry is a cache miss.
 
-A hit does what decoding would have done: the value enters the table, and indices that reach beyond
-the table are no hit (the decoder then refuses them). Anything of another form is no hit either.
+A cache hit inserts the timeout into the table, as decoding would. Blocks of any other form are
+misses. So are indices beyond the table, which the decoder then rejects.
 """
 
 from __future__ import annotations
@@ -29,18 +29,18 @@ from petcd.transport.limits import HEAD_CACHE_ENTRIES_MAX, TIMEOUTS_REMEMBERED_M
 
 _NAME: Final = b"grpc-timeout"
 _LITERAL: Final = 0x7E
-"""A literal that enters the table, with the name of the newest entry."""
+"""A literal with incremental indexing that reuses the name of the newest entry."""
 _FIRST_DYNAMIC: Final = 0xBE
 _LAST_SHORT: Final = 0xFE
 _UNFIT: Final = 0xFF
 _EVICTED_MAX: Final = 2
-"""Entries that one timeout (at most 12 + 9 + 32 bytes) can push out: a field behind it must not be
-one of them."""
+"""The most entries that inserting a timeout (at most 12 + 9 + 32 bytes) can evict. Fields after the
+timeout must not refer to these entries."""
 
 
 def _shift(inserted: int) -> bytes:
-    """Maps index bytes when `inserted` entries have been made: static ones to themselves, dynamic
-    ones to their absolute number modulo 128, what is no one-byte index to 0xff."""
+    """Build the translation table for the state after `inserted` insertions. Static indices map to
+    themselves, dynamic indices to their absolute number modulo 128, and all other bytes to 0xff."""
     table = bytearray([_UNFIT]) * 256
     for byte in range(0x81, _FIRST_DYNAMIC):
         table[byte] = byte
@@ -53,8 +53,8 @@ _SHIFTS: Final = [_shift(n) for n in range(128)]
 
 
 _timeouts: dict[bytes, tuple[Field, float, int]] = {}
-"""String literal -> the field, its seconds, its size in the table. Clients with the same time limit
-send much the same values."""
+"""Maps an encoded timeout to its field, its seconds and its size in the table. Clients with equal
+timeouts send a small set of values."""
 
 
 def _new_timeout(literal: bytes) -> tuple[Field, float, int] | None:
@@ -72,20 +72,21 @@ def _new_timeout(literal: bytes) -> tuple[Field, float, int] | None:
 
 
 class TimedHeads:
-    """The memory of one connection. After a hit `timeout_s` is the block's timeout."""
+    """The cache of one connection. After a hit, `timeout_s` is the block's timeout."""
 
     __slots__ = ("_at", "_decoder", "_known", "timeout_s")
 
     def __init__(self, decoder: HpackDecoder) -> None:
         self._decoder = decoder
         self._known: dict[bytes, tuple[RequestHead, int]] = {}
-        """Key -> head and the oldest absolute number that the block refers to."""
+        """Maps a key to the headers and the oldest absolute number that the block refers to."""
         self._at = 0
-        """Where the timeout stands in a block; 0 while no such block has come."""
+        """The offset of the timeout in a block, or 0 until such a block has arrived."""
         self.timeout_s = 0.0
 
     def find(self, block: bytes) -> RequestHead | None:
-        """The head of a block, its timeout entered into the table; None: it has to be decoded."""
+        """Return a block's cached headers and insert its timeout into the table. Return None if the
+        block must be decoded."""
         at = self._at
         if not at or at + 2 > len(block) or block[at] != _LITERAL:
             return None
@@ -114,8 +115,8 @@ class TimedHeads:
         return known[0]
 
     def learn(self, block: bytes, at: int, fields: int, changes: int, head: RequestHead) -> None:
-        """Remember a decoded block: its timeout was field `at` of `fields`, and `changes` entries
-        had been made before it."""
+        """Cache a decoded block. It has `fields` fields, with the timeout at position `at`.
+        `changes` is the decoder's change count before the block."""
         if at + 2 > len(block) or block[at] != _LITERAL or not at:
             return
         stop = at + 2 + (block[at + 1] & 0x7F)

@@ -1,6 +1,6 @@
-"""How long a server waits for an HTTP/2 client: keepalive, and heads that never end.
+"""The server's timeouts for an HTTP/2 client: keepalive, and an incomplete preface or header block.
 
-Pure: asked from time to time, it says what is due.
+The engine polls this pure state machine and performs the action that it returns.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ WAIT: Final = 0
 PING: Final = 1
 """Send a PING now."""
 GIVE_UP: Final = 2
-"""The client is gone: no sign of it since the PING."""
+"""Nothing has arrived since the PING, so close the connection."""
 TOO_SLOW: Final = 3
 """A preface or header block takes too long."""
 
 
 class ClientTimeouts:
-    """`_pinged_at` is -1 while no PING is out; `_unfinished` names what has been incomplete since
-    `_since`."""
+    """The timers of one connection. `_pinged_at` is -1 while no PING is outstanding. `_unfinished`
+    identifies the preface or header block that has been incomplete since `_since`."""
 
     __slots__ = ("_limits", "_pinged_at", "_since", "_unfinished")
 
@@ -31,8 +31,12 @@ class ClientTimeouts:
         self._since = 0.0
 
     def ask(self, now: float, heard: float, unfinished: bytes, preface: bool) -> int:
-        """What is due at `now` when the client was last heard at `heard`. `unfinished` tells apart
-        heads that are incomplete (empty: none is); `preface`: it is the connection's own."""
+        """Return the action that is due at `now`.
+
+        `heard` is the time of the client's last input. `unfinished` identifies an incomplete header
+        block or preface, and is empty if there is none. `preface` is true while the connection
+        preface is incomplete.
+        """
         if unfinished != self._unfinished:
             self._unfinished = unfinished
             self._since = now
