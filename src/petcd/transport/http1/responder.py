@@ -1,8 +1,8 @@
-"""One answer of the HTTP/1.1 server: how it is written, whole or in pieces.
+"""Encodes the HTTP/1.1 server's responses, complete or streamed.
 
-A handler sees it as `http.HttpResponder`. It chooses the framing (a length, chunks, or the end of
-the connection), writes the head as Go's net/http does, and leaves the order of answers and the
-sending to the engine (`http1_server`). Source: RFC 9110, RFC 9112.
+The responder chooses the framing (Content-Length, chunked, or connection close) and formats the
+headers like Go's net/http. The engine in `server` orders the responses and hands them to the
+driver. Source: RFC 9110, RFC 9112.
 """
 
 from __future__ import annotations
@@ -63,19 +63,20 @@ def _written_name(name: bytes) -> bytes:
 
 
 class LastHead:
-    """The first lines of a connection's last answer. Its next one has most of them as well."""
+    """Caches a connection's last status line and headers, which the next response mostly repeats.
+    """
 
     __slots__ = ("headers", "lines", "status", "written")
 
     def __init__(self) -> None:
         self.status = 0
         self.headers: list[object] = []
-        self.lines = [b""]  # that of the status, then one for each header
+        self.lines = [b""]  # the status line, then one line per header
         self.written = b""
 
     def of(self, status: int, headers: Sequence[Header]) -> bytes:
-        """The first line of an answer and those of these headers."""
-        given: list[Any] = list(headers)  # whole, not taken apart by compiled code
+        """Return the encoded status line and header lines."""
+        given: list[Any] = list(headers)  # `Any` stops mypyc from unboxing the tuples
         known, lines = self.headers, self.lines
         if status == self.status and given == known:
             return self.written
@@ -94,7 +95,7 @@ class LastHead:
 
 
 def status_line(status: int) -> bytes:
-    """The first line of an answer."""
+    """Return the encoded status line."""
     return _STATUS_LINES.get(status) or b"HTTP/1.1 %d status code %d\r\n" % (status, status)
 
 
@@ -128,7 +129,8 @@ class Http1Output:
         self.minor = 1
         self.on_output: Callable[[], None] = lambda: None
         self.torn = False
-        """Closed within an answer that the connection's end ends: only a reset shows that."""
+        """Whether a response delimited by connection close was aborted. Only a TCP reset shows the
+        client that it is incomplete."""
 
     @property
     def queued_bytes(self) -> int:
@@ -136,7 +138,7 @@ class Http1Output:
         return self._out_bytes
 
     def put(self, data: bytes) -> None:
-        """Queue bytes of the current answer."""
+        """Queue bytes of the current response."""
         self._out.append(data)
         self._out_bytes += len(data)
         if self._idle:
@@ -144,7 +146,7 @@ class Http1Output:
             self.on_output()
 
     def lose(self, responder: Http1Responder) -> None:
-        """An answer that began and can't be completed: cut the connection."""
+        """Abort a started response by closing the connection."""
         self.closed = True
         self.torn = not self.minor
         responder.abandon()
@@ -163,7 +165,7 @@ class Http1Output:
 
 
 class Http1Responder:
-    """One answer; see `http.HttpResponder`."""
+    """Writes one HTTP/1.1 response. Implements `HttpResponder`."""
 
     __slots__ = (
         "_bodiless",
@@ -185,11 +187,11 @@ class Http1Responder:
         self.on_close: Callable[[], Any] | None = None
         self.on_drain: Callable[[], Any] | None = None
         self.is_endless = False
-        """It goes on, or is waited for, until the client leaves."""
+        """Whether the response can stay open or pending until the client disconnects."""
 
     @property
     def started(self) -> bool:
-        """Whether a status has been given."""
+        """Whether the status line has been queued."""
         return self._started
 
     @property
@@ -220,15 +222,15 @@ class Http1Responder:
             self._engine.put(data)
 
     def switch(self, headers: Sequence[Header], take: Callable[[bytes], None]) -> None:
-        """Leave HTTP: what the client sends from now on goes to `take`, what is written goes out as
-        it is, and the end ends the connection."""
+        """Send status 101 and switch protocols. From now on, input goes to `take`, `write` sends
+        raw bytes, and `end` closes the connection."""
         assert not self._started, "answered twice"
         self._started = self.is_endless = True
         self._engine.switch(take)
         self._engine.put(self._engine.last_head.of(101, headers) + b"\r\n")
 
     def take_more(self, wanted: bool) -> None:
-        """Whether a client that has switched is to be read."""
+        """Resume or pause reading after `switch`."""
         self._engine.take_more(wanted)
 
     def end(self) -> None:
@@ -268,7 +270,7 @@ class Http1Responder:
         self._engine.answered()
 
     def abandon(self) -> None:
-        """The client is gone."""
+        """Close the response without completing it, and call `on_close`."""
         if not self.closed:
             self.closed = True
             if self.on_close is not None:

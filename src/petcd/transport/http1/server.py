@@ -1,19 +1,21 @@
-"""The server role of HTTP/1.1: bytes in, handler called, bytes out.
+"""The sans-IO HTTP/1.1 server: parses requests, runs the handler and orders the responses.
 
 ```
-  receive -> head (http1_head) -> body (http1_body) -> handler(request, responder)
-                                                        responder -> out -> take_output
-                                     or in pieces -> sink of `open_sink`
+  receive -> headers (`head`) -> body (`body`) -> handler(request, responder)
+                                                  responder -> buffer -> take_output
+                                 or streamed   -> the sink from `open_sink`
 ```
 
-One request at a time, and a few in a turn (`http.Share`): what a client sends ahead waits, also for
-its answers to be taken, and beyond a bound `wants_input` is false and the shell stops reading. A
-client that closed its half still gets the answers to what it asked. A malformed request gets its
-status and the connection is closed. A handler may take the connection over for another protocol
-(`Http1Responder.switch`).
+Requests are served one at a time, and only a few per event-loop iteration (`RequestBudget`).
+Pipelined requests also wait until earlier responses have been written. If too much input is
+waiting, `wants_input` becomes false and the driver stops reading.
 
-Sans-IO like the HTTP/2 engine, and with the same face for the shell. It does not write answers
-(`http1_responder`), compress, or serve CONNECT. Source: RFC 9110, RFC 9112.
+A client that half-closes the connection still gets its responses. A malformed request gets an error
+status, and the connection closes. A handler can take over the connection for another protocol with
+`Http1Responder.switch`.
+
+The driver's interface matches that of the HTTP/2 engine. `responder` encodes the responses.
+Compression and CONNECT are not supported. Source: RFC 9110, RFC 9112.
 """
 
 from __future__ import annotations
@@ -48,11 +50,11 @@ from petcd.transport.options import TransportLimits
 
 
 class Http1ServerEngine(Http1Output):
-    """One client's connection.
+    """The server side of one HTTP/1.1 connection.
 
-    `closed` asks the shell to write what is left and close; `wants_input` false to stop reading.
-    `common_name` is the CN of the client's verified certificate, or empty.
-    `on_output` is called once when output appears outside `receive`.
+    When `closed` is true, the driver must write the remaining output and close the socket. While
+    `wants_input` is false, it must stop reading. `common_name` is the CN of the client's verified
+    certificate, or empty. `on_output` is called once when output appears outside `receive`.
     """
 
     __slots__ = (
@@ -103,8 +105,8 @@ class Http1ServerEngine(Http1Output):
         self.open_sink: SinkOpener | None = None
         self.now = 0.0
         self.lingers = False
-        """Closed because of what the client sent: it may still be sending and has to be heard out,
-        or a TCP reset would destroy the answer."""
+        """Whether the client may still be sending when the connection closes. The driver must then
+        keep reading for a while, or a TCP reset could destroy the response."""
         self.draining = False
         self.wants_input = True
         self.write_paused = False
@@ -116,7 +118,8 @@ class Http1ServerEngine(Http1Output):
         self._rest = b""
         self._head_from = 0
         self._head = b""
-        """What `_line` and `_section` were read from, unless it is long: many clients repeat it."""
+        """The bytes that `_line` and `_section` were parsed from, unless they are too long to
+        cache. Many clients repeat them."""
         self._body_bytes_max = 0
         self._line: RequestLine | None = None
         self._section: HeaderSection | None = None
@@ -127,14 +130,14 @@ class Http1ServerEngine(Http1Output):
         self._since = 0.0
         self._working = False
         self._switched: Callable[[bytes], None] | None = None
-        """Takes all bytes since the connection has left HTTP."""
+        """Receives all input after a protocol switch."""
         self._takes_more = True
-        """Whether it wants them."""
+        """Whether `_switched` currently wants more input."""
 
     # -- input -----------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> None:
-        """Bytes from the socket at time `now`. Raises nothing; see `closed`."""
+        """Process bytes received at time `now`. Never raises: check `closed`."""
         if self.closed:
             return
         if self._switched is not None:
@@ -150,7 +153,7 @@ class Http1ServerEngine(Http1Output):
         self._work()
 
     def _work(self) -> None:
-        """Requests as long as there are whole ones and the one before is answered."""
+        """Serve buffered requests until one is incomplete or its response is pending."""
         self._working = True
         try:
             while (self._responder is None or self._sink is not None) and not self.closed:
@@ -170,10 +173,10 @@ class Http1ServerEngine(Http1Output):
         is_busy = self._responder is not None or self._share.waits
         self.wants_input = not is_busy or len(self._rest) < HTTP_PIPELINE_BYTES_MAX
         if self._ended_at is not None and not is_busy:
-            self.closed = True  # what is left of a request will never be whole
+            self.closed = True  # the rest of an incomplete request will never arrive
 
     def _step(self) -> bool:
-        """One part of a request; False when more input is needed."""
+        """Process one part of a request. Return False if more input is needed."""
         if self._body is None:
             if not self._take_head():
                 return False
@@ -197,7 +200,7 @@ class Http1ServerEngine(Http1Output):
         rest = self._rest
         if not rest or not self._share.may_serve(self._out_bytes):
             return False
-        if rest[:2] == b"\r\n":  # RFC 9112, 2.2: some clients send an empty line too many
+        if rest[:2] == b"\r\n":  # RFC 9112, 2.2: some clients send an extra empty line
             rest = self._rest = rest[2:]
         if self._head and rest.startswith(self._head):
             end = len(self._head)
@@ -215,7 +218,7 @@ class Http1ServerEngine(Http1Output):
         return True
 
     def _read_head(self, head: bytes) -> None:
-        """All up to the body. Raises HttpError."""
+        """Parse the request line and headers. Raises HttpError."""
         first = head.find(b"\r\n")
         line = parse_request_line(head[:first])
         raw = head[first + 2 : -2]
@@ -233,7 +236,8 @@ class Http1ServerEngine(Http1Output):
         self._body_bytes_max = self.limits.body_bytes_max(line.target)
 
     def _serve_whole(self) -> bool:
-        """Serve a request whose body has come with its head, as most do; False for others."""
+        """Serve the request if its whole body is already buffered, as usual. Return whether it was.
+        """
         assert self._section is not None
         length, rest = self._section.length, self._rest
         if self.open_sink is not None or not 0 <= length <= min(len(rest), self._body_bytes_max):
@@ -243,7 +247,7 @@ class Http1ServerEngine(Http1Output):
         return True
 
     def _begin_body(self) -> bool:
-        """Get ready for a body in pieces; False when a sink has answered without it."""
+        """Prepare to read the body incrementally. Return False if a sink has already responded."""
         line, section = self._line, self._section
         assert line is not None and section is not None
         if self.open_sink is not None and self._open(line, section):
@@ -257,11 +261,11 @@ class Http1ServerEngine(Http1Output):
         return True
 
     def _open(self, line: RequestLine, section: HeaderSection) -> bool:
-        """Whether a sink takes the body of this request."""
+        """Offer the request to `open_sink`, and return whether it took the request."""
         assert self.open_sink is not None
         self.method = line.method
         self.minor = line.minor
-        # An answer that is given now comes before the body is read.
+        # A response at this point precedes the unread body, so the connection cannot be reused.
         self.close_after = True
         responder = Http1Responder(self)
         request = self._request(line, section, b"")
@@ -284,7 +288,7 @@ class Http1ServerEngine(Http1Output):
         return True
 
     def _pass_on(self, body: BodyReader, sink: BodySink) -> bool:
-        """A piece of the body for its sink; False when more input, or room, is needed."""
+        """Pass body data to the sink. Return False to wait for more input or for the sink."""
         responder = self._responder
         assert responder is not None
         try:
@@ -342,9 +346,9 @@ class Http1ServerEngine(Http1Output):
                 responder.send(500, [], b"")
 
     def refuse(self, error: HttpError) -> None:
-        """Answer what cannot be served, and close."""
+        """Send an error response and close the connection."""
         responder = self._responder
-        if responder is not None:  # its body went to a sink
+        if responder is not None:  # the request's body was being streamed to a sink
             if responder.started:
                 self.lose(responder)
                 return
@@ -363,13 +367,13 @@ class Http1ServerEngine(Http1Output):
         self.lingers = True
 
     def switch(self, take: Callable[[bytes], None]) -> None:
-        """See `Http1Responder.switch`."""
+        """Pass all further input to `take` instead of parsing it as HTTP."""
         self._switched = take
         self.close_after = True
         self._read_switched()
 
     def _hand_over(self, data: bytes) -> None:
-        """Bytes for the other protocol."""
+        """Pass input to the protocol that the connection switched to."""
         assert self._switched is not None
         try:
             self._switched(data)
@@ -380,23 +384,23 @@ class Http1ServerEngine(Http1Output):
                 self.lose(self._responder)
 
     def take_more(self, wanted: bool) -> None:
-        """See `Http1Responder.take_more`."""
+        """Resume or pause reading after a protocol switch."""
         self._takes_more = wanted
         self._read_switched()
         self.on_output()
 
     def _read_switched(self) -> None:
-        """Read on only while the client takes its answers: nothing else bounds them."""
+        """After a switch, read only while the client reads too. Nothing else limits the output."""
         if self._switched is not None:
             self.wants_input = self._takes_more and not self.write_paused
 
     # -- output ----------------------------------------------------------------------------------
 
     def answered(self) -> None:
-        """The current answer is complete: go on with the next request."""
+        """Finish the current response and continue with the next request."""
         self._responder = None
         self._since = self.now
-        if self._body is not None:  # its rest is not worth reading
+        if self._body is not None:  # skip the rest of the request body
             self._sink = None
             self._body = None
             self.lingers = True
@@ -406,7 +410,7 @@ class Http1ServerEngine(Http1Output):
             self._work()
 
     def take_output(self) -> bytes:
-        """What is to be written now; empty when nothing is. Call again after the socket took it."""
+        """Return the bytes to write now, if any. Call this again after the socket accepts them."""
         if self._share.begins():
             self._idle = False
             self._work()
@@ -432,28 +436,29 @@ class Http1ServerEngine(Http1Output):
             responder.on_drain()
 
     def pause_writing(self) -> None:
-        """The socket is full: the shell takes no output until `resume_writing`."""
+        """Handle a full socket. The driver takes no output until `resume_writing`."""
         self.write_paused = True
         self._paused_at = self.now
         self._read_switched()
 
     def resume_writing(self) -> None:
-        """The socket takes output again; the shell asks for it now."""
+        """Handle a socket that is writable again. The driver calls `take_output` next."""
         self.write_paused = False
         self._read_switched()
 
-    # -- time and the end ------------------------------------------------------------------------
+    # -- timeouts and shutdown ---------------------------------------------------------------------
 
     def taken(self, now: float) -> None:
-        """The client took some of what is unsent: a slow one is not a stuck one."""
+        """Record that the client read some output, so that a slow client is not treated as stuck.
+        """
         self._paused_at = now
 
     def half_close(self) -> bool:
-        """The client will send no more; whether there is an answer to wait for.
+        """Handle the end of the client's input. Return whether to stay open for a response.
 
-        Not for one that goes on without an end, such as a watch's, or that may be long in coming:
-        most clients that close their half are gone. A long one that has an end is written as the
-        client takes it (`on_drain`).
+        The connection does not stay open for an open-ended response such as a watch or a long poll,
+        because most clients that half-close have gone away. It does stay open for a long but finite
+        response, which is written as the client reads it (`on_drain`).
         """
         self._ended_at = self.now
         responder = self._responder
@@ -464,7 +469,7 @@ class Http1ServerEngine(Http1Output):
         )
 
     def tick(self, now: float) -> None:
-        """Time limits: slow heads, slow bodies, idle and stuck connections (`closed`)."""
+        """Time out slow headers, slow bodies, and idle or stuck connections. May set `closed`."""
         limits = self.limits
         waited = now - self._since
         self.now = now
@@ -492,7 +497,7 @@ class Http1ServerEngine(Http1Output):
         self.refuse(HttpError(408, "request took too long"))
 
     def drain(self) -> None:
-        """Graceful stop: `closed` when the current answer is out, at once when there is none."""
+        """Start a graceful shutdown: close after the current response, or now if there is none."""
         self.draining = True
         self.close_after = True
         if self._responder is None and self._body is None:
@@ -502,7 +507,7 @@ class Http1ServerEngine(Http1Output):
                 self.on_output()
 
     def connection_lost(self) -> None:
-        """The socket is gone."""
+        """Discard the output and abandon the current response, because the socket has closed."""
         self.closed = True
         self._out.clear()
         self._out_bytes = 0

@@ -1,12 +1,14 @@
-"""One gRPC call as a handler sees it.
+"""The server side of a gRPC call: the `Call` that handlers use, and the dispatcher that runs them.
 
-A UNARY handler gets the whole request and answers, now or later, exactly once with `reply` or
-`fail`. A streaming handler sets `on_message`, `on_half_close`, `on_cancel` and uses `send` and
-`finish`. After anybody but the handler has ended the call (the client, its deadline, a message that
-nobody can take, the loss of the leader), `cancelled` is true, `on_cancel` has been called once and
-every answer is dropped in silence, so that a handler need not look.
+A UNARY handler receives the complete request. It responds exactly once, immediately or later, with
+`reply` or `fail`. A streaming handler sets `on_message`, `on_half_close` and `on_cancel`, and
+responds with `send` and `finish`.
 
-It does not frame: the connection does (`h2_server`).
+A call can also end without its handler: by the client, a deadline, an invalid message or the loss
+of the leader. `cancelled` then becomes true, `on_cancel` is called once, and further responses are
+discarded, so handlers need not check.
+
+`responses` encodes the frames.
 """
 
 from __future__ import annotations
@@ -29,9 +31,10 @@ if TYPE_CHECKING:
 
 
 class UnaryCall(Protocol):
-    """What it takes to answer one request, whatever it came by.
+    """The interface for responding to one request, independent of its transport.
 
-    `identity` is for whoever finds out which user sends it; None before, and while nobody asks.
+    `identity` holds the caller's identity once authentication has determined it, and is otherwise
+    None.
     """
 
     identity: Any
@@ -44,14 +47,14 @@ class UnaryCall(Protocol):
 
 
 class LastingCall(UnaryCall, Protocol):
-    """One that may wait for long: its handler is told when the client leaves."""
+    """A unary call that may block for a long time. `on_cancel` reports that the client has left."""
 
     on_cancel: Callable[[], Any] | None
 
 
 class Call(ResponseStream):
-    """One call. `deadline` is in the clock's seconds (None: none), `context` is the handler's
-    own."""
+    """One gRPC call. `deadline` is a time of the connection's clock, or None. `context` is free for
+    the handler to use."""
 
     __slots__ = (
         "context",
@@ -103,7 +106,7 @@ class Call(ResponseStream):
 
     @property
     def answers_on(self) -> bool:
-        """See `Stream`."""
+        """Whether the method is a streaming RPC."""
         return self.method.kind != UNARY
 
     @property
@@ -113,52 +116,52 @@ class Call(ResponseStream):
 
     @property
     def has_ended(self) -> bool:
-        """Whether nothing more can be answered."""
+        """Whether the call has finished or was cancelled."""
         return self.state == DONE or self.cancelled
 
     def metadata(self) -> dict[bytes, bytes]:
-        """The request's metadata with lower-case names, `-bin` values decoded; of repeated names
-        the first value."""
+        """Return the request metadata, with lower-case names and `-bin` values decoded. For a
+        repeated name, the first value is used."""
         return self.head.metadata()
 
-    # -- answering ---------------------------------------------------------------------------------
+    # -- responding --------------------------------------------------------------------------------
 
     def reply(self, body: bytes) -> None:
-        """Answer a unary call with a message and status OK."""
+        """Respond to a unary call with a message and status OK."""
         self.engine.reply(self, body)
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """`reply` with a message whose bytes come in parts; they are not joined."""
+        """Respond with status OK and one message given in parts, without joining the parts."""
         if self.state != DONE:
             self.engine.send_parts(self, parts)
             self.finish()
 
     def fail(self, code: int, message: str) -> None:
-        """Answer with an error status."""
+        """End the call with an error status."""
         self.finish(code, message)
 
     def begin(self, metadata: list[Field]) -> None:
-        """Send the headers of a streaming answer with metadata, before its first message."""
+        """Send the response headers with metadata, before the first message of a stream."""
         if self.state != DONE:
             self.engine.begin(self, metadata)
 
     def send(self, body: bytes) -> None:
-        """Send one message of a streaming answer."""
+        """Send one message of a streaming response."""
         if self.state != DONE:
             self.engine.send_message(self, body)
 
     def send_many(self, bodies: list[bytes]) -> None:
-        """Send several messages of a streaming answer; together they cost little more than one."""
+        """Send several messages of a streaming response, at nearly the cost of a single `send`."""
         if self.state != DONE:
             self.engine.send_messages(self, bodies)
 
     def finish(self, code: int = 0, message: str = "") -> None:
-        """End a streaming call with a status; messages already sent go out first."""
+        """End a streaming call with a status, after the messages that are already queued."""
         if self.state != DONE:
             self.engine.finish(self, code, message)
 
     def end(self, code: int, message: str) -> None:
-        """Finish a call whose handler does not know why: it is told as when the client leaves."""
+        """End the call from outside its handler. The handler sees a cancellation."""
         self.finish(code, message)
         self.cancel()
 
@@ -169,8 +172,7 @@ class Call(ResponseStream):
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
-        """Called whenever `queued_bytes` has fallen to 16 KiB or less after something was
-        queued."""
+        """Called when `queued_bytes` falls to 16 KiB or less after output was queued."""
         return None if self.sender is None else self.sender.on_drain
 
     @on_drain.setter
@@ -214,7 +216,7 @@ class Call(ResponseStream):
         self.message = None
 
     def take_message(self) -> bytes:
-        """The request of a unary call, for the last time."""
+        """Return a unary call's request and release it. Call this only once."""
         message, self.message = self.message, None
         assert message is not None
         return message
@@ -235,7 +237,7 @@ class Call(ResponseStream):
         self.cancel()
 
     def cancel(self) -> None:
-        """Mark as cancelled and tell the handler, once."""
+        """Mark the call as cancelled and call `on_cancel`, at most once."""
         if not self.cancelled:
             self.cancelled = True
             callback = self.on_cancel
@@ -250,11 +252,11 @@ class Call(ResponseStream):
 
 
 def no_log(what: str, error: Exception) -> None:
-    """Nobody wants to know."""
+    """The default `on_failure`, which does nothing."""
 
 
 def no_date() -> bytes:
-    """Without a clock every answer is of the beginning of time."""
+    """The default `http_date`, which returns the Unix epoch."""
     return b"Thu, 01 Jan 1970 00:00:00 GMT"
 
 
@@ -286,7 +288,8 @@ class Http2Dispatcher(Http2Answers):
         self.peer = peer
 
     def dispatch(self, call: Call, body: bytes) -> None:
-        """A unary request is complete: run its handler, or hold it while too much is unsent."""
+        """Run the handler of a complete unary request, or hold the call while output is backed up.
+        """
         call.state = OPEN
         call.half_closed = True
         if self.queued_bytes and self.is_full():
@@ -301,8 +304,8 @@ class Http2Dispatcher(Http2Answers):
             self._failed(call, error)
 
     def is_full(self) -> bool:
-        """Whether too much of what was asked for is unsent. Watches do not count: a client may well
-        wait for a put before it reads on."""
+        """Whether too much output is unsent. Streaming responses such as watches do not count,
+        because a client may wait for a put's response before it reads more events."""
         return self.queued_bytes - self.streaming_bytes > self.limits.output_bytes_max
 
     def _hold(self, call: Call, body: bytes) -> None:
@@ -322,7 +325,7 @@ class Http2Dispatcher(Http2Answers):
             self.dispatch(call, body)
 
     def guard(self, call: Call, callback: Callable[..., Any], *args: object) -> None:
-        """Run a handler's callback; an exception ends the call, not the connection."""
+        """Run a handler's callback. An exception ends the call but not the connection."""
         try:
             callback(*args)
         except Exception as error:

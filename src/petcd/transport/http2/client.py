@@ -1,7 +1,7 @@
-"""The client role of HTTP/2 with gRPC on top, for blocking and asyncio shells alike.
+"""The sans-IO HTTP/2 and gRPC client, used by both the blocking and the asyncio driver.
 
 ```
-engine = Http2ClientEngine(b"localhost:2379")
+engine = Http2ClientEngine(authority=b"localhost:2379")
 call = engine.unary(b"/etcdserverpb.KV/Put", body, timeout_s=5.0)
 while call.status is None:
     socket.sendall(engine.take_output())
@@ -9,13 +9,14 @@ while call.status is None:
 call.messages, call.status, call.details
 ```
 
-A call's messages gather in `messages` or go to `on_message`; it ends exactly once: `status` is set
-and `on_end` called. Calls beyond the server's concurrency limit wait inside the engine.
-`unprocessed` tells that the server certainly did not act on a call, so that it may be tried again
-elsewhere.
+A call's response messages go to `on_message` if it is set, and otherwise to `messages`. A call ends
+exactly once: `status` is set and `on_end` is called. Calls beyond the server's concurrency limit
+wait inside the engine. `unprocessed` means that the server certainly did not process a call, so
+retrying is safe.
 
-It has no clock (a shell cancels a call whose deadline passes) and no socket, retries nothing, and
-does not choose endpoints. Importing it must stay cheap: command-line tools start with it.
+The engine has no socket and no clock, so the driver must cancel calls at their deadline. It does
+not retry or choose endpoints. Importing it must stay cheap, because the command-line tools load it
+at startup.
 """
 
 from __future__ import annotations
@@ -53,26 +54,28 @@ if TYPE_CHECKING:
     from typing import Final
 
 RECEIVE_BYTES_MAX: Final = (1 << 31) - 1
-"""Default limit of a received message, as Go's etcd client."""
+"""The default size limit for a received message, as in etcd's Go client."""
 SID_MAX: Final = 0x7FFFFFFF
 MEASURING_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
-"""grpc-go sends it behind a request to find out how large its windows should be, and no other
-before this one is answered."""
+"""The PING that grpc-go sends after a request to estimate the bandwidth-delay product and size its
+windows. It sends no further such PING until this one is acknowledged."""
 PONG_PAUSE_S: Final = 0.01
-"""So long the answer to it may wait for a call to leave with, unless something waits for windows:
-else each short call has two packets more, and each of them wakes us."""
+"""The acknowledgement of `BDP_PING` is held for this long and then sent with the next call, unless
+data is waiting for window space. Otherwise each short call would cost two more packets, each of
+which wakes the client."""
 _NEVER: Final = b"\xff" * 5
-"""The start of a frame that nobody may send."""
+"""A frame header that matches no valid frame."""
 
 
 class Http2ClientEngine(CallSender):
-    """One connection to a server.
+    """The client side of one HTTP/2 connection.
 
-    `authority` is the server's `host:port`, `scheme` b"http" or b"https". `goaway` is (code,
-    reason) once the server said that it goes away: no new call can be opened then.
+    `authority` is the server's `host:port`, and `scheme` is b"http" or b"https". `goaway` becomes
+    (code, reason) when the server sends GOAWAY, after which no new call can start.
 
-    Most answers are alike but for the stream and the message: `head_start` and `head_block` are the
-    frame before the message without its stream, `end_start` and `end_block` the one behind it.
+    Most responses differ only in stream ID and message, so the fast path matches them against a
+    template. `head_start` and `head_block` are the HEADERS frame without its stream ID. `end_start`
+    and `end_block` are the trailers frame without its stream ID.
     """
 
     __slots__ = (
@@ -136,7 +139,7 @@ class Http2ClientEngine(CallSender):
         metadata: Sequence[Field] = (),
         timeout_s: float | None = None,
     ) -> ClientCall:
-        """A call with exactly one request message (unary or server-streaming)."""
+        """Start a call with exactly one request message (unary or server-streaming)."""
         block = self.request_heads.block(path, metadata, timeout_s)
         call = ClientCall(self, block)
         size = len(body) + PREFIX_BYTES
@@ -170,9 +173,11 @@ class Http2ClientEngine(CallSender):
     def open(
         self, path: bytes, metadata: Sequence[Field] = (), timeout_s: float | None = None
     ) -> ClientCall:
-        """A call whose messages follow through `send`. Metadata names are lower case; values under
-        a `-bin` name are bytes as they are. On a connection that is closed or going away the call
-        ends at once, UNAVAILABLE."""
+        """Start a call whose messages follow through `send`.
+
+        Metadata names must be lower case, and `-bin` values are raw bytes. If the connection is
+        closed or has received GOAWAY, the call ends immediately with UNAVAILABLE.
+        """
         call = ClientCall(self, self.request_heads.block(path, metadata, timeout_s))
         self._begin(call)
         return call
@@ -182,7 +187,8 @@ class Http2ClientEngine(CallSender):
         super().answer_ping(pong)
 
     def _begin(self, call: ClientCall) -> None:
-        """Start a call that may have much to send: the server's windows should grow."""
+        """Start or queue a call on the slow path. It may send a lot of data, so a held PING
+        acknowledgement goes first to let the server grow its windows."""
         if self.due_pong:
             self._send_pong()
         if self.closed or self.goaway is not None:
@@ -207,7 +213,7 @@ class Http2ClientEngine(CallSender):
             self.send(call, data, last)
 
     def _new_sid(self, call: ClientCall) -> bytes:
-        """A stream for a call."""
+        """Assign the next stream ID to a call and register the call."""
         if self.due_pong and self.now >= self.due_pong_at:
             self._send_pong()
         sid = self.next_id.to_bytes(4, "big")
@@ -217,13 +223,13 @@ class Http2ClientEngine(CallSender):
         return sid
 
     def ping(self, data: bytes = bytes(8)) -> None:
-        """Send a PING of 8 bytes; its answer raises `pongs`."""
+        """Send a PING with an 8-byte payload. The acknowledgement increments `pongs`."""
         self.out.append(f.frame(f.PING, 0, f.CONNECTION, data))
         if self.idle:
             self.wake()
 
     def finish(self) -> None:
-        """Say goodbye: GOAWAY without error. The shell then writes what is left and closes."""
+        """Queue GOAWAY with NO_ERROR and end all calls. The driver then flushes and closes."""
         if not self.closed:
             self.out.append(f.goaway(f.CONNECTION, f.NO_ERROR, b""))
             self._end_all("the client connection is closing")
@@ -231,7 +237,7 @@ class Http2ClientEngine(CallSender):
     # -- input -----------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> None:
-        """Bytes from the socket at time `now`. Raises nothing; see `closed`, `error`, `goaway`."""
+        """Process bytes received at `now`. Never raises: check `closed`, `error` and `goaway`."""
         if self.closed:
             return
         self.now = now
@@ -261,8 +267,11 @@ class Http2ClientEngine(CallSender):
         self.rest = data[pos:]
 
     def _whole_answer(self, data: bytes, pos: int, end: int) -> int:
-        """The hottest case: all of the answer to a call that went well and takes one message.
-        Returns the position behind it, or -1 for anything else, of which nothing is done yet."""
+        """The fastest path: a complete, successful response with exactly one message.
+
+        Returns the position after the response. For any other input, returns -1 and changes
+        nothing.
+        """
         at = pos + 9 + len(self.head_block)
         if end - at < 14 or self.block is not None or data[pos + 9 : at] != self.head_block:
             return -1
@@ -303,8 +312,10 @@ class Http2ClientEngine(CallSender):
         return behind
 
     def _message_frame(self, data: bytes, pos: int, end: int) -> int:
-        """The hot case: a DATA frame that is one whole message of a stream with enough credit left.
-        Returns the position behind it, or -1 for anything else."""
+        """The fast path for streams: a DATA frame with exactly one message, while credit is ample.
+
+        Returns the position after the frame, or -1 for any other input.
+        """
         word, flags, sid, compressed, size = f.read_message_frame_header(data, pos)
         stop = pos + 9 + (word >> 8)
         if word & 0xFF or flags or compressed or stop != pos + 14 + size or stop > end:
@@ -360,15 +371,16 @@ class Http2ClientEngine(CallSender):
         fields = decode_block(self.decoder, block)
         if changes != self.decoder.changes or len(self.heads) >= HEAD_CACHE_ENTRIES_MAX:
             self.heads.clear()
-            self.head_start = self.end_start = _NEVER  # they may mean something else now
+            # the cached blocks may decode differently now
+            self.head_start = self.end_start = _NEVER
         if changes == self.decoder.changes and len(block) <= HEAD_CACHE_BLOCK_BYTES_MAX:
             self.heads[block] = fields
         return fields
 
     def _on_response(self, call: ClientCall, fields: list[Field]) -> None:
         if first(fields, b":status")[:1] == b"1":
-            return  # an interim answer; the real one follows
-        if fields is not self.good_head:  # the same block is the same list: see `heads`
+            return  # an interim response; the final response follows
+        if fields is not self.good_head:  # `heads` returns the same list for the same block
             refusal = _http_refusal(fields)
             if refusal is not None:
                 self.cancel(call, refusal[0], refusal[1])
@@ -432,7 +444,7 @@ class Http2ClientEngine(CallSender):
     def on_pong(self, data: bytes) -> None:
         self.pongs += 1
 
-    # -- ends ------------------------------------------------------------------------------------
+    # -- closing -----------------------------------------------------------------------------------
 
     def forget(self, stream: Stream) -> None:
         super().forget(stream)
@@ -461,7 +473,7 @@ class Http2ClientEngine(CallSender):
         return "the connection is closed" if self.error is None else str(self.error)
 
     def connection_lost(self, reason: str = "error reading from server: EOF") -> None:
-        """The socket is gone: every open call ends UNAVAILABLE with the reason."""
+        """End every open call with UNAVAILABLE and `reason`, because the socket has closed."""
         self._end_all(reason)
         self.out.clear()
 
@@ -482,7 +494,7 @@ class Http2ClientEngine(CallSender):
 
 
 def first(fields: Sequence[Field], name: bytes) -> bytes:
-    """The first value of a field, empty when it is absent."""
+    """Return the first value of a field, or empty bytes if it is absent."""
     for field in fields:
         if field[0] == name:
             return field[1]
@@ -490,7 +502,8 @@ def first(fields: Sequence[Field], name: bytes) -> bytes:
 
 
 def _http_refusal(fields: list[Field]) -> tuple[int, str] | None:
-    """What it means when an answer is not gRPC at all: a proxy or a wrong port. None when it is."""
+    """Return the status for a response that is not gRPC, as from a proxy or a wrong port. Return
+    None for a gRPC response."""
     http_status = first(fields, b":status")
     if not http_status.isdigit() or len(http_status) > 3:
         return status.INTERNAL, "malformed header: missing HTTP status"
@@ -506,7 +519,7 @@ def _http_refusal(fields: list[Field]) -> tuple[int, str] | None:
 
 
 def _outcome(fields: list[Field]) -> tuple[int, str]:
-    """Status code and text of trailers."""
+    """Return the status code and message in the trailers."""
     code = first(fields, b"grpc-status")
     if not code.isdigit() or len(code) > 9:
         return status.UNKNOWN, "malformed grpc-status" if code else ""

@@ -1,6 +1,6 @@
-"""One gRPC call from the client's side: messages out, messages and a status in.
+"""The client side of a gRPC call, and the part of the connection that sends its messages.
 
-It does not frame, and it neither retries nor keeps time: see `h2_client`.
+The `client` module parses responses. Retries and deadlines are left to the engine's driver.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _NEVER: Final = float("inf")
 
 
 class ClientCall(MessageStream):
-    """One call from the client's side. `status` is None until it has ended, then the gRPC code."""
+    """One client call. `status` is None until the call ends, and then the gRPC status code."""
 
     __slots__ = (
         "block",
@@ -63,27 +63,27 @@ class ClientCall(MessageStream):
         self.details = ""
         self.unprocessed = False
         self.until = _NEVER
-        """When its time is up, for a shell that looks at this."""
+        """The call's deadline, for a driver that enforces it."""
         self.half_sent = False
         self.pending: list[tuple[bytes, bool]] = []
-        """What was sent before the call got its stream: (framed message, whether it is the
-        last)."""
+        """Messages sent before the call got a stream, as (framed message, is last)."""
         self.on_message: Callable[[bytes], Any] | None = None
         self.on_headers: Callable[[], Any] | None = None
         self.on_end: Callable[[], Any] | None = None
         self.waiter: Any = None
-        """A future that is done with the call; quicker than `on_end`."""
+        """A future that completes when the call ends. This is faster than `on_end`."""
 
     def send(self, body: bytes, last: bool = False) -> None:
-        """Send a message; `last` half-closes the call with it. After the end it does nothing."""
+        """Send a message. `last` also half-closes the call. Does nothing once the call has ended.
+        """
         self.engine.send(self, b"\0" + len(body).to_bytes(4, "big") + body, last)
 
     def half_close(self) -> None:
-        """No more messages will be sent."""
+        """Tell the server that no more messages follow."""
         self.engine.send(self, b"", True)
 
     def cancel(self, code: int = status.CANCELLED, details: str = "context canceled") -> None:
-        """End the call now with the given status; the server is told to stop."""
+        """End the call now with the given status, and reset its stream."""
         self.engine.cancel(self, code, details)
 
     def resume_reading(self) -> None:
@@ -93,8 +93,7 @@ class ClientCall(MessageStream):
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
-        """Called whenever `queued_bytes` has fallen to 16 KiB or less after something was
-        queued."""
+        """Called when `queued_bytes` falls to 16 KiB or less after output was queued."""
         return None if self.sender is None else self.sender.on_drain
 
     @on_drain.setter
@@ -127,7 +126,7 @@ class ClientCall(MessageStream):
         self.end(grpc_code, f"stream terminated by RST_STREAM with error code: {name}")
 
     def end(self, code: int, details: str) -> None:
-        """Set the outcome, once."""
+        """Set the final status and notify the waiters. Later calls do nothing."""
         if self.status is None:
             self.status = code
             self.details = details
@@ -137,7 +136,7 @@ class ClientCall(MessageStream):
                 self.on_end()
 
     def sent(self) -> None:
-        """Our half is closed; the stream stays until the server's half is."""
+        """Do nothing: the stream stays open until the server ends its half."""
 
 
 class CallSender(Http2Connection):
@@ -152,7 +151,7 @@ class CallSender(Http2Connection):
         """Calls that have no stream yet because of the server's concurrency limit."""
 
     def send(self, call: ClientCall, data: bytes, last: bool) -> None:
-        """Framed bytes of a call; see `ClientCall.send`."""
+        """Send length-prefixed message bytes on a call. `last` half-closes the stream."""
         if call.state == DONE or call.half_sent:
             return
         if not call.sid:
@@ -181,7 +180,7 @@ class CallSender(Http2Connection):
         return min(self.send_window, self.peer_window + sender.window, self.peer_frame_bytes)
 
     def cancel(self, call: ClientCall, code: int, details: str) -> None:
-        """End a call from our side; see `ClientCall.cancel`."""
+        """End a call locally with this status, and reset its stream if it has one."""
         if call.state == DONE:
             return
         if call.sid:

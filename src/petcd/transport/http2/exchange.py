@@ -1,8 +1,8 @@
-"""A plain HTTP request that came over HTTP/2, and its answer (`http.HttpResponder`).
+"""Plain HTTP requests over HTTP/2, and their responses.
 
-The body is gathered whole, bounded by the listener's limit and by `KEPT_BYTES_MAX` together with
-all other requests of the connection. Answers go through flow control like any other stream. Of many
-requests a few are served in a turn of the loop (`Exchanges`).
+A request body is buffered completely. It is limited by the listener's body limit and, together with
+the connection's other requests, by `KEPT_BYTES_MAX`. Responses use normal flow control. `Exchanges`
+limits how many requests are served per event-loop iteration.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding",
 
 
 class Http2Exchange(Stream):
-    """One request and its answer."""
+    """One plain HTTP request and its response. Implements `HttpResponder`."""
 
     __slots__ = (
         "body",
@@ -54,7 +54,7 @@ class Http2Exchange(Stream):
 
     @property
     def target(self) -> str:
-        """As in `HttpRequest`."""
+        """The request target, still percent-encoded."""
         return target_text(self.head.first(b":path") or b"")
 
     def feed(self, payload: bytes) -> None:
@@ -70,7 +70,7 @@ class Http2Exchange(Stream):
         self.body.clear()
 
     def refuse(self, status: int, text: bytes) -> None:
-        """Answer before the request is complete."""
+        """Send an error response before the request is complete."""
         self.send(status, [(b"content-type", b"text/plain; charset=utf-8")], text)
 
     def ended(self) -> None:
@@ -81,7 +81,7 @@ class Http2Exchange(Stream):
             self.exchanges.serve(self)
 
     def take_request(self) -> HttpRequest:
-        """The whole request, for the last time."""
+        """Return the complete request and release its buffer. Call this only once."""
         head = self.head
         headers = [field for field in head.fields if field[0][:1] != b":"]
         authority = head.first(b":authority")
@@ -111,12 +111,11 @@ class Http2Exchange(Stream):
             if self.cancelled and self.on_close is not None:
                 self.on_close()
 
-    # -- the answer ------------------------------------------------------------------------------
+    # -- the response ------------------------------------------------------------------------------
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
-        """Called whenever `queued_bytes` has fallen to 16 KiB or less after something was
-        queued."""
+        """Called when `queued_bytes` falls to 16 KiB or less after output was queued."""
         return None if self.sender is None else self.sender.on_drain
 
     @on_drain.setter
@@ -124,7 +123,7 @@ class Http2Exchange(Stream):
         self.engine.sender_of(self).on_drain = callback
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """See `HttpResponder.send`."""
+        """Send a complete response with a Content-Length."""
         if self.state == DONE:
             return
         bodiless = self.without_body or status in (204, 304) or not body
@@ -135,7 +134,7 @@ class Http2Exchange(Stream):
             self.end()
 
     def start(self, status: int, headers: Sequence[Header]) -> None:
-        """See `HttpResponder.start`."""
+        """Start a response of unknown length."""
         if self.state != DONE:
             self._headers(status, headers, self.without_body)
 
@@ -154,19 +153,19 @@ class Http2Exchange(Stream):
         self.sent()
 
     def write(self, data: bytes) -> None:
-        """See `HttpResponder.write`."""
+        """Send part of the body, after `start`."""
         if self.state != DONE and data:
             self.engine.send_data(self.engine.sender_of(self), data)
 
     def end(self) -> None:
-        """See `HttpResponder.end`."""
+        """Complete the response, after `start`."""
         if self.state != DONE:
             self.state = DONE
             self.engine.close_sender(self.engine.sender_of(self))
 
     def cut(self) -> None:
-        """See `HttpResponder.cut`."""
-        if not self.closed:  # the client is not to blame, so that this is no stream error
+        """Abort a started response by resetting the stream."""
+        if not self.closed:  # avoid `reset`, which would count this against the client
             engine = self.engine
             engine.out.append(f.rst_stream(self.sid, f.INTERNAL_ERROR))
             if engine.idle:
@@ -175,10 +174,11 @@ class Http2Exchange(Stream):
 
 
 class Exchanges:
-    """The complete requests of one connection: handed to the handler in this turn or a later one.
+    """Passes a connection's complete requests to the handler, in this loop iteration or a later
+    one.
 
-    What is unsent of answers from earlier turns holds nobody up as long as the connection is not
-    full: a client may well ask for more before it reads on.
+    Unsent responses from earlier iterations do not delay requests unless the connection is full,
+    because a client may send more requests before it reads any response.
     """
 
     __slots__ = ("_engine", "_left_bytes", "_share", "_waiting")
@@ -187,22 +187,22 @@ class Exchanges:
         self._engine = engine
         self._share = Share()
         self._left_bytes = 0
-        """Queued when the last turn ended."""
+        """The connection's `queued_bytes` at the end of the previous iteration."""
         self._waiting: OrderedDict[bytes, Http2Exchange] = OrderedDict()
 
     def serve(self, exchange: Http2Exchange) -> None:
-        """One more."""
+        """Serve a complete request now, or queue it if this iteration's budget is used up."""
         if self._waiting or not self._may_serve():
             self._waiting[exchange.sid] = exchange
         else:
             self._serve(exchange)
 
     def forget(self, sid: bytes) -> None:
-        """A stream is gone."""
+        """Remove a closed stream from the queue."""
         self._waiting.pop(sid, None)
 
     def begin_turn(self) -> None:
-        """Go on with those that wait, if this turn was asked for."""
+        """Serve queued requests, if this iteration was requested for them."""
         if not self._share.begins():
             return
         self._engine.idle = False
@@ -212,8 +212,8 @@ class Exchanges:
                 self._serve(exchange)
 
     def want_turn(self) -> bool:
-        """There is no output left; whether to ask for another turn. Not while the connection is
-        full: there would be nothing to do in it."""
+        """Called when the output is empty. Return whether to request another iteration. A full
+        connection requests none, because it could not serve anything."""
         engine = self._engine
         self._left_bytes = engine.queued_bytes
         return not engine.is_full() and self._share.ended()

@@ -82,6 +82,7 @@ class Http2Output:
         """Bytes of DATA in `out`. Once a chunk is full, further DATA goes to the stream queues,
         where it counts toward backpressure."""
         self.idle_frames = 0
+        """The peer's control frames since the last progress, limited by `IDLE_FRAMES_MAX`."""
         self.answered = False  # whether response data was sent since the peer's last PING
 
     def on_drained(self, stream: Stream) -> None:

@@ -1,16 +1,18 @@
-"""The answering half of the HTTP/2 server: messages and statuses of gRPC calls become frames.
+"""Encodes the messages and statuses of gRPC responses as HTTP/2 frames.
 
 ```
-  reply                    HEADERS + DATA + trailers in one join     (when windows and socket allow)
-  reply_many               the same for calls that came together
-  send_message(s), finish  the same in steps, through the queues of `h2_output`
+  reply                    HEADERS + DATA + trailers in one join   (if windows and socket allow)
+  reply_many               one join for a whole batch of calls
+  send_message(s), finish  step by step, through the queues of `output`
 ```
 
-Invariants: a call's response headers leave once, before its first message; each call that ends here
-is counted once, under its status; a call answered the short way is out of `streams` at once.
+Invariants:
 
-It reads no frames and runs no handlers: `h2_server` does. The blocks themselves are made by
-`grpc_answers`.
+* A call's response headers are sent once, before its first message.
+* Each call that ends here is counted once, under its status code.
+* A response on the fast path removes its call from `streams` immediately.
+
+`grpc_responses` builds the header blocks. This module reads no frames and runs no handlers.
 """
 
 from __future__ import annotations
@@ -36,7 +38,7 @@ from petcd.transport.router import Method
 
 
 def no_time() -> float:
-    """Everything is done at once."""
+    """The default `clock`, with which every call takes no time."""
     return 0.0
 
 
@@ -57,10 +59,10 @@ _StreamT = TypeVar("_StreamT", bound=ResponseStream)
 
 
 class Http2Answers(Http2Connection):
-    """What a server's connection needs to answer.
+    """The part of a server connection that writes gRPC responses.
 
-    `clock` is what `receive` takes its time from, for methods that want to know how long their
-    calls took. While `draining`, answers take the long way, which sees the last call end.
+    `clock` is the source of the times passed to `receive`, and is used to measure call latency.
+    While `draining`, responses take the slow path, which notices when the last call ends.
     """
 
     __slots__ = ("answers", "clock", "draining", "message_bytes_sent")
@@ -73,7 +75,7 @@ class Http2Answers(Http2Connection):
         self.message_bytes_sent = 0
 
     def reply(self, call: ResponseStream, body: bytes) -> None:
-        """Answer a unary call: one message, status OK."""
+        """Respond to a unary call with one message and status OK."""
         size = len(body)
         if (
             size >= SMALL_BODY
@@ -116,7 +118,7 @@ class Http2Answers(Http2Connection):
             self.wake()
 
     def reply_many(self, calls: list[_StreamT], bodies: list[bytes]) -> None:
-        """`reply` to calls of one method; no body is shorter than the one before it."""
+        """Respond to several unary calls of one method. Body lengths must be non-decreasing."""
         method, streams, size = calls[0].method, self.streams, len(bodies[0])
         if (
             size != len(bodies[-1])
@@ -150,17 +152,17 @@ class Http2Answers(Http2Connection):
             self.wake()
 
     def has_lone_answer(self) -> bool:
-        """Whether all that waits to be sent is one short answer."""
+        """Whether the pending output is a single write from the unary fast path."""
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 
     def begin(self, call: ResponseStream, metadata: list[Field]) -> None:
-        """The response headers, when they have not been sent."""
+        """Send the response headers, unless they have been sent."""
         if not call.headers_sent:
             call.headers_sent = True
             self.send_block(call.sid, 0, self.answers.head() + encode_block(metadata))
 
     def send_message(self, call: ResponseStream, body: bytes) -> None:
-        """One message of an answer, after the response headers."""
+        """Send one response message, preceded by the response headers if necessary."""
         if not call.headers_sent:
             call.headers_sent = True
             self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
@@ -171,7 +173,7 @@ class Http2Answers(Http2Connection):
         self.send_data(self.sender_of(call), prefix + body)
 
     def send_messages(self, call: ResponseStream, bodies: list[bytes]) -> None:
-        """Several messages of an answer, in as few frames as they fit in."""
+        """Send several response messages in as few frames as possible."""
         if not call.headers_sent:
             call.headers_sent = True
             self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
@@ -192,7 +194,8 @@ class Http2Answers(Http2Connection):
         self.send_data(sender, b"".join(parts))
 
     def send_parts(self, call: ResponseStream, parts: list[bytes]) -> None:
-        """One message in parts, for an answer so large that joining it would hold up the others."""
+        """Send one message in parts, because joining a very large message would delay other calls.
+        """
         if not call.headers_sent:
             call.headers_sent = True
             self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
@@ -205,7 +208,7 @@ class Http2Answers(Http2Connection):
             self.send_data(sender, part)
 
     def finish(self, call: ResponseStream, code: int, message: str) -> None:
-        """End a call with its status: trailers, or headers alone when nothing was sent."""
+        """End a call with its status, sent as trailers or as a Trailers-Only response."""
         self.count(call, code)
         call.state = DONE
         call.code = code
@@ -213,14 +216,15 @@ class Http2Answers(Http2Connection):
         self.close_sender(self.sender_of(call))
 
     def count(self, call: ResponseStream, code: int) -> None:
-        """A call has ended with this status."""
+        """Record a finished call in its method's metrics."""
         method = call.method
         method.handled[code if 0 <= code <= 16 else status.UNKNOWN] += 1
         if method.observe_s is not None:
             method.observe_s(self.clock() - call.started, code)
 
     def status_frames(self, call: ResponseStream) -> bytes:
-        """The frames that end a call; made when they leave, for they depend on the peer's table."""
+        """Return the frames that end a call. They are built at send time, because their encoding
+        depends on the state of the client's HPACK table."""
         if not call.headers_sent:
             block = self.answers.status_only(call.code, call.text)
         elif call.code == status.OK:
@@ -234,7 +238,7 @@ class Http2Answers(Http2Connection):
         return f.headers_frames(call.sid, f.FLAG_END_STREAM, block, self.peer_frame_bytes)
 
     def close(self, stream: Stream) -> None:
-        """The last frame of an answer is queued."""
+        """Remove a stream whose response is complete. Reset it if the client is still sending."""
         if not stream.half_closed:
             self.out.append(f.rst_stream(stream.sid, f.NO_ERROR))
         self.forget(stream)

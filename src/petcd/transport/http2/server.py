@@ -1,20 +1,23 @@
-"""The server role of HTTP/2 with gRPC on top: bytes in, handlers called, bytes out.
+"""The sans-IO HTTP/2 and gRPC server: parses input, opens calls and runs their handlers.
 
 ```
   receive(data, now)
-    HEADERS --- known block? ---> Call in `streams`             (one dict lookup)
-    DATA, END_STREAM, whole message ---> handler(call, body)    (no object per frame)
-      several in a row for a method that takes many ---> take_many(calls, bodies)
-    anything else ---> Http2Connection.frame                    (general, strict)
-  call.reply(body) ---> Http2Answers.reply                      (one join of bytes)
+    HEADERS, cached block ---> a Call in `streams`                (one dict lookup)
+    DATA, END_STREAM, whole message ---> handler(call, body)      (no object per frame)
+      consecutive calls of a batching method ---> take_many(calls, bodies)
+    anything else ---> Http2Connection.frame                      (general, strict)
+  call.reply(body) ---> Http2Responses.reply                      (one join of bytes)
 ```
 
-Invariants: every open call is in `streams` under its sid until the last frame of its answer is
-queued; a handler never runs for a request that was refused; a method's `started` is the sum of its
-`handled` and of its open calls; a call in `held` is complete and its handler has not run.
+Invariants:
 
-It does not understand requests (`head_cache`), make answers (`h2_answers`), queue output
-(`h2_output`) or tell abuse from use (`abuse_limits`).
+* Every open call is in `streams` until the last frame of its response is queued.
+* A handler never runs for a rejected request.
+* A method's `started` count equals its `handled` count plus its open calls.
+* A call in `held` has a complete request, and its handler has not run.
+
+Other modules parse request headers (`header_cache`), build responses (`responses`), queue output
+(`output`) and detect abuse (`abuse_limits`).
 """
 
 from __future__ import annotations
@@ -51,26 +54,28 @@ from petcd.transport.router import UNARY, Method, Router
 
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
-"""Payloads of our PINGs, to tell their answers apart."""
+"""Payloads of the server's PINGs, which identify the acknowledgements."""
 _EXPIRED: Final = Refusal(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
 """The response to a timeout of zero. Older Go clients send that when they retry a call after its
 deadline, and the first attempt may still be applied."""
 MANY_CALLS: Final = 4
-"""Fewer are handled sooner one by one."""
+"""The minimum batch size. Fewer calls are faster to handle individually."""
 
 
 def no_clock(at: float) -> None:
-    """No shell keeps time."""
+    """The default `on_deadline`, which does nothing."""
 
 
 class Http2ServerEngine(Http2Dispatcher):
-    """One client's connection.
+    """The server side of one HTTP/2 connection.
 
-    `peer` is its address as text, `common_name` the CN of its verified certificate, or empty. The
-    shell may set `on_deadline(at)`, which asks for `expire(now)` at that time or a little later;
-    `on_failure(what, error)`, which learns of an exception in a handler (its call is answered
-    INTERNAL); `http_date`, the value of a Date header; `clock`, what `receive` takes its time from,
-    for methods that want to know how long their calls took.
+    `peer` is the client's address. `common_name` is the CN of the client's verified certificate, or
+    empty. The driver may set these callbacks:
+
+    * `on_deadline(at)` asks the driver to call `expire(now)` at that time or slightly later.
+    * `on_failure(what, error)` receives a handler's exception. The call ends with INTERNAL.
+    * `http_date()` returns the value of the Date header.
+    * `clock()` is the source of the times passed to `receive`. It is used to measure call latency.
     """
 
     __slots__ = (
@@ -116,7 +121,7 @@ class Http2ServerEngine(Http2Dispatcher):
     # -- input -----------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> None:
-        """Bytes from the socket at time `now`. Raises nothing; see `closed` and `error`."""
+        """Process bytes received at time `now`. Never raises: check `closed` and `error`."""
         if self.closed:
             return
         self.now = now
@@ -135,7 +140,7 @@ class Http2ServerEngine(Http2Dispatcher):
             self.return_credit()
 
     def _begin(self, data: bytes) -> int:
-        """The client's preface: the magic line, then SETTINGS. Returns where those begin, or -1."""
+        """Check the client preface. Return the offset of its SETTINGS, or -1 if incomplete."""
         size = len(f.PREFACE)
         if data[:size] != f.PREFACE[: len(data)]:
             raise Http2Error(f.PROTOCOL_ERROR, "bad preface")
@@ -147,7 +152,7 @@ class Http2ServerEngine(Http2Dispatcher):
         return size
 
     def _frames(self, data: bytes, pos: int) -> None:
-        """All frames of `data` from `pos`; what is left of an incomplete one becomes `rest`."""
+        """Process the frames from `pos` on, and save an incomplete last frame in `rest`."""
         end = len(data)
         while end - pos >= 9:
             if self.block is None:
@@ -161,9 +166,10 @@ class Http2ServerEngine(Http2Dispatcher):
         self.rest = data[pos:]
 
     def _usual_frames(self, data: bytes, pos: int) -> int:
-        """Frames that begin a call, or end it with a whole message; returns where another is.
+        """The fast path: process frames that open a call or carry its whole request message.
 
-        Complete calls of a method that takes many gather until anything but new headers comes.
+        Returns the position of the first other frame. Consecutive calls of a method with
+        `take_many` are collected into a batch. Only the headers of new calls may come between them.
         """
         end = len(data)
         limit = end - 14
@@ -217,7 +223,7 @@ class Http2ServerEngine(Http2Dispatcher):
         return pos
 
     def _dispatch_gathered(self, calls: list[Call], bodies: list[bytes]) -> None:
-        """Complete calls of one method, and their requests."""
+        """Dispatch complete calls of one method, as a batch if possible."""
         if len(calls) >= MANY_CALLS and not self.is_full() and self._take_many(calls, bodies):
             self.message_bytes_received += sum(map(len, bodies))
             calls[0].method.msg_received += len(calls)
@@ -265,7 +271,7 @@ class Http2ServerEngine(Http2Dispatcher):
         self.memory.pass_over(block)
         stream = self.streams.get(sid)
         if stream is None:
-            return  # answered before the client was through
+            return  # the response ended before the client finished its request
         if stream.half_closed:
             self.reset(stream, f.STREAM_CLOSED)
         elif not ended:
@@ -276,7 +282,7 @@ class Http2ServerEngine(Http2Dispatcher):
                 self.recount(stream, stream.intake)
 
     def open(self, sid: bytes, head: RequestHead, timeout_s: float | None) -> None:
-        """A new stream whose headers are in."""
+        """Open or reject a new stream whose headers have arrived."""
         method = head.method
         if method is None or len(self.streams) >= self.max_streams or self.draining:
             self._open_other(sid, head)
@@ -315,7 +321,7 @@ class Http2ServerEngine(Http2Dispatcher):
         self.control(headers + f.rst_stream(sid, f.NO_ERROR))
 
     def take_output(self) -> bytes:
-        """See `Http2Output`. What waited for room or for its turn comes first."""
+        """Serve held calls and deferred HTTP requests, then return the bytes to write."""
         if self.held:
             self.on_room()
         self.exchanges.begin_turn()
@@ -329,12 +335,12 @@ class Http2ServerEngine(Http2Dispatcher):
     def on_reset(self, sid: bytes, code: int) -> None:
         stream = self.streams.get(sid)
         if stream is not None:
-            self.idle_frames -= 1  # ends something real, and is judged as a reset
+            self.idle_frames -= 1  # not an idle frame: it counts toward the reset limit instead
             self.abuse.reset(stream.started, self.now)
             self.abort(stream, code)
 
     def on_goaway(self, last_sid: bytes, code: int, reason: bytes) -> None:
-        """The client will open no more streams; those that are open run on until it closes."""
+        """Ignore the client's GOAWAY. Open streams continue until the client disconnects."""
 
     def on_ping(self) -> None:
         allowed = self.limits.keepalive_min_time_s if self.streams else PING_IDLE_INTERVAL_S
@@ -348,7 +354,7 @@ class Http2ServerEngine(Http2Dispatcher):
         if number == f.SETTINGS_HEADER_TABLE_SIZE and value < HEADER_TABLE_BYTES:
             self.answers.use_literals()
 
-    # -- time and the end ------------------------------------------------------------------------
+    # -- timeouts and shutdown ---------------------------------------------------------------------
 
     def expire(self, now: float) -> float | None:
         """End the calls whose deadline has passed. Returns the next deadline, if there is one."""
@@ -358,7 +364,7 @@ class Http2ServerEngine(Http2Dispatcher):
         return following
 
     def tick(self, now: float) -> None:
-        """Time limits: keepalive, and a preface or header block that never ends (`closed`)."""
+        """Enforce the keepalive, preface and header timeouts. May set `closed`."""
         unfinished = b"preface" if self.preface else b"" if self.block is None else self.block_sid
         due = self.timeouts.ask(now, self.now, unfinished, self.preface)
         if due == h2_timeouts.TOO_SLOW:
@@ -374,12 +380,13 @@ class Http2ServerEngine(Http2Dispatcher):
             self.wake()
 
     def drain(self, reason: str) -> None:
-        """Graceful stop: no new calls, `closed` once all open ones are through.
+        """Start a graceful shutdown. `closed` becomes true when all open calls have finished.
 
-        In two steps, so that no call in flight is lost: GOAWAY that still allows every stream,
-        UNAVAILABLE with the `reason` for streams that would go on for ever, and a PING; when that
-        comes back the client has read it all, and gets the GOAWAY with the last stream. Many
-        clients take a watch up again only if it ended with that status.
+        Two steps ensure that no call in flight is lost. First the server sends a GOAWAY that still
+        allows every stream, ends open-ended streams with UNAVAILABLE and `reason`, and sends a
+        PING. The acknowledgement shows that the client has read all of this, and the server then
+        sends the final GOAWAY with the last stream ID. Many clients resume a watch only if it ended
+        with UNAVAILABLE.
         """
         if not self.draining and not self.closed:
             self.farewell = reason
@@ -388,13 +395,13 @@ class Http2ServerEngine(Http2Dispatcher):
             self._ping(_DRAIN)
 
     def _end_lasting(self) -> None:
-        """A client that has sent all it will waits for an end; others may talk for ever."""
+        """End the streaming calls on which the client can still send, as they may never finish."""
         for stream in list(self.streams.values()):
             if isinstance(stream, Call) and stream.answers_on and not stream.half_closed:
                 stream.end(status.UNAVAILABLE, self.farewell)
 
     def give_up(self) -> None:
-        """The time of a graceful stop is over: what is still open ends UNAVAILABLE."""
+        """End all open calls with UNAVAILABLE when the shutdown's grace period is over."""
         if self.closed:
             return
         for stream in list(self.streams.values()):
@@ -404,15 +411,16 @@ class Http2ServerEngine(Http2Dispatcher):
 
     @property
     def lingers(self) -> bool:
-        """Closed because of what the client sent, which should still read why."""
+        """Whether the connection closed on a protocol error. The driver then lingers, so that the
+        client can read the reason."""
         return self.error is not None
 
     @property
     def wants_input(self) -> bool:
-        """The shell stops reading while this is false.
+        """Whether the driver should keep reading from the socket.
 
-        Only while the socket is full: then the client has to read, and nothing that it could send
-        would help. When it is the windows that are full, its credit has to come in.
+        Reading pauses only while the socket is full, when no input can help. If only the
+        flow-control windows are full, reading must continue so that WINDOW_UPDATE frames arrive.
         """
         return not self.write_paused or len(self.out) < UNSENT_PIECES_MAX
 

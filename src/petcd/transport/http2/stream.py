@@ -1,12 +1,14 @@
-"""The two halves of an HTTP/2 stream as both roles need them.
+"""The state of an HTTP/2 stream, shared by the client and the server.
 
-`Sender` is the outgoing half: bytes that wait for flow control or for the socket, and what closes
-the stream behind them. `Intake` is the incoming half: receive credit and gRPC messages put together
-from DATA frames. Both are made only when a stream leaves the fast path (a message that fits one
-DATA frame and every window needs neither).
+`Stream` is the interface that a connection uses, and `MessageStream` is a stream that carries gRPC
+messages.
 
-`Stream` is what a connection knows of a stream, `MessageStream` one that carries gRPC messages.
-They do not frame: the connection does.
+`Sender` is the outgoing half: it queues bytes that wait for flow control or the socket. `Receiver`
+is the incoming half: it tracks receive credit and reassembles gRPC messages from DATA frames. Both
+are created only when a stream leaves the fast path. A message that fits one DATA frame and all
+windows needs neither.
+
+The connection parses and encodes the frames.
 """
 
 from __future__ import annotations
@@ -22,21 +24,21 @@ if TYPE_CHECKING:
     from typing import Final
 
 AWAITS_UNARY: Final = 0
-"""A unary gRPC call of which nothing but the headers has come: the fast path's state."""
+"""A unary gRPC call of which only the headers have arrived. The fast path requires this state."""
 OPEN: Final = 1
 DONE: Final = 2
-"""Answered to the end, reset, or cancelled."""
+"""The stream has completed, or was reset or cancelled."""
 
 PREFIX_BYTES: Final = 5
 """gRPC message prefix: compressed flag and length."""
 
 
 class Sender:
-    """Outgoing bytes of one stream that could not leave at once.
+    """The queue of a stream's outgoing bytes that could not be sent immediately.
 
-    The stream's send window is the peer's initial window plus `window`. `queued_bytes` is the sum
-    of `chunks`. With `closing` the frames that end the stream follow the last chunk. `answers_on`:
-    see `Stream`.
+    The stream's send window is the peer's initial window plus `window`. `queued_bytes` is the total
+    size of `chunks`. If `closing` is set, the stream's final frames follow the last chunk.
+    `is_streaming` is copied from the stream.
     """
 
     __slots__ = (
@@ -64,11 +66,12 @@ class Sender:
 
 
 class Intake:
-    """Incoming bytes of one stream.
+    """The receive state of one stream.
 
-    `window` is the credit the peer still has, `reserved` what of it came from the connection's
-    reserve for a long message. `buffer` holds an incomplete message with its prefix; `needed` is
-    its whole size, 0 while unknown. `kept` is the stream's share of the connection's `kept_bytes`.
+    `window` is the peer's remaining credit, and `reserved` is the credit granted from the
+    connection's reserve for a long message. `buffer` holds an incomplete message with its prefix.
+    `needed` is that message's full size, or 0 while unknown. `kept` is the stream's share of the
+    connection's `kept_bytes`.
     """
 
     __slots__ = ("buffer", "kept", "needed", "reserved", "waiting", "window")
@@ -83,7 +86,7 @@ class Intake:
 
 
 class Stream:
-    """One stream of a connection; `state` only moves up: AWAITS_UNARY < OPEN < DONE."""
+    """One stream of a connection. `state` only increases: AWAITS_UNARY < OPEN < DONE."""
 
     __slots__ = (
         "cancelled",
@@ -108,12 +111,12 @@ class Stream:
 
     @property
     def answers_on(self) -> bool:
-        """Whether its answer has no end of its own, as a watch's: who sends it looks at the queue,
-        and it must not count against others."""
+        """Whether the response is open-ended, like a watch. Its producer checks `queued_bytes`
+        itself, and its backlog must not delay other calls."""
         return False
 
     def feed(self, payload: bytes) -> None:
-        """A DATA frame's bytes."""
+        """Consume the payload of a DATA frame."""
         raise NotImplementedError
 
     def ended(self) -> None:
@@ -121,32 +124,31 @@ class Stream:
         raise NotImplementedError
 
     def kept_bytes(self) -> int:
-        """Bytes of the request that nobody has taken, beside those in `intake`."""
+        """Return the buffered request bytes that no handler has received, excluding `receiver`."""
         return 0
 
     def drop_request(self) -> None:
-        """Let go of what `kept_bytes` counts."""
+        """Discard the bytes that `kept_bytes` counts."""
 
     def aborted(self, code: int) -> None:
-        """The stream is gone: the peer reset it or the connection ended. Nothing can be sent any
-        more."""
+        """Called when the peer has reset the stream or the connection has closed."""
         raise NotImplementedError
 
     def last_frames(self) -> bytes:
-        """What ends our half: an empty DATA frame, unless the kind of stream has something else."""
+        """Return the frames that end the sending half. The default is an empty DATA frame."""
         return f.EMPTY_DATA_END_START + self.sid
 
     def sent(self) -> None:
-        """The last byte, with END_STREAM, has left the queue."""
+        """Called when the final frame, with END_STREAM, has left the queue."""
         raise NotImplementedError
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes given to us that neither flow control nor the socket has accepted yet."""
+        """Bytes written to the stream that still wait for flow control or the socket."""
         return 0 if self.sender is None else self.sender.queued_bytes
 
     def pause_reading(self) -> None:
-        """Give the peer no more credit on this stream: it may still send what it has credit for."""
+        """Stop granting credit on this stream. The peer can still use the credit that it has."""
         self.read_paused = True
 
 
@@ -188,22 +190,22 @@ class MessageStream(Stream):
             self.take(message)
 
     def accepts(self, compressed: int, size: int) -> bool:
-        """Whether a message with this prefix may come; if not, the stream has been ended."""
+        """Check a message prefix. If this returns False, it has already ended the stream."""
         raise NotImplementedError
 
     def take(self, message: bytes) -> None:
-        """A whole message."""
+        """Consume a complete message."""
         raise NotImplementedError
 
     def take_compressed(self, message: bytes) -> None:
-        """A whole message, compressed; only where `accepts` lets such ones in."""
+        """Consume a complete compressed message. Needed only if `accepts` allows compression."""
         raise NotImplementedError
 
 
 def prefix_refusal(
     compressed: int, size: int, limit: int, may_compress: bool
 ) -> tuple[int, str] | None:
-    """Status code and grpc-go's text for a message prefix that can't be accepted, or None."""
+    """Return the status code and grpc-go's text for an invalid message prefix, or None."""
     if compressed == 1 and not may_compress:
         return INTERNAL, "grpc: compressed flag set with identity or empty encoding"
     if compressed > 1:
