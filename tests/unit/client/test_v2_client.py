@@ -179,7 +179,7 @@ def test_an_answer_ends_as_its_head_says(http: Http, raw: bytes, reach) -> None:
         (b"SSH-2.0-OpenSSH\r\n\r\n", 'malformed HTTP response "SSH-2.0-OpenSSH"'),
         (b"HTTP/1.1 200 OK\r\nContent-Len", "unexpected EOF"),
         (b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\nxyz\r\n", "malformed chunk size"),
-        (b"HTTP/1.1 200 OK\r\nA: " + b"x" * (2 << 20), "head too large"),
+        (b"HTTP/1.1 200 OK\r\nA: " + b"x" * (2 << 20), "headers too large"),
     ],
     ids=["nothing", "another protocol", "half a head", "bad chunk", "endless head"],
 )

@@ -63,8 +63,7 @@ def _written_name(name: bytes) -> bytes:
 
 
 class LastHead:
-    """Caches a connection's last status line and headers, which the next response mostly repeats.
-    """
+    """Caches a connection's last status line and headers, which the next response mostly repeats."""
 
     __slots__ = ("headers", "lines", "status", "written")
 
@@ -224,7 +223,7 @@ class Http1Responder:
     def switch(self, headers: Sequence[Header], take: Callable[[bytes], None]) -> None:
         """Send status 101 and switch protocols. From now on, input goes to `take`, `write` sends
         raw bytes, and `end` closes the connection."""
-        assert not self._started, "answered twice"
+        assert not self._started, "responded twice"
         self._started = self.is_endless = True
         self._engine.switch(take)
         self._engine.put(self._engine.last_head.of(101, headers) + b"\r\n")
@@ -245,7 +244,7 @@ class Http1Responder:
             self._engine.on_output()
 
     def _head(self, status: int, headers: Sequence[Header], length: int) -> None:
-        assert not self._started, "answered twice"
+        assert not self._started, "responded twice"
         self._started = True
         engine = self._engine
         parts = [engine.last_head.of(status, headers), b"Date: ", engine.http_date(), b"\r\n"]

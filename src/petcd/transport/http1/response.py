@@ -75,23 +75,21 @@ class ResponseReader:
                     return b""
             return self._take_body(data)
         except HttpError as error:
-            raise MalformedAnswer(f"http answer: {error.why}") from None
+            raise MalformedAnswer(f"malformed HTTP response: {error.why}") from None
 
     def finish(self) -> None:
-        """Handle the end of the connection. Raises `MalformedResponse` if the response is cut off.
-        """
+        """Handle the end of the connection. Raises `MalformedResponse` if the response is cut off."""
         if self.done:
             return
         if self.head is None or self._body is not None:
-            raise MalformedAnswer("the connection ended inside an answer")
+            raise MalformedAnswer("the connection closed before the response was complete")
         self.done = True
 
     def _take_head(self, data: bytes) -> bytes:
-        """Parse the status line and headers if they are complete, and return the remaining bytes.
-        """
+        """Parse the status line and headers if they are complete, and return the remaining bytes."""
         end = data.find(b"\r\n\r\n")
         if end > HTTP_HEAD_BYTES_MAX or (end < 0 and len(data) > HTTP_HEAD_BYTES_MAX):
-            raise HttpError(431, "head too large")
+            raise HttpError(431, "headers too large")
         if end < 0:
             self._rest = data
             return b""

@@ -207,7 +207,7 @@ class Http1ServerEngine(Http1Output):
         else:
             end = rest.find(b"\r\n\r\n", max(self._head_from - 3, 0))
             if (len(rest) if end < 0 else end) > HTTP_HEAD_BYTES_MAX:
-                raise HttpError(431, "request head too large")
+                raise HttpError(431, "request headers too large")
             if end < 0:
                 self._head_from = len(rest)
                 return False
@@ -236,8 +236,7 @@ class Http1ServerEngine(Http1Output):
         self._body_bytes_max = self.limits.body_bytes_max(line.target)
 
     def _serve_whole(self) -> bool:
-        """Serve the request if its whole body is already buffered, as usual. Return whether it was.
-        """
+        """Serve the request if its whole body is already buffered, as usual. Return whether it was."""
         assert self._section is not None
         length, rest = self._section.length, self._rest
         if self.open_sink is not None or not 0 <= length <= min(len(rest), self._body_bytes_max):
@@ -277,7 +276,7 @@ class Http1ServerEngine(Http1Output):
             self.lose(responder)
             return True
         if sink is None:
-            assert not responder.started, "answered without a sink"
+            assert not responder.started, "responded without returning a sink"
             self._responder = None
             return False
         if self.closed:
@@ -449,8 +448,7 @@ class Http1ServerEngine(Http1Output):
     # -- timeouts and shutdown ---------------------------------------------------------------------
 
     def taken(self, now: float) -> None:
-        """Record that the client read some output, so that a slow client is not treated as stuck.
-        """
+        """Record that the client read some output, so that a slow client is not treated as stuck."""
         self._paused_at = now
 
     def half_close(self) -> bool:

@@ -85,7 +85,7 @@ class WebSocketReader:
                 messages.append((opcode, payload))
                 continue
             if (opcode == CONTINUATION) != (self._opcode != 0):
-                raise WebSocketError(PROTOCOL_ERROR, "a message within another one")
+                raise WebSocketError(PROTOCOL_ERROR, "invalid sequence of message fragments")
             self._opcode = self._opcode or opcode
             self._parts += payload
             if len(self._parts) > self._message_bytes_max:
@@ -102,11 +102,11 @@ class WebSocketReader:
             return None
         opcode, is_final, size = rest[0] & 0x0F, bool(rest[0] & _FINAL), rest[1] & 0x7F
         if rest[0] & _RESERVED or opcode not in (CONTINUATION, TEXT, BINARY, CLOSE, PING, PONG):
-            raise WebSocketError(PROTOCOL_ERROR, "unknown kind of frame")
+            raise WebSocketError(PROTOCOL_ERROR, "unknown opcode or reserved bits set")
         if not rest[1] & _MASKED:
             raise WebSocketError(PROTOCOL_ERROR, "frame without a mask")
         if opcode >= CLOSE and (size > _CONTROL_BYTES_MAX or not is_final):
-            raise WebSocketError(PROTOCOL_ERROR, "control frame in parts")
+            raise WebSocketError(PROTOCOL_ERROR, "control frame is fragmented or too long")
         start = 2
         if size > 125:
             start = 4 if size == 126 else 10

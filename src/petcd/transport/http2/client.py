@@ -200,7 +200,7 @@ class Http2ClientEngine(CallSender):
 
     def _start(self, call: ClientCall) -> None:
         if self.next_id > SID_MAX:
-            self.goaway = (f.NO_ERROR, "stream ids used up")
+            self.goaway = (f.NO_ERROR, "stream IDs exhausted")
             self._never_sent(call)
             return
         sid = self._new_sid(call)

@@ -35,7 +35,7 @@ def inflate(data: bytes, bytes_max: int) -> bytes:
     if not stream.eof:
         raise _damaged("unexpected EOF")
     if stream.unused_data:
-        raise _damaged("bytes after the end")
+        raise _damaged("trailing data after the gzip stream")
     return message
 
 

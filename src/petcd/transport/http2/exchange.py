@@ -139,7 +139,7 @@ class Http2Exchange(Stream):
             self._headers(status, headers, self.without_body)
 
     def _headers(self, status: int, headers: Sequence[Header], last: bool) -> None:
-        assert not self.started_answer, "answered twice"
+        assert not self.started_answer, "responded twice"
         self.started_answer = True
         fields = [(b":status", b"%d" % status)]
         fields += [field for field in headers if field[0] not in _DROPPED]

@@ -134,7 +134,7 @@ class Http2Output:
         if self.write_paused:
             self.unsent_control_bytes += len(data)
             if self.unsent_control_bytes > UNSENT_CONTROL_BYTES_MAX:
-                raise Http2Error(f.ENHANCE_YOUR_CALM, "control answers are not read")
+                raise Http2Error(f.ENHANCE_YOUR_CALM, "too many unread control frames")
 
     def send_block(self, sid: bytes, flags: int, block: bytes) -> None:
         """HEADERS, with CONTINUATION when the block is longer than the peer's frames."""
@@ -154,8 +154,7 @@ class Http2Output:
         return sender
 
     def send_data(self, sender: Sender, data: bytes) -> None:
-        """Send bytes on a stream as far as flow control and the socket allow, and queue the rest.
-        """
+        """Send bytes on a stream as far as flow control and the socket allow, and queue the rest."""
         size = len(data)
         if (
             size <= self.send_window

@@ -368,7 +368,7 @@ class Http2ServerEngine(Http2Dispatcher):
         unfinished = b"preface" if self.preface else b"" if self.block is None else self.block_sid
         due = self.timeouts.ask(now, self.now, unfinished, self.preface)
         if due == h2_timeouts.TOO_SLOW:
-            self.fail(Http2Error(f.ENHANCE_YOUR_CALM, "request head took too long"))
+            self.fail(Http2Error(f.ENHANCE_YOUR_CALM, "request headers took too long"))
         elif due == h2_timeouts.GIVE_UP:
             self.connection_lost()
         elif due == h2_timeouts.PING:
