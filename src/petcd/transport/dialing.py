@@ -32,8 +32,7 @@ class Dialer:
         self._connect = connect or connect_socket
 
     async def dial(self, host: str, port: int) -> socket.socket:
-        """Return a connected non-blocking socket. Raises OSError. The caller must apply a timeout.
-        """
+        """Return a connected non-blocking socket. Raises OSError. There is no timeout."""
         addresses = await self._lookups.addresses(host)
         if len(addresses) == 1:
             return await self._connect(addresses[0], port)

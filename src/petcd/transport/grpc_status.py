@@ -134,8 +134,7 @@ def _timeout_fault(value: bytes) -> str:
 
 
 def format_timeout(seconds: float) -> bytes:
-    """Format a `grpc-timeout` of at most eight digits, rounded up so that it never expires early.
-    """
+    """Format a `grpc-timeout` of at most eight digits, rounded up to never expire early."""
     if seconds <= 0:
         return b"0n"
     for unit, size in ((b"u", 1e-6), (b"m", 1e-3), (b"S", 1.0), (b"M", 60.0)):

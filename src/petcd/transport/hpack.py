@@ -37,8 +37,7 @@ RESIZE_CHANGES: Final = 128
 
 
 class HpackError(ValueError):
-    """The block is malformed or, if `too_large` is set, exceeds a limit. The connection must close.
-    """
+    """A connection error: the block is malformed or, if `too_large` is set, exceeds a limit."""
 
     def __init__(self, why: str, too_large: bool = False) -> None:
         super().__init__(why)

@@ -57,8 +57,7 @@ class HttpRequest:
 
 
 class HttpResponder(Protocol):
-    """Writes one response. Pass header names in lower case. The responder adds the framing headers.
-    """
+    """Writes one response and adds its framing headers. Pass header names in lower case."""
 
     closed: bool
     on_close: Callable[[], Any] | None
@@ -66,8 +65,7 @@ class HttpResponder(Protocol):
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes written but not yet accepted by the client. `on_drain` is called when few remain.
-        """
+        """Bytes that the client has not accepted yet. `on_drain` is called when few remain."""
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         """Send a complete response with a Content-Length."""

@@ -63,7 +63,7 @@ def _written_name(name: bytes) -> bytes:
 
 
 class LastHead:
-    """Caches a connection's last status line and headers, which the next response mostly repeats."""
+    """Caches a connection's last status line and headers, which responses mostly repeat."""
 
     __slots__ = ("headers", "lines", "status", "written")
 

@@ -78,7 +78,7 @@ class ResponseReader:
             raise MalformedAnswer(f"malformed HTTP response: {error.why}") from None
 
     def finish(self) -> None:
-        """Handle the end of the connection. Raises `MalformedResponse` if the response is cut off."""
+        """Handle the end of the input. Raises `MalformedResponse` if the response is truncated."""
         if self.done:
             return
         if self.head is None or self._body is not None:
@@ -86,7 +86,7 @@ class ResponseReader:
         self.done = True
 
     def _take_head(self, data: bytes) -> bytes:
-        """Parse the status line and headers if they are complete, and return the remaining bytes."""
+        """Parse the status line and headers once complete, and return the remaining bytes."""
         end = data.find(b"\r\n\r\n")
         if end > HTTP_HEAD_BYTES_MAX or (end < 0 and len(data) > HTTP_HEAD_BYTES_MAX):
             raise HttpError(431, "headers too large")

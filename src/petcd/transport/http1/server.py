@@ -236,7 +236,7 @@ class Http1ServerEngine(Http1Output):
         self._body_bytes_max = self.limits.body_bytes_max(line.target)
 
     def _serve_whole(self) -> bool:
-        """Serve the request if its whole body is already buffered, as usual. Return whether it was."""
+        """Serve the request if its whole body is already buffered. Return whether it was."""
         assert self._section is not None
         length, rest = self._section.length, self._rest
         if self.open_sink is not None or not 0 <= length <= min(len(rest), self._body_bytes_max):
@@ -448,7 +448,7 @@ class Http1ServerEngine(Http1Output):
     # -- timeouts and shutdown ---------------------------------------------------------------------
 
     def taken(self, now: float) -> None:
-        """Record that the client read some output, so that a slow client is not treated as stuck."""
+        """Record that the client read output, so that a slow client is not treated as stuck."""
         self._paused_at = now
 
     def half_close(self) -> bool:

@@ -288,8 +288,7 @@ class Http2Dispatcher(Http2Answers):
         self.peer = peer
 
     def dispatch(self, call: Call, body: bytes) -> None:
-        """Run the handler of a complete unary request, or hold the call while output is backed up.
-        """
+        """Run a complete unary call, or hold the call while output is backed up."""
         call.state = OPEN
         call.half_closed = True
         if self.queued_bytes and self.is_full():

@@ -74,8 +74,7 @@ class ClientCall(MessageStream):
         """A future that completes when the call ends. This is faster than `on_end`."""
 
     def send(self, body: bytes, last: bool = False) -> None:
-        """Send a message. `last` also half-closes the call. Does nothing once the call has ended.
-        """
+        """Send a message. `last` also half-closes the call. Does nothing after the call ends."""
         self.engine.send(self, b"\0" + len(body).to_bytes(4, "big") + body, last)
 
     def half_close(self) -> None:

@@ -154,7 +154,7 @@ class Http2Output:
         return sender
 
     def send_data(self, sender: Sender, data: bytes) -> None:
-        """Send bytes on a stream as far as flow control and the socket allow, and queue the rest."""
+        """Send stream data as far as flow control and the socket allow, and queue the rest."""
         size = len(data)
         if (
             size <= self.send_window

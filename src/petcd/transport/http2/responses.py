@@ -194,8 +194,7 @@ class Http2Answers(Http2Connection):
         self.send_data(sender, b"".join(parts))
 
     def send_parts(self, call: ResponseStream, parts: list[bytes]) -> None:
-        """Send one message in parts, because joining a very large message would delay other calls.
-        """
+        """Send one message in parts, because joining a large message would delay other calls."""
         if not call.headers_sent:
             call.headers_sent = True
             self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
