@@ -27,7 +27,7 @@ from petcd.transport.http2.server import Http2ServerEngine
 from petcd.transport.limits import (
     FRAME_BYTES_MAX,
     HEADER_BLOCK_BYTES_MAX,
-    HTTP_HEAD_BYTES_MAX,
+    HTTP_HEADER_BYTES_MAX,
     HTTP_PIPELINE_BYTES_MAX,
 )
 from petcd.transport.options import TransportLimits
@@ -171,10 +171,10 @@ def check_sending_half(engine: Http2Connection) -> None:
         if sender is not None:
             assert sender.queued_bytes == sum(len(chunk) for chunk in sender.chunks)
             queued += sender.queued_bytes
-        if stream.intake is not None:
-            assert stream.intake.window >= 0
-            assert stream.intake.kept == len(stream.intake.buffer) + stream.kept_bytes()
-            kept += stream.intake.kept
+        if stream.receiver is not None:
+            assert stream.receiver.window >= 0
+            assert stream.receiver.kept == len(stream.receiver.buffer) + stream.kept_bytes()
+            kept += stream.receiver.kept
     assert engine.queued_bytes == queued and engine.kept_bytes == kept
     assert all(sender.ready for sender in engine.ready)
     assert engine.reserve_used >= 0
@@ -397,7 +397,7 @@ def test_the_http_1_engine_survives_any_lines(seed: int) -> None:
             engine.tick(now)
         if rng.random() < 0.8:
             engine.take_output()
-        assert len(engine._rest) <= HTTP_PIPELINE_BYTES_MAX + HTTP_HEAD_BYTES_MAX + 5000
+        assert len(engine._rest) <= HTTP_PIPELINE_BYTES_MAX + HTTP_HEADER_BYTES_MAX + 5000
         if engine.closed:
             break
     engine.connection_lost()

@@ -13,7 +13,7 @@ from petcd.peer.counters import NetworkCounters
 from petcd.peer.identity import Identity
 from petcd.transport.http import Header
 from petcd.transport.http1.client import Response
-from petcd.transport.http1.response import ResponseHead
+from petcd.transport.http1.response import ResponseHeaders
 
 OF_MEMBER: Header = (b"x-etcd-cluster-id", f"{CLUSTER_ID:x}".encode())
 """What a member says in its answers, and a proxy between members does not."""
@@ -74,7 +74,7 @@ class FakeStream:
 
     def answers(self, status: int, body: bytes = b"", *headers: Header) -> None:
         """Head and body; an answer other than 200 ends."""
-        self.sink.head(ResponseHead(status, list(headers), True))
+        self.sink.head(ResponseHeaders(status, list(headers), True))
         if body:
             self.sink.body(body)
         if status != 200:
@@ -115,7 +115,7 @@ class FakeClient:
 
 
 def response(status: int, body: bytes = b"", *headers: Header, took_s: float = 0.001) -> Response:
-    return Response(ResponseHead(status, list(headers), True), body, took_s)
+    return Response(ResponseHeaders(status, list(headers), True), body, took_s)
 
 
 class FakeResponder:

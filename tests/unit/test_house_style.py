@@ -54,7 +54,7 @@ POSITIONAL_RECORDS = {
     "transport/http.py": "HttpRequest",
     "transport/http1/body.py": "BodyReader",
     "transport/http1/head.py": "RequestLine",
-    "transport/http2/request_headers.py": "Refusal",
+    "transport/http2/request_headers.py": "Rejection",
 }
 # Rows of tables and the like, which read better without a word before each column.
 POSITIONAL_ROWS = {

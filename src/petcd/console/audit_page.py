@@ -14,7 +14,7 @@ from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.auth import Identity
 from petcd.transport.grpc_status import UNAVAILABLE
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
@@ -36,7 +36,7 @@ class AuditPage:
         """Add the method to the router."""
         router.add(Method(AUDIT_LOG, UNARY, self.show))
 
-    def show(self, call: LastingCall, body: bytes) -> None:
+    def show(self, call: CancellableCall, body: bytes) -> None:
         """Respond with one page of audit records."""
         try:
             wanted = AuditLogRequest.decode(body)

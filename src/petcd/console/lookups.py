@@ -19,7 +19,7 @@ from petcd.client.ranges import FROM_KEY
 from petcd.console.walks import SCANNED_KEYS_MAX, Read, Search, children
 from petcd.slices import SLICE_BYTES
 from petcd.transport.grpc_status import CANCELLED
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import ChildrenRequest, ChildrenResponse, SearchRequest, SearchResponse
@@ -56,17 +56,17 @@ class Lookups:
         router.add(Method(CHILDREN, UNARY, self.children))
         router.add(Method(SEARCH, UNARY, self.search))
 
-    def children(self, call: LastingCall, body: bytes) -> None:
+    def children(self, call: CancellableCall, body: bytes) -> None:
         """Handle Children, which lists one level of the key tree."""
         self._begin(call, ChildrenRequest, body, self.list_children)
 
-    def search(self, call: LastingCall, body: bytes) -> None:
+    def search(self, call: CancellableCall, body: bytes) -> None:
         """Handle Search, which finds keys whose name or value contains a text."""
         self._begin(call, SearchRequest, body, self.search_range)
 
     def _begin(
         self,
-        call: LastingCall,
+        call: CancellableCall,
         kind: type[Any],
         body: bytes,
         steps: Callable[[Any], Generator[None, None, Response]],
@@ -98,7 +98,7 @@ class Lookups:
         key = request.key or FROM_KEY
         self._host.member.applier.access.check_range(who, key, request.range_end)
 
-    def _respond(self, asked: tuple[LastingCall, Request, int], outcome: object) -> None:
+    def _respond(self, asked: tuple[CancellableCall, Request, int], outcome: object) -> None:
         call, request, revision = asked
         if outcome is None:
             call.fail(CANCELLED, "the client disconnected")

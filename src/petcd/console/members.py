@@ -13,7 +13,7 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.maintenance import status_message
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.console import MembersResponse
@@ -38,7 +38,7 @@ class OtherMembers:
         """Add the method to the router."""
         router.add(Method(MEMBERS, UNARY, self.show))
 
-    def show(self, call: LastingCall, _: bytes) -> None:
+    def show(self, call: CancellableCall, _: bytes) -> None:
         """Respond once every member has responded or timed out."""
         if self._host.callers.are_checked:  # any user is allowed, as for Status
             self._host.callers.admit(
@@ -50,7 +50,7 @@ class OtherMembers:
         else:
             self._collect(call)
 
-    def _collect(self, call: LastingCall) -> None:
+    def _collect(self, call: CancellableCall) -> None:
         host = self._host
         response = MembersResponse(statuses=[status_message(host)])
         response.header = header_message(host, host.member.store.revision)

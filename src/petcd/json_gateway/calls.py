@@ -15,8 +15,8 @@ from petcd.slices import SLICE_BYTES
 from petcd.transport.grpc_status import CANCELLED, INVALID_ARGUMENT, OK, UNKNOWN
 from petcd.transport.hpack import Field
 from petcd.transport.http import Header, HttpRequest
-from petcd.transport.http2.request_headers import RequestHead
-from petcd.transport.http2.stream import prefix_refusal
+from petcd.transport.http2.request_headers import RequestHeaders
+from petcd.transport.http2.stream import prefix_rejection
 from petcd.transport.router import Method
 
 Slices = Generator[None, None, list[bytes]]
@@ -32,7 +32,7 @@ _AUTHORIZATION: Final = b"authorization"
 _BY_GATEWAY: Final = b"grpcgateway-accept"
 
 
-def metadata_head(request: HttpRequest) -> RequestHead:
+def metadata_head(request: HttpRequest) -> RequestHeaders:
     """The metadata that a request brings for its method."""
     fields: list[Field] = [(_BY_GATEWAY, request.header(b"accept") or b"")]
     for name, value in request.headers:
@@ -40,7 +40,7 @@ def metadata_head(request: HttpRequest) -> RequestHead:
             fields.append((name[len(_METADATA) :], value))
         elif name == _AUTHORIZATION:
             fields.append((name, value))
-    return RequestHead(fields)
+    return RequestHeaders(fields)
 
 
 def json_bytes_max(message_bytes_max: int) -> int:
@@ -75,12 +75,12 @@ class Asked:
         self.cancelled = False
         self.on_cancel: Callable[[], Any] | None = None
         self._loop = loop
-        self._head: RequestHead | None = None
+        self._head: RequestHeaders | None = None
         self._is_counted = False
         method.calls_of(request.header(_API_VERSION)).count += 1
 
     @property
-    def head(self) -> RequestHead:
+    def head(self) -> RequestHeaders:
         """The metadata as header fields."""
         if self._head is None:
             self._head = metadata_head(self.engine)
@@ -155,7 +155,7 @@ class JsonCall(Asked):
             self.fail(INVALID_ARGUMENT, str(fault))
             return
         if len(message) > message_bytes_max:
-            refusal = prefix_refusal(0, len(message), message_bytes_max, False)
+            refusal = prefix_rejection(0, len(message), message_bytes_max, False)
             assert refusal is not None
             self.fail(*refusal)
             return

@@ -36,7 +36,7 @@ from petcd.json_gateway.writing import write_message
 from petcd.transport.grpc_status import UNKNOWN
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
-from petcd.transport.http2.request_headers import RequestHead
+from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.transport.router import Method
 from petcd.wire.kv import Event
 from petcd.wire.watch import WatchRequest, WatchResponse
@@ -73,7 +73,7 @@ class EventStream(StreamCall):
     ) -> None:
         super().__init__(request, respond, method, loop)
         # A member that loses the others ends the stream, and the client notices.
-        self._head = RequestHead([*metadata_head(request).fields, _LEADER])
+        self._head = RequestHeaders([*metadata_head(request).fields, _LEADER])
         self._wanted = watch.wanted
         self._has_missed = watch.has_missed
         self._more = more

@@ -17,7 +17,7 @@ from petcd.peer.errors import MalformedPeerData, MemberRemoved, PeerError
 from petcd.peer.stream_kind import APPEND, StreamKind
 from petcd.peer.url_picker import UrlPicker
 from petcd.transport.http1.client import Stream, Unreachable
-from petcd.transport.http1.response import ResponseHead
+from petcd.transport.http1.response import ResponseHeaders
 
 DIAL_EVERY_S = 0.1
 """Two dials of a stream are so far apart, as in etcd."""
@@ -53,7 +53,7 @@ class StreamReader:
     def _begin(self, url: str) -> None:
         identity = self._context.identity
         self.url = url
-        self._head: ResponseHead | None = None
+        self._head: ResponseHeaders | None = None
         self._is_open = False
         self._refusal = b""
         self._heard_at = self._dialled_at = self._context.clock.time()
@@ -84,7 +84,7 @@ class StreamReader:
 
     # -- the answer --------------------------------------------------------------------------------
 
-    def head(self, head: ResponseHead) -> None:
+    def head(self, head: ResponseHeaders) -> None:
         """See `ResponseSink`."""
         self._heard_at = self._context.clock.time()
         self._head = head

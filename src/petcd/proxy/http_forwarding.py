@@ -32,7 +32,7 @@ from petcd.proxy.upstreams import Upstreams
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.client import HttpClient
 from petcd.transport.http1.connection import Connection
-from petcd.transport.http1.response import ExchangeFailed, ResponseHead
+from petcd.transport.http1.response import ExchangeFailed, ResponseHeaders
 
 GATHERED_BYTES_MAX = 64 << 10
 """Responses with a Content-Length up to this size are buffered and sent whole."""
@@ -125,7 +125,7 @@ class _Exchange:
         self._connection: Connection | None = None
         self._began: asyncio.Future[Exception | None] = forwarding.loop.create_future()
         self._started_at = time.perf_counter()
-        self._head: ResponseHead | None = None
+        self._head: ResponseHeaders | None = None
         self._gathered: bytearray | None = None
         self._timer: asyncio.TimerHandle | None = None
 
@@ -223,7 +223,7 @@ class _Exchange:
 
     # -- the response ------------------------------------------------------------------------------
 
-    def head(self, head: ResponseHead) -> None:
+    def head(self, head: ResponseHeaders) -> None:
         """Receive the response headers, and either start buffering or start streaming."""
         forwarding = self._forwarding
         if self._began.done():  # The proxy has already timed out.
@@ -279,7 +279,7 @@ class _Exchange:
             else:
                 self._respond.cut()
 
-    def _headers(self, head: ResponseHead) -> list[Header]:
+    def _headers(self, head: ResponseHeaders) -> list[Header]:
         passed_on = [
             field
             for field in end_to_end(head.headers)

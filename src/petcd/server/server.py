@@ -374,7 +374,7 @@ class Server:
         def receive() -> None:
             polling.received()
             runtime.received()
-            if listener.has_lone_answer():  # a read is served without a cycle
+            if listener.has_unbatched_response():  # a read is served without a cycle
                 answer()
 
         runtime.effects.flush, listener.after_receive = answer, receive
@@ -420,7 +420,7 @@ class Server:
     def go_on(self) -> None:
         """Resume responding to clients after `hold`."""
         if self._listener is not None:
-            self._listener.go_on()
+            self._listener.resume()
 
     def reopen_logs(self) -> None:
         """Reopen the audit log after log rotation has moved the file."""

@@ -62,9 +62,9 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
         while waiting or running:
             if waiting:
                 running.add(asyncio.ensure_future(waiting.popleft()()))
-            patience_s = STAGGER_S if waiting else None
+            timeout_s = STAGGER_S if waiting else None
             done, _ = await asyncio.wait(
-                running, timeout=patience_s, return_when=asyncio.FIRST_COMPLETED
+                running, timeout=timeout_s, return_when=asyncio.FIRST_COMPLETED
             )
             for attempt in done:
                 running.discard(attempt)
@@ -75,11 +75,11 @@ async def race(attempts: Sequence[Callable[[], Awaitable[_Closable]]]) -> _Closa
         raise failures[0] if failures else OSError("no address")
     finally:
         for attempt in running:
-            _give_up(attempt)
+            _discard(attempt)
         await asyncio.gather(*running, return_exceptions=True)  # leave no task running
 
 
-def _give_up(attempt: asyncio.Future[_Closable]) -> None:
+def _discard(attempt: asyncio.Future[_Closable]) -> None:
     """Cancel an attempt that lost the race, or close its result if it has already succeeded."""
     if not attempt.cancel() and attempt.exception() is None:
         attempt.result().close()

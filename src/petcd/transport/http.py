@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Sequence
 from typing import Any, Final, Protocol
 
-from petcd.transport.limits import HTTP_OUTPUT_A_TURN, HTTP_REQUESTS_A_TURN
+from petcd.transport.limits import HTTP_OUTPUT_PER_ITERATION, HTTP_REQUESTS_PER_ITERATION
 
 Header = tuple[bytes, bytes]
 _HIGH: Final = re.compile(rb"[\x80-\xff]")
@@ -87,7 +87,7 @@ class HttpResponder(Protocol):
 HttpHandler = Callable[[HttpRequest, HttpResponder], None]
 
 
-class Share:
+class RequestBudget:
     """Limits the plain HTTP work of one connection per event-loop iteration.
 
     An engine calls `may_serve` before each request and increments `served`. When its output is
@@ -104,7 +104,7 @@ class Share:
 
     def may_serve(self, unsent_bytes: int) -> bool:
         """Whether one more request may be served now."""
-        if self.served < HTTP_REQUESTS_A_TURN and unsent_bytes < HTTP_OUTPUT_A_TURN:
+        if self.served < HTTP_REQUESTS_PER_ITERATION and unsent_bytes < HTTP_OUTPUT_PER_ITERATION:
             return True
         self._waits = True
         return False

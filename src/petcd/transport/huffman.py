@@ -14,7 +14,7 @@ There is no encoder: petcd sends strings without Huffman coding.
 
 from __future__ import annotations
 
-from petcd.transport.limits import HUFFMAN_REMEMBERED_BYTES, HUFFMAN_REMEMBERED_MAX
+from petcd.transport.limits import HUFFMAN_CACHE_ENTRIES_MAX, HUFFMAN_CACHE_STRING_BYTES_MAX
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -91,8 +91,8 @@ def huffman_decode(data: bytes) -> bytes:
     text = _known.get(data)
     if text is None:
         text = _decode(data)
-        if len(data) <= HUFFMAN_REMEMBERED_BYTES:
-            if len(_known) >= HUFFMAN_REMEMBERED_MAX:
+        if len(data) <= HUFFMAN_CACHE_STRING_BYTES_MAX:
+            if len(_known) >= HUFFMAN_CACHE_ENTRIES_MAX:
                 _known.clear()
             _known[data] = text
     return text

@@ -54,18 +54,18 @@ HEADER_FIELDS_MAX: Final = 100
 """The most fields in a header block (CVE-2016-6581: many references to one large table entry)."""
 HEADER_TABLE_BYTES: Final = 4096
 """HPACK dynamic table, the protocol's default."""
-HEAD_CACHE_ENTRIES_MAX: Final = 128
+HEADER_CACHE_ENTRIES_MAX: Final = 128
 """Header blocks cached per connection. Real clients send about one distinct block per method."""
 ANNOUNCED_TABLE_BYTES: Final = 3072
 """The HPACK table size that the server announces. A client that adds a 52-byte `grpc-timeout` entry
 for every call then needs only one-byte indices, which `http2.timed_headers` relies on. etcd
 announces 4096."""
-HUFFMAN_REMEMBERED_MAX: Final = 1024
-HUFFMAN_REMEMBERED_BYTES: Final = 64
+HUFFMAN_CACHE_ENTRIES_MAX: Final = 1024
+HUFFMAN_CACHE_STRING_BYTES_MAX: Final = 64
 """How many decoded Huffman strings the process caches, and their maximum length: at most 300 KB."""
-TIMEOUTS_REMEMBERED_MAX: Final = 16_384
+TIMEOUT_CACHE_ENTRIES_MAX: Final = 16_384
 """How many parsed `grpc-timeout` values the process caches: at most 4 MB."""
-HEAD_CACHE_BLOCK_BYTES_MAX: Final = 4096
+HEADER_CACHE_BLOCK_BYTES_MAX: Final = 4096
 """Longer header blocks are not cached, which keeps the cache below 512 KiB per connection."""
 
 # -- abuse -----------------------------------------------------------------------------------------
@@ -87,7 +87,7 @@ PING_STRIKES_MAX: Final = 2
 """How many too frequent pings are tolerated before GOAWAY `too_many_pings`, as in grpc-go."""
 PING_IDLE_INTERVAL_S: Final = 7200.0
 """The minimum interval between a client's pings while it has no open stream, as in grpc-go."""
-UNSENT_PIECES_MAX: Final = 10_000
+UNSENT_WRITES_MAX: Final = 10_000
 """How many small writes (headers, trailers, errors) may wait for a full socket. Beyond this number,
 the server stops reading requests."""
 UNSENT_CONTROL_BYTES_MAX: Final = 1 << 20
@@ -107,12 +107,12 @@ UNLIMITED_STREAMS: Final = (1 << 32) - 1
 """etcd's default for `--max-concurrent-streams`."""
 
 # -- HTTP/1.1 --------------------------------------------------------------------------------------
-HTTP_HEAD_BYTES_MAX: Final = 64 << 10
+HTTP_HEADER_BYTES_MAX: Final = 64 << 10
 """The maximum size of the request line plus headers. Go's net/http allows 1 MiB."""
 HTTP_PIPELINE_BYTES_MAX: Final = 128 << 10
 """Pipelined input buffered while a request is in progress. Beyond this size, reading pauses."""
-HTTP_REQUESTS_A_TURN: Final = 16
-HTTP_OUTPUT_A_TURN: Final = 64 << 10
+HTTP_REQUESTS_PER_ITERATION: Final = 16
+HTTP_OUTPUT_PER_ITERATION: Final = 64 << 10
 """Per connection and event-loop iteration: the most requests served, and the response bytes after
 which no further request starts. This stops a pipelining client from starving other clients."""
 HALF_CLOSED_S: Final = 30.0

@@ -129,7 +129,7 @@ class Listener(ConnectionGroup):
             await asyncio.wait([self._all_gone], timeout=grace_s)
             silent.cancel()
             for connection in list(self.connections):
-                connection.give_up()
+                connection.end_open_calls()
             await asyncio.wait([self._all_gone], timeout=_FINAL_STATUS_S)
         await self.close()
 
@@ -140,14 +140,14 @@ class Listener(ConnectionGroup):
                 connection.transport.abort()
 
     def hold(self) -> None:
-        """Ignore all client input, like a suspended process, until `go_on` is called."""
+        """Ignore all client input, like a suspended process, until `resume` is called."""
         self.held = True
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Undo `hold`, and process the input that arrived meanwhile."""
         self.held = False
         for connection in list(self.connections):
-            connection.go_on()
+            connection.resume()
 
     async def close(self) -> None:
         """Stop listening and abort every connection."""

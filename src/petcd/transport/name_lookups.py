@@ -24,7 +24,7 @@ from contextlib import suppress
 from itertools import chain, zip_longest
 from typing import NamedTuple, TypeVar
 
-PATIENCE_S = 0.3
+STALE_FALLBACK_S = 0.3
 """How long to wait for a lookup before using the last known addresses."""
 KNOWN_MAX = 1024
 """The most names whose last addresses are stored. A cluster has a few dozen names."""
@@ -60,14 +60,14 @@ class NameLookups:
 
     async def addresses(self, host: str) -> Sequence[HostAddress]:
         """Return all addresses of a host, in order of preference. Raises OSError."""
-        written = _written_address(host)
+        written = _literal_address(host)
         if written:
             return written
         running = self._running.get(host) or self._begin(host)
         known = self._known.get(host)
         if known is None:
             return await asyncio.shield(running)
-        await asyncio.wait([running], timeout=PATIENCE_S)
+        await asyncio.wait([running], timeout=STALE_FALLBACK_S)
         return self._known.get(host, known)
 
     def _begin(self, host: str) -> asyncio.Future[Sequence[HostAddress]]:
@@ -88,21 +88,21 @@ class NameLookups:
 def look_up_in_thread(host: str) -> asyncio.Future[Sequence[HostAddress]]:
     """Resolve a name with the system resolver, in a new thread."""
 
-    def ask() -> Sequence[HostAddress]:
+    def function() -> Sequence[HostAddress]:
         try:
-            return _ask_system(host)
+            return _getaddrinfo(host)
         except UnicodeError as error:
             raise OSError(str(error)) from None
 
-    return ask_in_thread(f"look up {host}", ask)
+    return run_in_thread(f"look up {host}", function)
 
 
-def ask_in_thread(name: str, ask: Callable[[], _Found]) -> asyncio.Future[_Found]:
+def run_in_thread(name: str, function: Callable[[], _Found]) -> asyncio.Future[_Found]:
     """Run a function in a daemon thread, and return a future of its result or its OSError."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[_Found] = loop.create_future()
 
-    def tell(found: _Found) -> None:
+    def succeed(found: _Found) -> None:
         if not future.cancelled():
             future.set_result(found)
 
@@ -113,25 +113,25 @@ def ask_in_thread(name: str, ask: Callable[[], _Found]) -> asyncio.Future[_Found
     def run() -> None:
         with suppress(RuntimeError):  # the loop is closed
             try:
-                found = ask()
+                found = function()
             except OSError as error:
                 loop.call_soon_threadsafe(fail, error)
             else:
-                loop.call_soon_threadsafe(tell, found)
+                loop.call_soon_threadsafe(succeed, found)
 
     threading.Thread(target=run, name=name, daemon=True).start()
     return future
 
 
-def _written_address(host: str) -> Sequence[HostAddress]:
+def _literal_address(host: str) -> Sequence[HostAddress]:
     """Parse a host that is an IP address literal. Return an empty sequence for a name."""
     try:
-        return _ask_system(host, socket.AI_NUMERICHOST)
+        return _getaddrinfo(host, socket.AI_NUMERICHOST)
     except (OSError, UnicodeError):
         return ()
 
 
-def _ask_system(host: str, flags: int = 0) -> Sequence[HostAddress]:
+def _getaddrinfo(host: str, flags: int = 0) -> Sequence[HostAddress]:
     found = [
         HostAddress(family, str(where[0]), int(where[3]) if len(where) > 3 else 0)
         for family, _, _, _, where in socket.getaddrinfo(

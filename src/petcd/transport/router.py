@@ -139,7 +139,7 @@ class Router:
         """All methods in the order in which they were added."""
         return list(self._methods.values())
 
-    def refusal(self, path: bytes) -> tuple[int, str]:
+    def rejection(self, path: bytes) -> tuple[int, str]:
         """Status code and grpc-go's text for a path that `find` doesn't know."""
         text = path.decode("utf-8", "replace").removeprefix("/")
         service, slash, name = text.rpartition("/")

@@ -179,7 +179,7 @@ class ServerConnection(asyncio.Protocol):
         engine = self._http1()
         if data[:1] == _TLS_HANDSHAKE:
             self.listener.rejected(self.peer, _NO_TLS)
-            engine.refuse(HttpError(400, _NO_TLS))
+            engine.reject(HttpError(400, _NO_TLS))
         return engine
 
     def _http1(self) -> Http1ServerEngine:
@@ -229,7 +229,7 @@ class ServerConnection(asyncio.Protocol):
             if not data:
                 break
             transport.write(data)
-        if isinstance(engine, Http1ServerEngine) and engine.torn:
+        if isinstance(engine, Http1ServerEngine) and engine.needs_reset:
             self._reset()
         elif engine.closed:
             self._close(engine.take_output(), engine.lingers)
@@ -266,7 +266,7 @@ class ServerConnection(asyncio.Protocol):
             self.reading = False
             self.transport.pause_reading()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Process the input that arrived during `Listener.hold`."""
         held, self.held_input = self.held_input, b""
         if held and self.transport is not None and not self.transport.is_closing():
@@ -298,14 +298,14 @@ class ServerConnection(asyncio.Protocol):
             if engine.closed:
                 self.flush()
 
-    def refuse(self, why: str) -> None:
+    def reject(self, why: str) -> None:
         """Reject the connection with HTTP 403 or an HTTP/2 GOAWAY, and close it."""
         if self.engine is None:
             self.engine = self._http1()
         if isinstance(self.engine, Http2ServerEngine):
             self.engine.fail(Http2Error(INADEQUATE_SECURITY, why))
         else:
-            self.engine.refuse(HttpError(403, why))
+            self.engine.reject(HttpError(403, why))
         self.flush()
 
     def drain(self, reason: str) -> None:
@@ -321,10 +321,10 @@ class ServerConnection(asyncio.Protocol):
             engine.drain()
         self.flush()
 
-    def give_up(self) -> None:
+    def end_open_calls(self) -> None:
         """End the remaining gRPC calls when the grace period of a stop is over."""
         if isinstance(self.engine, Http2ServerEngine):
-            self.engine.give_up()
+            self.engine.end_open_calls()
             self.flush()
 
 
@@ -375,11 +375,11 @@ class ConnectionGroup:
             self.loop.call_soon(self.flush)
         self._dirty.append(connection)
 
-    def has_lone_answer(self) -> bool:
+    def has_unbatched_response(self) -> bool:
         """During `after_receive`: whether the input was a single call that already has its
         response."""
         engine = None if self.receiving is None else self.receiving.engine
-        return isinstance(engine, Http2ServerEngine) and engine.has_lone_answer()
+        return isinstance(engine, Http2ServerEngine) and engine.has_unbatched_response()
 
     def flush(self) -> None:
         """Write the pending output of all connections now."""

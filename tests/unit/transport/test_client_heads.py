@@ -2,11 +2,11 @@
 
 from itertools import product
 
-from petcd.transport.http2.client_headers import ClientHeads
+from petcd.transport.http2.client_headers import ClientHeaders
 
 
-def new_heads() -> ClientHeads:
-    return ClientHeads(authority=b"a:1", scheme=b"http", user_agent=b"test")
+def new_heads() -> ClientHeaders:
+    return ClientHeaders(authority=b"a:1", scheme=b"http", user_agent=b"test")
 
 
 def test_a_head_does_not_depend_on_the_one_before() -> None:

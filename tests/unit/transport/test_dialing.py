@@ -10,7 +10,7 @@ from skipping_loop import run_skipping
 
 from petcd.transport.dialing import STAGGER_S, Dialer
 from petcd.transport.http1.client import HttpClient
-from petcd.transport.name_lookups import PATIENCE_S, HostAddress, NameLookups
+from petcd.transport.name_lookups import STALE_FALLBACK_S, HostAddress, NameLookups
 
 
 class FakeNetwork:
@@ -111,7 +111,7 @@ def test_a_name_that_was_found_is_reached_while_no_name_server_answers():
         await asyncio.sleep(0)
         names.answer("m", "10.0.0.1")
         assert await first == ["10.0.0.1"]
-        assert await ask() == ["10.0.0.1"] and loop.time() == pytest.approx(PATIENCE_S)
+        assert await ask() == ["10.0.0.1"] and loop.time() == pytest.approx(STALE_FALLBACK_S)
         names.running["m"].set_exception(socket.gaierror(-3, "Temporary failure"))
         await asyncio.sleep(0)
         again = asyncio.ensure_future(ask())

@@ -13,13 +13,13 @@ from petcd.transport.hpack import encode_block
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.limits import (
-    HTTP_REQUESTS_A_TURN,
+    HTTP_REQUESTS_PER_ITERATION,
     KEPT_BYTES_MAX,
     OUTPUT_CHUNK_BYTES,
     STREAM_OUTPUT_HIGH_BYTES,
     STREAM_OUTPUT_LOW_BYTES,
     STREAM_WINDOW,
-    UNSENT_PIECES_MAX,
+    UNSENT_WRITES_MAX,
 )
 from petcd.transport.options import TransportLimits
 
@@ -241,7 +241,7 @@ def test_a_client_that_reads_nothing_and_asks_on_is_stopped(service: Service) ->
 
 
 def test_answers_that_nobody_reads_stop_the_reading_of_requests(service: Service) -> None:
-    for number in range(UNSENT_PIECES_MAX):
+    for number in range(UNSENT_WRITES_MAX):
         sid = (2 * number + 1).to_bytes(4, "big")
         call = _request(b"/test.Echo/Later", sid) + f.frame(f.DATA, 1, sid, b"\0\0\0\0\0")
         service.engine.receive(call, service.now)
@@ -251,7 +251,7 @@ def test_answers_that_nobody_reads_stop_the_reading_of_requests(service: Service
         call_in_flight.fail(5, "not found")
     assert not service.engine.wants_input
     service.engine.resume_writing()
-    assert service.engine.take_output().count(b"not found") == UNSENT_PIECES_MAX
+    assert service.engine.take_output().count(b"not found") == UNSENT_WRITES_MAX
     assert service.engine.wants_input
 
 
@@ -380,9 +380,9 @@ def test_many_plain_requests_leave_others_their_turn(new_service: NewService) ->
     for _ in range(50):
         service.client.send_headers(service.client.get_next_available_stream_id(), fields, True)
     service.feed(service.client.data_to_send())
-    assert len(requests) == HTTP_REQUESTS_A_TURN
+    assert len(requests) == HTTP_REQUESTS_PER_ITERATION
     service.exchange()
-    assert len(requests) == HTTP_REQUESTS_A_TURN and asked
+    assert len(requests) == HTTP_REQUESTS_PER_ITERATION and asked
     for _ in range(5):
         service.exchange()
     assert len(requests) == 50 and sum(a.ended for a in service.answers.values()) == 50

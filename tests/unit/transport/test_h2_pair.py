@@ -129,7 +129,7 @@ def test_calls_that_a_graceful_stop_does_not_wait_for_end_unavailable(pair: Pair
     pair.exchange()
     pair.server.drain(GOODBYE)
     pair.exchange()
-    pair.server.give_up()
+    pair.server.end_open_calls()
     pair.exchange()
     assert (call.status, call.details) == (14, GOODBYE) and pair.server.closed
     assert pair.service.cancelled == pair.service.calls

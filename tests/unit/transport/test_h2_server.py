@@ -381,12 +381,12 @@ def test_a_small_header_table_of_the_client_is_respected(new_service: type[Servi
 
 def test_a_header_table_that_shrinks_later_is_respected(service: Service) -> None:
     assert service.unary("Unary", b"1").status == ("0", "")
-    assert service.engine.answers.indexed
+    assert service.engine.response_blocks.indexed
     service.client.update_settings({1: 64})
     service.exchange()
     for number in range(5):
         assert service.unary("Unary", b"%d" % number).messages == [b"%d" % number]
-    assert not service.engine.answers.indexed
+    assert not service.engine.response_blocks.indexed
 
 
 def test_message_bytes_are_counted_both_ways(service: Service) -> None:

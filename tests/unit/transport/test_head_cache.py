@@ -9,18 +9,18 @@ from hypothesis import strategies as st
 
 from petcd.transport.hpack import HpackDecoder, encode_block, encode_literal
 from petcd.transport.http2.frame_format import COMPRESSION_ERROR, ENHANCE_YOUR_CALM, Http2Error
-from petcd.transport.http2.header_cache import HeadCache
-from petcd.transport.limits import HEAD_CACHE_ENTRIES_MAX
+from petcd.transport.http2.header_cache import HeaderCache
+from petcd.transport.limits import HEADER_CACHE_ENTRIES_MAX
 from petcd.transport.router import UNARY, Method, Router
 
 PATHS = [b"/a.A/One", b"/a.A/Two", b"/a.A/Three"]
 
 
-def _memory() -> HeadCache:
+def _memory() -> HeaderCache:
     router = Router()
     for path in PATHS:
         router.add(Method(path, UNARY, lambda call, body: None))
-    return HeadCache(HpackDecoder(), router, http=True)
+    return HeaderCache(HpackDecoder(), router, http=True)
 
 
 def _fields(path: bytes, timeout: bytes | None, token: bytes | None) -> list[tuple[bytes, bytes]]:
@@ -55,7 +55,7 @@ def test_every_block_means_what_plain_decoding_says(
     memory = _memory()
     for path, timeout, token, how in requests:
         if how == "other":  # a block that begins no request, as trailers
-            memory.pass_over(encoder.encode([(b"x-trailer", path)]))
+            memory.skip_block(encoder.encode([(b"x-trailer", path)]))
             continue
         fields = _fields(path, timeout, token)
         block = encode_block(fields) if how == "literal" else encoder.encode(fields)
@@ -75,7 +75,7 @@ INDEXED = b"\x83\x86\xbf\xbe"
 """A request by reference: the path at index 63, content-type at 62."""
 
 
-def _path(memory: HeadCache, block: bytes) -> bytes | None:
+def _path(memory: HeaderCache, block: bytes) -> bytes | None:
     head = memory.read(block)
     return None if head.method is None else head.method.path
 
@@ -91,7 +91,7 @@ def test_a_block_that_begins_no_request_changes_what_bytes_mean() -> None:
     memory = _memory()
     memory.read(_enters(PATHS[0]))
     assert _path(memory, INDEXED) == PATHS[0]
-    memory.pass_over(_enters(PATHS[1]))
+    memory.skip_block(_enters(PATHS[1]))
     assert _path(memory, INDEXED) == PATHS[1]
 
 
@@ -118,10 +118,10 @@ def test_a_repeated_block_is_understood_once() -> None:
 
 def test_the_memory_is_bounded() -> None:
     memory = _memory()
-    for number in range(3 * HEAD_CACHE_ENTRIES_MAX):
+    for number in range(3 * HEADER_CACHE_ENTRIES_MAX):
         memory.read(encode_block(_fields(PATHS[0], None, b"%d" % number)))
-        assert len(memory.heads) <= HEAD_CACHE_ENTRIES_MAX
-        assert len(memory._shapes) <= HEAD_CACHE_ENTRIES_MAX
+        assert len(memory.heads) <= HEADER_CACHE_ENTRIES_MAX
+        assert len(memory._shapes) <= HEADER_CACHE_ENTRIES_MAX
     memory.read(encode_block(_fields(PATHS[0], None, b"x" * 5000)))
     assert max(map(len, memory.heads)) < 5000
 
@@ -129,16 +129,16 @@ def test_the_memory_is_bounded() -> None:
 def test_a_bad_timeout_is_refused_and_a_good_one_after_it_is_not() -> None:
     memory = _memory()
     bad = memory.read(encode_block(_fields(PATHS[0], b"soon", None)))
-    assert bad.refusal is not None and bad.refusal.http_status == 400
+    assert bad.rejection is not None and bad.rejection.http_status == 400
     good = memory.read(encode_block(_fields(PATHS[0], b"1S", None)))
-    assert good.refusal is None and good.method is not None
+    assert good.rejection is None and good.method is not None
 
 
 @pytest.mark.parametrize(
     ("block", "code"), [(b"\xbe", COMPRESSION_ERROR), (b"\x82" * 200, ENHANCE_YOUR_CALM)]
 )
 def test_a_bad_block_ends_the_connection(block: bytes, code: int) -> None:
-    for read in (_memory().read, _memory().pass_over):
+    for read in (_memory().read, _memory().skip_block):
         with pytest.raises(Http2Error) as caught:
             read(block)
         assert caught.value.code == code

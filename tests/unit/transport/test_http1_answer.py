@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from petcd.transport.http1.response import MalformedAnswer, ResponseReader
+from petcd.transport.http1.response import MalformedResponse, ResponseReader
 
 PLAIN = b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\nX-A:  b \r\n\r\nhello"
 CHUNKED = (
@@ -90,7 +90,7 @@ def test_bytes_behind_an_answer_are_noticed() -> None:
 )
 def test_an_answer_that_is_cut_short_is_malformed(data: bytes) -> None:
     reader, _ = read(data)
-    with pytest.raises(MalformedAnswer):
+    with pytest.raises(MalformedResponse):
         reader.finish()
 
 
@@ -113,9 +113,9 @@ def test_an_answer_that_is_cut_short_is_malformed(data: bytes) -> None:
     ],
 )
 def test_malformed_answers_are_refused(data: bytes) -> None:
-    with pytest.raises(MalformedAnswer):
+    with pytest.raises(MalformedResponse):
         read(data)
-    with pytest.raises(MalformedAnswer):
+    with pytest.raises(MalformedResponse):
         read(data, 1 + len(data) // 100)
 
 
@@ -136,6 +136,6 @@ def outcome(data: bytes, size: int) -> tuple[bytes, bool] | None:
     try:
         reader, body = read(data, size)
         reader.finish()
-    except MalformedAnswer:
+    except MalformedResponse:
         return None
     return body, reader.surplus

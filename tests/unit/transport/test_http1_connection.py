@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 from petcd.transport.http1.connection import Connection
-from petcd.transport.http1.response import ResponseHead
+from petcd.transport.http1.response import ResponseHeaders
 
 
 class FakeTransport(asyncio.Transport):
@@ -32,7 +32,7 @@ class FullSink:
         self.connection = connection
         self.has_ended = False
 
-    def head(self, head: ResponseHead) -> None:
+    def head(self, head: ResponseHeaders) -> None:
         """Of no interest."""
 
     def body(self, data: bytes) -> None:

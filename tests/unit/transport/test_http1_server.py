@@ -14,10 +14,10 @@ from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
 from petcd.transport.limits import (
     HALF_CLOSED_S,
-    HTTP_HEAD_BYTES_MAX,
-    HTTP_OUTPUT_A_TURN,
+    HTTP_HEADER_BYTES_MAX,
+    HTTP_OUTPUT_PER_ITERATION,
     HTTP_PIPELINE_BYTES_MAX,
-    HTTP_REQUESTS_A_TURN,
+    HTTP_REQUESTS_PER_ITERATION,
 )
 from petcd.transport.options import TransportLimits
 
@@ -140,14 +140,14 @@ def turns(site: Site) -> list[int]:
 def test_many_requests_sent_ahead_leave_others_their_turn() -> None:
     site = Site()
     site.engine.receive(GET * 100, site.now)
-    assert len(site.requests) == HTTP_REQUESTS_A_TURN
+    assert len(site.requests) == HTTP_REQUESTS_PER_ITERATION
     served = turns(site)
-    assert max(served) == HTTP_REQUESTS_A_TURN and len(site.requests) == 100
+    assert max(served) == HTTP_REQUESTS_PER_ITERATION and len(site.requests) == 100
 
 
 def test_after_a_long_answer_the_next_request_waits_for_its_turn_and_for_the_socket() -> None:
     site = Site()
-    site.answer = lambda request, respond: respond.send(200, [], bytes(HTTP_OUTPUT_A_TURN))
+    site.answer = lambda request, respond: respond.send(200, [], bytes(HTTP_OUTPUT_PER_ITERATION))
     site.engine.receive(GET * 5, site.now)
     assert len(site.requests) == 1
     site.engine.take_output()
@@ -299,8 +299,8 @@ REFUSED = {
     "an unknown expectation": (_with(b"Expect: miracles"), 417),
     "a body above the limit": (_with(b"Content-Length: 100001"), 413),
     "very many headers": (_with(b"A: b\r\n" * 100 + b"A: b"), 431),
-    "a head without end": (b"GET / HTTP/1.1\r\nA: " + b"x" * HTTP_HEAD_BYTES_MAX, 431),
-    "a head too long": (_with(b"A: " + b"x" * HTTP_HEAD_BYTES_MAX), 431),
+    "a head without end": (b"GET / HTTP/1.1\r\nA: " + b"x" * HTTP_HEADER_BYTES_MAX, 431),
+    "a head too long": (_with(b"A: " + b"x" * HTTP_HEADER_BYTES_MAX), 431),
 }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.http1.server import Http1ServerEngine
-from petcd.transport.limits import HTTP_OUTPUT_A_TURN
+from petcd.transport.limits import HTTP_OUTPUT_PER_ITERATION
 from petcd.transport.options import TransportLimits
 
 GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
@@ -16,7 +16,7 @@ def test_requests_that_wait_for_their_turn_are_not_late() -> None:
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:
         served.append(request)
-        respond.send(200, [], bytes(HTTP_OUTPUT_A_TURN))
+        respond.send(200, [], bytes(HTTP_OUTPUT_PER_ITERATION))
 
     engine = Http1ServerEngine(handle, LIMITS, "peer:1", lambda: b"DATE")
     engine.receive(GET * 2, 100.0)

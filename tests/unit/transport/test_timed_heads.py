@@ -9,8 +9,8 @@ from hypothesis import strategies as st
 
 from petcd.transport.grpc_status import parse_timeout
 from petcd.transport.hpack import Field, HpackDecoder
-from petcd.transport.http2.request_headers import RequestHead
-from petcd.transport.http2.timed_headers import TimedHeads
+from petcd.transport.http2.request_headers import RequestHeaders
+from petcd.transport.http2.timed_headers import TimedHeaders
 
 
 def go_fields(path: bytes, timeout: bytes, metadata: list[Field]) -> list[Field]:
@@ -29,11 +29,11 @@ def go_fields(path: bytes, timeout: bytes, metadata: list[Field]) -> list[Field]
 
 
 class Reader:
-    """A connection's way through `TimedHeads`: decode and learn what is not found."""
+    """A connection's way through `TimedHeaders`: decode and learn what is not found."""
 
     def __init__(self) -> None:
         self.decoder = HpackDecoder()
-        self.timed = TimedHeads(self.decoder)
+        self.timed = TimedHeaders(self.decoder)
         self.hits = 0
 
     def read(self, block: bytes) -> list[Field]:
@@ -48,7 +48,7 @@ class Reader:
         fields = self.decoder.decode(block)
         for at, field in enumerate(fields):
             if field[0] == b"grpc-timeout":
-                learned = RequestHead([*fields[:at], (b"here", b""), *fields[at + 1 :]])
+                learned = RequestHeaders([*fields[:at], (b"here", b""), *fields[at + 1 :]])
                 self.timed.learn(block, at, len(fields), changes, learned)
                 break
         return fields

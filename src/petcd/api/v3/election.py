@@ -10,7 +10,7 @@ from petcd.api.errors import UNKNOWN
 from petcd.api.v3.inner_calls import CallError, Waits, handler_of, inner_call
 from petcd.api.v3.lock_queue import Queues, Waiter
 from petcd.api.v3.observation import Observations
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.transport.router import SERVER_STREAM, UNARY, Method, Router
 from petcd.wire import election as e
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RangeResponse, RequestOp, TxnRequest
@@ -41,7 +41,7 @@ class ElectionService:
             router.add(Method(_SERVICE + name, UNARY, handler))
         router.add(Method(_SERVICE + b"Observe", SERVER_STREAM, self._observations.begin))
 
-    def _campaign(self, call: LastingCall, request: e.CampaignRequest) -> Waits:
+    def _campaign(self, call: CancellableCall, request: e.CampaignRequest) -> Waits:
         """Handle Campaign. Responds once the caller is the leader."""
         waiter = Waiter(self._queues, call, request.name, request.lease)
         yield from waiter.take(request.value, _NOT_LEADER)
@@ -50,7 +50,7 @@ class ElectionService:
         )
         return e.CampaignResponse(header=waiter.joined, leader=leader)
 
-    def _proclaim(self, call: LastingCall, request: e.ProclaimRequest) -> Waits:
+    def _proclaim(self, call: CancellableCall, request: e.ProclaimRequest) -> Waits:
         """Set the leader's value. As in etcd, a new lease is granted if the request has none."""
         leader = _given(request.leader)
         lease_id = yield from self._queues.lease_or_new(call, leader.lease)
@@ -60,7 +60,7 @@ class ElectionService:
             raise CallError(UNKNOWN, _NOT_LEADER)
         return e.ProclaimResponse(header=header)
 
-    def _leader(self, call: LastingCall, request: e.LeaderRequest) -> Waits:
+    def _leader(self, call: CancellableCall, request: e.LeaderRequest) -> Waits:
         found = RangeResponse.decode(
             (yield inner_call(call, self._queues.kv.range, first_waiter(request.name)))
         )
@@ -68,7 +68,7 @@ class ElectionService:
             raise CallError(UNKNOWN, _NO_LEADER)
         return e.LeaderResponse(header=found.header, kv=found.kvs[0])
 
-    def _resign(self, call: LastingCall, request: e.ResignRequest) -> Waits:
+    def _resign(self, call: CancellableCall, request: e.ResignRequest) -> Waits:
         """Handle Resign. The request also succeeds if the caller is no longer the leader."""
         leader = _given(request.leader)
         delete = DeleteRangeRequest(key=leader.key)

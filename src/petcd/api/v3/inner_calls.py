@@ -14,7 +14,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Final, TypeVar
 
 from petcd.api.errors import PERMISSION_DENIED, UNAUTHENTICATED, UNAVAILABLE, UNKNOWN, status_of
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.wire.codec import DecodeError, Message
 
 MessageT = TypeVar("MessageT", bound=Message)
@@ -43,7 +43,7 @@ class InnerCall:
 
     __slots__ = ("_call", "_resume")
 
-    def __init__(self, call: LastingCall, resume: Resume) -> None:
+    def __init__(self, call: CancellableCall, resume: Resume) -> None:
         self._call = call
         self._resume = resume
 
@@ -72,7 +72,7 @@ class InnerCall:
         self._resume(CallError(code, message))
 
 
-def inner_call(call: LastingCall, handler: Callable[..., Any], request: Message) -> Wait:
+def inner_call(call: CancellableCall, handler: Callable[..., Any], request: Message) -> Wait:
     """Return an operation that calls another service's handler and yields the encoded response."""
     return lambda resume: handler(InnerCall(call, resume), request.encode())
 
@@ -96,7 +96,7 @@ def follow(steps: Waits, done: Resume) -> None:
     proceed(None)
 
 
-def respond_with(call: LastingCall, steps: Waits) -> None:
+def respond_with(call: CancellableCall, steps: Waits) -> None:
     """Run `steps`, and respond to a unary call with the message that it returns."""
 
     def done(outcome: object) -> None:
@@ -110,11 +110,11 @@ def respond_with(call: LastingCall, steps: Waits) -> None:
 
 
 def handler_of(
-    kind: type[MessageT], waits: Callable[[LastingCall, MessageT], Waits]
-) -> Callable[[LastingCall, bytes], Any]:
+    kind: type[MessageT], waits: Callable[[CancellableCall, MessageT], Waits]
+) -> Callable[[CancellableCall, bytes], Any]:
     """Return a unary handler that decodes a request of type `kind` and runs `waits` on it."""
 
-    def handle(call: LastingCall, body: bytes) -> None:
+    def handle(call: CancellableCall, body: bytes) -> None:
         try:
             request = kind.decode(body)
         except DecodeError as error:

@@ -4,7 +4,7 @@ from typing import Final
 
 from petcd.api.v3.inner_calls import Waits, handler_of, inner_call
 from petcd.api.v3.lock_queue import Queues, Waiter
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.kv import DeleteRangeRequest, DeleteRangeResponse
 from petcd.wire.lock import LockRequest, LockResponse, UnlockRequest, UnlockResponse
@@ -24,13 +24,13 @@ class LockService:
         router.add(Method(_SERVICE + b"Lock", UNARY, handler_of(LockRequest, self._lock)))
         router.add(Method(_SERVICE + b"Unlock", UNARY, handler_of(UnlockRequest, self._unlock)))
 
-    def _lock(self, call: LastingCall, request: LockRequest) -> Waits:
+    def _lock(self, call: CancellableCall, request: LockRequest) -> Waits:
         """Handle Lock. Responds once the caller holds the lock."""
         waiter = Waiter(self._queues, call, request.name, request.lease)
         yield from waiter.take(None, _SESSION_EXPIRED)
         return LockResponse(header=waiter.header, key=waiter.key)
 
-    def _unlock(self, call: LastingCall, request: UnlockRequest) -> Waits:
+    def _unlock(self, call: CancellableCall, request: UnlockRequest) -> Waits:
         """Handle Unlock. Deletes the key, regardless of which client created it."""
         delete = DeleteRangeRequest(key=request.key)
         deleted: bytes = yield inner_call(call, self._queues.kv.delete_range, delete)

@@ -34,7 +34,7 @@ from petcd.member.errors import Stopped
 from petcd.mvcc.errors import StoreReplaced
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.watch_hub import WatchHub
-from petcd.transport.http2.call import LastingCall
+from petcd.transport.http2.call import CancellableCall
 from petcd.wire.header import ResponseHeader
 from petcd.wire.hot import decode_kv_key_meta, decode_kv_meta
 from petcd.wire.kv import (
@@ -71,7 +71,7 @@ class Queues:
         self.leases = LeaseService(host)
         self.waiting: set[Waiter] = set()
 
-    def lease_or_new(self, call: LastingCall, lease_id: int) -> Waits:
+    def lease_or_new(self, call: CancellableCall, lease_id: int) -> Waits:
         """Return `lease_id`, or the ID of a newly granted lease if `lease_id` is 0."""
         if lease_id:
             return lease_id
@@ -79,12 +79,12 @@ class Queues:
         granted: bytes = yield inner_call(call, self.leases.grant, request)
         return LeaseGrantResponse.decode(granted).ID
 
-    def txn(self, call: LastingCall, request: TxnRequest) -> Waits:
+    def txn(self, call: CancellableCall, request: TxnRequest) -> Waits:
         """Run a transaction and return its response."""
         response: bytes = yield inner_call(call, self.kv.txn, request)
         return TxnResponse.decode(response)
 
-    def update_waiter(self, call: LastingCall, revision: int, put: PutRequest) -> Waits:
+    def update_waiter(self, call: CancellableCall, revision: int, put: PutRequest) -> Waits:
         """Update the value of a waiter key that was created at `revision`.
 
         Returns the response header, or None if that key no longer exists.
@@ -104,7 +104,7 @@ class Queues:
 class Waiter:
     """One Lock or Campaign call and its key in the queue."""
 
-    def __init__(self, queues: Queues, call: LastingCall, name: bytes, lease_id: int) -> None:
+    def __init__(self, queues: Queues, call: CancellableCall, name: bytes, lease_id: int) -> None:
         self.joined: ResponseHeader | None = None  # from the response that created the key
         self.header: ResponseHeader | None = None  # from the response that confirmed the lock
         self.key = b""

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from petcd.client.aio.connection import KEEPALIVE_S, KEEPALIVE_TIMEOUT_S, Connection, connect_any
 from petcd.client.endpoint import Endpoint
 from petcd.transport.dialing import Dialer
-from petcd.transport.name_lookups import ask_in_thread
+from petcd.transport.name_lookups import run_in_thread
 
 if TYPE_CHECKING:
     from petcd.client.tls import ClientTls
@@ -91,7 +91,7 @@ class Io:
 
     async def ask(self, function: Callable[[], T]) -> T:
         """Run a blocking function in a thread and return its result. Raises OSError."""
-        return await ask_in_thread("petcd client", function)
+        return await run_in_thread("petcd client", function)
 
     def event(self) -> Event:
         """Create an event."""

@@ -14,7 +14,7 @@ from collections.abc import Mapping
 from petcd.client.dialing import error_text
 from petcd.client.v2.errors import EndpointFailure
 from petcd.go_text.quoting import quote
-from petcd.transport.http1.response import MalformedAnswer, ResponseReader
+from petcd.transport.http1.response import MalformedResponse, ResponseReader
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ class HttpConnection:
                     pieces.append(reader.feed(data))
                 else:
                     reader.finish()
-            except MalformedAnswer as error:
+            except MalformedResponse as error:
                 why = self._malformed_message(error, reader) if data else self._eof_message()
                 raise EndpointFailure(why) from None
         return b"".join(pieces)
@@ -113,7 +113,7 @@ class HttpConnection:
     def _eof_message(self) -> str:
         return "unexpected EOF" if self._first_bytes else "EOF"
 
-    def _malformed_message(self, error: MalformedAnswer, reader: ResponseReader) -> str:
+    def _malformed_message(self, error: MalformedResponse, reader: ResponseReader) -> str:
         reason = str(error)
         if reader.head is None and not self._first_bytes.startswith(b"HTTP/1."):
             line = self._first_bytes.partition(b"\r\n")[0]

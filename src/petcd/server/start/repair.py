@@ -65,7 +65,7 @@ from petcd.storage.snapshot_store import ARRIVED_SUFFIX, STAGED
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import Replay, read_metadata, read_wal, valid_snapshots
 from petcd.transport.http1.client import HttpClient, Unreachable
-from petcd.transport.http1.response import ExchangeFailed, ResponseHead
+from petcd.transport.http1.response import ExchangeFailed, ResponseHeaders
 from petcd.wire.internal import Metadata
 from petcd.wire.maintenance import AlarmType
 
@@ -283,7 +283,7 @@ class _Download:
         self._cluster_id = cluster_id
         self._error_body: bytearray | None = None
 
-    def head(self, head: ResponseHead) -> None:
+    def head(self, head: ResponseHeaders) -> None:
         self.has_head = True
         if head.status == 404:
             self.failed(Unreachable("etcd members cannot send a database for repair"))

@@ -25,7 +25,7 @@ from urllib.parse import urlsplit
 from petcd.transport.dialing import Dialer
 from petcd.transport.http import Header
 from petcd.transport.http1.connection import Connection, ConnectionLost, ResponseSink, TlsFailed
-from petcd.transport.http1.response import ExchangeFailed, MalformedAnswer, ResponseHead
+from petcd.transport.http1.response import ExchangeFailed, MalformedResponse, ResponseHeaders
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tls.contexts import ClientTls, TlsError
 from petcd.transport.tls.handshake_errors import reason_of
@@ -55,7 +55,7 @@ class Response:
 
     __slots__ = ("_head", "body", "duration_s")
 
-    def __init__(self, head: ResponseHead, body: bytes, duration_s: float) -> None:
+    def __init__(self, head: ResponseHeaders, body: bytes, duration_s: float) -> None:
         self._head = head
         self.body = body
         self.duration_s = duration_s
@@ -75,17 +75,17 @@ class _BufferingSink:
     """A sink that buffers a short response."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        self.done: asyncio.Future[tuple[ResponseHead, bytes]] = loop.create_future()
-        self._head: ResponseHead | None = None
+        self.done: asyncio.Future[tuple[ResponseHeaders, bytes]] = loop.create_future()
+        self._head: ResponseHeaders | None = None
         self._body = bytearray()
 
-    def head(self, head: ResponseHead) -> None:
+    def head(self, head: ResponseHeaders) -> None:
         self._head = head
 
     def body(self, data: bytes) -> None:
         self._body += data
         if len(self._body) > RESPONSE_BYTES_MAX:
-            self.failed(MalformedAnswer("response too long"))
+            self.failed(MalformedResponse("response too long"))
 
     def end(self) -> None:
         if not self.done.done():

@@ -17,8 +17,8 @@ from typing import Protocol, cast
 
 from petcd.transport.http1.response import (
     ExchangeFailed,
-    MalformedAnswer,
-    ResponseHead,
+    MalformedResponse,
+    ResponseHeaders,
     ResponseReader,
 )
 from petcd.transport.tls.handshake_errors import reason_of
@@ -35,7 +35,7 @@ class TlsFailed(ExchangeFailed):
 class ResponseSink(Protocol):
     """Receives one response."""
 
-    def head(self, head: ResponseHead) -> None:
+    def head(self, head: ResponseHeaders) -> None:
         """Receive the status and the headers."""
 
     def body(self, data: bytes) -> None:
@@ -119,7 +119,7 @@ class Connection(asyncio.Protocol):
             return
         try:
             piece = reader.feed(data)
-        except MalformedAnswer as error:
+        except MalformedResponse as error:
             self._fail(error)
             return
         if reader.head is not None and not self._head_delivered:
@@ -147,7 +147,7 @@ class Connection(asyncio.Protocol):
             return
         try:
             self._reader.finish()
-        except MalformedAnswer as error:
+        except MalformedResponse as error:
             self._sink = None
             sink.failed(exc if exc is not None else ConnectionLost(str(error)))
             return

@@ -62,7 +62,7 @@ def _written_name(name: bytes) -> bytes:
     return written
 
 
-class LastHead:
+class LastHeaders:
     """Caches a connection's last status line and headers, which responses mostly repeat."""
 
     __slots__ = ("headers", "lines", "status", "written")
@@ -83,12 +83,12 @@ class LastHead:
             known = [None] * len(given)
             lines = self.lines = [b""] * (len(given) + 1)
         lines[0] = status_line(status)
-        for place in range(len(given)):
-            header = given[place]
-            if header is not known[place]:
+        for index in range(len(given)):
+            header = given[index]
+            if header is not known[index]:
                 name: bytes = header[0]
                 value: bytes = header[1]
-                lines[place + 1] = b"%b%b\r\n" % (_names.get(name) or _written_name(name), value)
+                lines[index + 1] = b"%b%b\r\n" % (_names.get(name) or _written_name(name), value)
         self.status, self.headers, self.written = status, given, b"".join(lines)
         return self.written
 
@@ -109,11 +109,11 @@ class Http1Output:
         "close_after",
         "closed",
         "http_date",
-        "last_head",
+        "last_headers",
         "method",
         "minor",
+        "needs_reset",
         "on_output",
-        "torn",
     )
 
     def __init__(self, http_date: Callable[[], bytes]) -> None:
@@ -123,11 +123,11 @@ class Http1Output:
         self.close_after = False
         self.closed = False
         self.http_date = http_date
-        self.last_head = LastHead()
+        self.last_headers = LastHeaders()
         self.method = ""
         self.minor = 1
         self.on_output: Callable[[], None] = lambda: None
-        self.torn = False
+        self.needs_reset = False
         """Whether a response delimited by connection close was aborted. Only a TCP reset shows the
         client that it is incomplete."""
 
@@ -144,13 +144,13 @@ class Http1Output:
             self._idle = False
             self.on_output()
 
-    def lose(self, responder: Http1Responder) -> None:
+    def abort_response(self, responder: Http1Responder) -> None:
         """Abort a started response by closing the connection."""
         self.closed = True
-        self.torn = not self.minor
+        self.needs_reset = not self.minor
         responder.abandon()
 
-    def answered(self) -> None:
+    def response_finished(self) -> None:
         """Called when the current response is complete."""
         raise NotImplementedError
 
@@ -226,7 +226,7 @@ class Http1Responder:
         assert not self._started, "responded twice"
         self._started = self.is_endless = True
         self._engine.switch(take)
-        self._engine.put(self._engine.last_head.of(101, headers) + b"\r\n")
+        self._engine.put(self._engine.last_headers.of(101, headers) + b"\r\n")
 
     def take_more(self, wanted: bool) -> None:
         """Resume or pause reading after `switch`."""
@@ -240,14 +240,14 @@ class Http1Responder:
 
     def cut(self) -> None:
         if not self.closed:
-            self._engine.lose(self)
+            self._engine.abort_response(self)
             self._engine.on_output()
 
     def _head(self, status: int, headers: Sequence[Header], length: int) -> None:
         assert not self._started, "responded twice"
         self._started = True
         engine = self._engine
-        parts = [engine.last_head.of(status, headers), b"Date: ", engine.http_date(), b"\r\n"]
+        parts = [engine.last_headers.of(status, headers), b"Date: ", engine.http_date(), b"\r\n"]
         self._bodiless = engine.method == "HEAD" or status in (204, 304)
         if length >= 0:
             if status not in (204, 304):
@@ -266,7 +266,7 @@ class Http1Responder:
 
     def _finish(self) -> None:
         self.closed = True
-        self._engine.answered()
+        self._engine.response_finished()
 
     def abandon(self) -> None:
         """Close the response without completing it, and call `on_close`."""

@@ -15,7 +15,7 @@ import re
 from petcd.transport.http import Header
 from petcd.transport.http1.body import BodyReader
 from petcd.transport.http1.head import HeaderSection, HttpError, parse_header_section
-from petcd.transport.limits import HTTP_HEAD_BYTES_MAX
+from petcd.transport.limits import HTTP_HEADER_BYTES_MAX
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})(?: [\t\x20-\x7e\x80-\xff]*)?")
 _ENDLESS = 1 << 62
@@ -26,11 +26,11 @@ class ExchangeFailed(Exception):
     """A request got no response or an incomplete response. The message is meant for the log."""
 
 
-class MalformedAnswer(ExchangeFailed):
+class MalformedResponse(ExchangeFailed):
     """The received bytes are not a valid HTTP response."""
 
 
-class ResponseHead:
+class ResponseHeaders:
     """A response's status, its headers (with lower-case names), and whether the connection can be
     reused."""
 
@@ -58,7 +58,7 @@ class ResponseReader:
 
     def __init__(self, bodiless: bool = False) -> None:
         self._bodiless = bodiless
-        self.head: ResponseHead | None = None
+        self.head: ResponseHeaders | None = None
         self.done = False
         self.surplus = False
         """Whether bytes followed the end of the response. If so, the connection cannot be reused.
@@ -75,20 +75,20 @@ class ResponseReader:
                     return b""
             return self._take_body(data)
         except HttpError as error:
-            raise MalformedAnswer(f"malformed HTTP response: {error.why}") from None
+            raise MalformedResponse(f"malformed HTTP response: {error.why}") from None
 
     def finish(self) -> None:
         """Handle the end of the input. Raises `MalformedResponse` if the response is truncated."""
         if self.done:
             return
         if self.head is None or self._body is not None:
-            raise MalformedAnswer("the connection closed before the response was complete")
+            raise MalformedResponse("the connection closed before the response was complete")
         self.done = True
 
     def _take_head(self, data: bytes) -> bytes:
         """Parse the status line and headers once complete, and return the remaining bytes."""
         end = data.find(b"\r\n\r\n")
-        if end > HTTP_HEAD_BYTES_MAX or (end < 0 and len(data) > HTTP_HEAD_BYTES_MAX):
+        if end > HTTP_HEADER_BYTES_MAX or (end < 0 and len(data) > HTTP_HEADER_BYTES_MAX):
             raise HttpError(431, "headers too large")
         if end < 0:
             self._rest = data
@@ -116,7 +116,7 @@ class ResponseReader:
             self._body = BodyReader(0 if bodiless else section.length, _ENDLESS)
             self.done = self._body.done
         persistent = not section.close if is_new else section.keep_alive
-        self.head = ResponseHead(status, section.fields, persistent and not until_end)
+        self.head = ResponseHeaders(status, section.fields, persistent and not until_end)
 
     def _take_body(self, data: bytes) -> bytes:
         if self.done:

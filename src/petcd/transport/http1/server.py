@@ -22,7 +22,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from petcd.transport.http import BodySink, HttpHandler, HttpRequest, Share, SinkOpener
+from petcd.transport.http import BodySink, HttpHandler, HttpRequest, RequestBudget, SinkOpener
 from petcd.transport.http1.body import BodyReader
 from petcd.transport.http1.head import (
     HeaderSection,
@@ -40,9 +40,9 @@ from petcd.transport.http1.responder import (
 )
 from petcd.transport.limits import (
     HALF_CLOSED_S,
-    HEAD_CACHE_BLOCK_BYTES_MAX,
+    HEADER_CACHE_BLOCK_BYTES_MAX,
     HEADER_SECTIONS_MAX,
-    HTTP_HEAD_BYTES_MAX,
+    HTTP_HEADER_BYTES_MAX,
     HTTP_PIPELINE_BYTES_MAX,
     SINK_BODY_BYTES_MAX,
 )
@@ -60,6 +60,7 @@ class Http1ServerEngine(Http1Output):
     __slots__ = (
         "_body",
         "_body_bytes_max",
+        "_budget",
         "_drain_due",
         "_ended_at",
         "_handler",
@@ -71,7 +72,6 @@ class Http1ServerEngine(Http1Output):
         "_rest",
         "_section",
         "_sections",
-        "_share",
         "_since",
         "_sink",
         "_switched",
@@ -114,7 +114,7 @@ class Http1ServerEngine(Http1Output):
         self._drain_due = False
         self._ended_at: float | None = None
         """When the client closed its half of the connection."""
-        self._share = Share()
+        self._budget = RequestBudget()
         self._rest = b""
         self._head_from = 0
         self._head = b""
@@ -143,7 +143,7 @@ class Http1ServerEngine(Http1Output):
         if self._switched is not None:
             self.now = now
             self._idle = False
-            self._hand_over(data)
+            self._feed_switched(data)
             return
         if (not self._rest and self._body is None) or self._sink is not None:
             self._since = now
@@ -160,17 +160,17 @@ class Http1ServerEngine(Http1Output):
                 if not self._step():
                     break
         except HttpError as error:
-            self.refuse(error)
+            self.reject(error)
         self._working = False
         if self._switched is not None:
             data, self._rest = self._rest, b""
             if data:
-                self._hand_over(data)
+                self._feed_switched(data)
             return
         if self._sink is not None:
             self.wants_input = not self._sink.full
             return
-        is_busy = self._responder is not None or self._share.waits
+        is_busy = self._responder is not None or self._budget.waits
         self.wants_input = not is_busy or len(self._rest) < HTTP_PIPELINE_BYTES_MAX
         if self._ended_at is not None and not is_busy:
             self.closed = True  # the rest of an incomplete request will never arrive
@@ -190,7 +190,7 @@ class Http1ServerEngine(Http1Output):
             taken = body.feed(self._rest, 0)
             self._rest = self._rest[taken:]
         if sink is not None:
-            return self._pass_on(body, sink)
+            return self._feed_sink(body, sink)
         if not body.done:
             return False
         self._serve(bytes(body.body))
@@ -198,7 +198,7 @@ class Http1ServerEngine(Http1Output):
 
     def _take_head(self) -> bool:
         rest = self._rest
-        if not rest or not self._share.may_serve(self._out_bytes):
+        if not rest or not self._budget.may_serve(self._out_bytes):
             return False
         if rest[:2] == b"\r\n":  # RFC 9112, 2.2: some clients send an extra empty line
             rest = self._rest = rest[2:]
@@ -206,7 +206,7 @@ class Http1ServerEngine(Http1Output):
             end = len(self._head)
         else:
             end = rest.find(b"\r\n\r\n", max(self._head_from - 3, 0))
-            if (len(rest) if end < 0 else end) > HTTP_HEAD_BYTES_MAX:
+            if (len(rest) if end < 0 else end) > HTTP_HEADER_BYTES_MAX:
                 raise HttpError(431, "request headers too large")
             if end < 0:
                 self._head_from = len(rest)
@@ -227,12 +227,12 @@ class Http1ServerEngine(Http1Output):
             section = parse_header_section(raw)
             if len(self._sections) >= HEADER_SECTIONS_MAX:
                 self._sections.clear()
-            if len(raw) <= HEAD_CACHE_BLOCK_BYTES_MAX:
+            if len(raw) <= HEADER_CACHE_BLOCK_BYTES_MAX:
                 self._sections[raw] = section
         check_version(line, section)
         self._line = line
         self._section = section
-        self._head = head if len(head) <= HEAD_CACHE_BLOCK_BYTES_MAX else b""
+        self._head = head if len(head) <= HEADER_CACHE_BLOCK_BYTES_MAX else b""
         self._body_bytes_max = self.limits.body_bytes_max(line.target)
 
     def _serve_whole(self) -> bool:
@@ -273,7 +273,7 @@ class Http1ServerEngine(Http1Output):
             sink = self.open_sink(request, responder)
         except Exception as error:
             self.on_failure(f"{line.method} {line.target}", error)
-            self.lose(responder)
+            self.abort_response(responder)
             return True
         if sink is None:
             assert not responder.started, "responded without returning a sink"
@@ -286,7 +286,7 @@ class Http1ServerEngine(Http1Output):
             self._sink = sink
         return True
 
-    def _pass_on(self, body: BodyReader, sink: BodySink) -> bool:
+    def _feed_sink(self, body: BodyReader, sink: BodySink) -> bool:
         """Pass body data to the sink. Return False to wait for more input or for the sink."""
         responder = self._responder
         assert responder is not None
@@ -303,7 +303,7 @@ class Http1ServerEngine(Http1Output):
             sink.end()
         except Exception as error:
             self.on_failure(f"{self.method} body", error)
-            self.lose(responder)
+            self.abort_response(responder)
         return True
 
     def _more_wanted(self) -> None:
@@ -327,7 +327,7 @@ class Http1ServerEngine(Http1Output):
     def _serve(self, body: bytes) -> None:
         line, section = self._line, self._section
         assert line is not None and section is not None
-        self._share.served += 1
+        self._budget.served += 1
         self._body = None
         self.method = line.method
         self.minor = line.minor
@@ -340,16 +340,16 @@ class Http1ServerEngine(Http1Output):
             self.on_failure(f"{line.method} {line.target}", error)
             self.close_after = True
             if responder.started:
-                self.lose(responder)
+                self.abort_response(responder)
             else:
                 responder.send(500, [], b"")
 
-    def refuse(self, error: HttpError) -> None:
+    def reject(self, error: HttpError) -> None:
         """Send an error response and close the connection."""
         responder = self._responder
         if responder is not None:  # the request's body was being streamed to a sink
             if responder.started:
-                self.lose(responder)
+                self.abort_response(responder)
                 return
             self._sink = None
             responder.abandon()
@@ -371,7 +371,7 @@ class Http1ServerEngine(Http1Output):
         self.close_after = True
         self._read_switched()
 
-    def _hand_over(self, data: bytes) -> None:
+    def _feed_switched(self, data: bytes) -> None:
         """Pass input to the protocol that the connection switched to."""
         assert self._switched is not None
         try:
@@ -380,7 +380,7 @@ class Http1ServerEngine(Http1Output):
             self.on_failure(f"{self.method} after a switch", error)
             self.closed = True
             if self._responder is not None:
-                self.lose(self._responder)
+                self.abort_response(self._responder)
 
     def take_more(self, wanted: bool) -> None:
         """Resume or pause reading after a protocol switch."""
@@ -395,7 +395,7 @@ class Http1ServerEngine(Http1Output):
 
     # -- output ----------------------------------------------------------------------------------
 
-    def answered(self) -> None:
+    def response_finished(self) -> None:
         """Finish the current response and continue with the next request."""
         self._responder = None
         self._since = self.now
@@ -410,16 +410,16 @@ class Http1ServerEngine(Http1Output):
 
     def take_output(self) -> bytes:
         """Return the bytes to write now, if any. Call this again after the socket accepts them."""
-        if self._share.begins():
+        if self._budget.begins():
             self._idle = False
             self._work()
         if self._drain_due and not self.write_paused:
             self._drain_due = False
             self._idle = False
-            self._tell_drained()
+            self._notify_drained()
         self._idle = True
         if not self._out:
-            if self._share.ended():
+            if self._budget.ended():
                 self._idle = False
                 self.on_output()
             return b""
@@ -429,7 +429,7 @@ class Http1ServerEngine(Http1Output):
         self._drain_due = True
         return data
 
-    def _tell_drained(self) -> None:
+    def _notify_drained(self) -> None:
         responder = self._responder
         if responder is not None and responder.on_drain is not None:
             responder.on_drain()
@@ -461,7 +461,7 @@ class Http1ServerEngine(Http1Output):
         self._ended_at = self.now
         responder = self._responder
         if responder is None or self._body is not None:
-            return self._share.waits
+            return self._budget.waits
         return not responder.is_endless and (
             not responder.started or responder.on_drain is not None
         )
@@ -479,7 +479,7 @@ class Http1ServerEngine(Http1Output):
         elif self._sink is not None:
             if waited > limits.header_timeout_s and not self._sink.full:
                 self._time_out()
-        elif self._responder is not None or self._share.waits:
+        elif self._responder is not None or self._budget.waits:
             return
         elif self._body is not None:
             enough = self._body.taken >= limits.body_bytes_per_s_min * waited
@@ -492,7 +492,7 @@ class Http1ServerEngine(Http1Output):
             self.closed = True
 
     def _time_out(self) -> None:
-        self.refuse(HttpError(408, "request took too long"))
+        self.reject(HttpError(408, "request took too long"))
 
     def drain(self) -> None:
         """Start a graceful shutdown: close after the current response, or now if there is none."""

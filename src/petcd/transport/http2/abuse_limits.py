@@ -43,12 +43,12 @@ class AbuseLimits:
         if self._tokens < 0:
             raise Http2Error(ENHANCE_YOUR_CALM, "too many resets")
 
-    def ping(self, answered: bool, allowed_s: float, now: float) -> None:
+    def ping(self, sent_since_ping: bool, allowed_s: float, now: float) -> None:
         """Record a PING. It is allowed if `allowed_s` has passed, or the server has sent response
         data, since the previous PING."""
         elapsed = now - self._last_ping
         self._last_ping = now
-        if answered:
+        if sent_since_ping:
             self._strikes = 0
         elif elapsed < allowed_s:
             self._strikes += 1

@@ -21,13 +21,13 @@ from petcd.transport import grpc_status as status
 from petcd.transport.hpack import Field
 from petcd.transport.http import HttpHandler
 from petcd.transport.http2.compression import CannotInflate, inflate
-from petcd.transport.http2.responses import Http2Answers, ResponseStream
-from petcd.transport.http2.stream import DONE, OPEN, Intake, prefix_refusal
+from petcd.transport.http2.responses import Http2Responses, ResponseStream
+from petcd.transport.http2.stream import DONE, OPEN, Receiver, prefix_rejection
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method
 
 if TYPE_CHECKING:
-    from petcd.transport.http2.request_headers import RequestHead
+    from petcd.transport.http2.request_headers import RequestHeaders
 
 
 class UnaryCall(Protocol):
@@ -46,7 +46,7 @@ class UnaryCall(Protocol):
     def fail(self, code: int, message: str) -> None: ...
 
 
-class LastingCall(UnaryCall, Protocol):
+class CancellableCall(UnaryCall, Protocol):
     """A unary call that may block for a long time. `on_cancel` reports that the client has left."""
 
     on_cancel: Callable[[], Any] | None
@@ -74,7 +74,7 @@ class Call(ResponseStream):
         sid: bytes,
         state: int,
         started: float,
-        head: RequestHead,
+        head: RequestHeaders,
         method: Method,
         deadline: float | None,
     ) -> None:
@@ -86,7 +86,7 @@ class Call(ResponseStream):
         self.cancelled = False
         self.read_paused = False
         self.sender = None
-        self.intake = None
+        self.receiver = None
         self.engine = engine
         self.head = head
         self.method = method
@@ -105,7 +105,7 @@ class Call(ResponseStream):
     # -- what the client sent ----------------------------------------------------------------------
 
     @property
-    def answers_on(self) -> bool:
+    def is_streaming(self) -> bool:
         """Whether the method is a streaming RPC."""
         return self.method.kind != UNARY
 
@@ -186,10 +186,10 @@ class Call(ResponseStream):
         return self.engine.limits.max_message_bytes if limit is None else limit
 
     def accepts(self, compressed: int, size: int) -> bool:
-        refusal = prefix_refusal(compressed, size, self._message_bytes_max(), self.head.is_gzip)
-        if refusal is not None:
-            self.end(refusal[0], refusal[1])
-        return refusal is None
+        rejection = prefix_rejection(compressed, size, self._message_bytes_max(), self.head.is_gzip)
+        if rejection is not None:
+            self.end(rejection[0], rejection[1])
+        return rejection is None
 
     def take_compressed(self, message: bytes) -> None:
         try:
@@ -222,7 +222,7 @@ class Call(ResponseStream):
         return message
 
     def ended(self) -> None:
-        if self.intake is not None and self.intake.buffer:
+        if self.receiver is not None and self.receiver.buffer:
             self.end(status.INTERNAL, "unexpected EOF")
         elif self.method.kind != UNARY:
             if self.on_half_close is not None:
@@ -260,7 +260,7 @@ def no_date() -> bytes:
     return b"Thu, 01 Jan 1970 00:00:00 GMT"
 
 
-class Http2Dispatcher(Http2Answers):
+class Http2Dispatcher(Http2Responses):
     """The part of a server connection that its calls use: running handlers, with backpressure."""
 
     __slots__ = (
@@ -310,17 +310,17 @@ class Http2Dispatcher(Http2Answers):
     def _hold(self, call: Call, body: bytes) -> None:
         call.message = body
         self.held[call.sid] = call
-        if call.intake is None:
-            call.intake = Intake(self.stream_window)
-        self.recount(call, call.intake)
+        if call.receiver is None:
+            call.receiver = Receiver(self.stream_window)
+        self.recount(call, call.receiver)
 
-    def on_room(self) -> None:
+    def on_queue_shrunk(self) -> None:
         held = self.held
         while held and not self.is_full():
             call = held.popitem(last=False)[1]
-            body, intake = call.take_message(), call.intake
-            assert intake is not None
-            self.recount(call, intake)
+            body, receiver = call.take_message(), call.receiver
+            assert receiver is not None
+            self.recount(call, receiver)
             self.dispatch(call, body)
 
     def guard(self, call: Call, callback: Callable[..., Any], *args: object) -> None:

@@ -28,13 +28,13 @@ from petcd.transport.grpc_status import is_grpc, percent_decode, status_of_http
 from petcd.transport.hpack import Field
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.client_call import CallSender, ClientCall
-from petcd.transport.http2.client_headers import ClientHeads
+from petcd.transport.http2.client_headers import ClientHeaders
 from petcd.transport.http2.connection import decode_block
 from petcd.transport.http2.frame_format import Http2Error
 from petcd.transport.http2.stream import (
     DONE,
     PREFIX_BYTES,
-    Intake,
+    Receiver,
     Stream,
 )
 from petcd.transport.limits import (
@@ -42,8 +42,8 @@ from petcd.transport.limits import (
     CONNECTION_CREDIT_AT,
     CONNECTION_WINDOW,
     DEFAULT_WINDOW,
-    HEAD_CACHE_BLOCK_BYTES_MAX,
-    HEAD_CACHE_ENTRIES_MAX,
+    HEADER_CACHE_BLOCK_BYTES_MAX,
+    HEADER_CACHE_ENTRIES_MAX,
     HEADER_LIST_BYTES_MAX,
     UNLIMITED_STREAMS,
     WINDOW_MAX,
@@ -56,7 +56,7 @@ if TYPE_CHECKING:
 RECEIVE_BYTES_MAX: Final = (1 << 31) - 1
 """The default size limit for a received message, as in etcd's Go client."""
 SID_MAX: Final = 0x7FFFFFFF
-MEASURING_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
+BDP_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
 """The PING that grpc-go sends after a request to estimate the bandwidth-delay product and size its
 windows. It sends no further such PING until this one is acknowledged."""
 PONG_PAUSE_S: Final = 0.01
@@ -92,7 +92,7 @@ class Http2ClientEngine(CallSender):
         "max_streams",
         "next_id",
         "pongs",
-        "request_heads",
+        "request_headers",
     )
 
     def __init__(
@@ -104,7 +104,9 @@ class Http2ClientEngine(CallSender):
         max_message_bytes: int = RECEIVE_BYTES_MAX,
     ) -> None:
         super().__init__(max_message_bytes)
-        self.request_heads = ClientHeads(authority=authority, scheme=scheme, user_agent=user_agent)
+        self.request_headers = ClientHeaders(
+            authority=authority, scheme=scheme, user_agent=user_agent
+        )
         self.stream_window = CLIENT_STREAM_WINDOW
         self.goaway: tuple[int, str] | None = None
         self.heads: dict[bytes, list[Field]] = {}
@@ -117,7 +119,7 @@ class Http2ClientEngine(CallSender):
         self.max_streams = UNLIMITED_STREAMS
         self.next_id = 1
         self.pongs = 0
-        self.portion_bytes = WINDOW_MAX
+        self.chunk_bytes = WINDOW_MAX
         self.out.append(f.PREFACE)
         self.out.append(
             f.settings_frame(
@@ -140,7 +142,7 @@ class Http2ClientEngine(CallSender):
         timeout_s: float | None = None,
     ) -> ClientCall:
         """Start a call with exactly one request message (unary or server-streaming)."""
-        block = self.request_heads.block(path, metadata, timeout_s)
+        block = self.request_headers.block(path, metadata, timeout_s)
         call = ClientCall(self, block)
         size = len(body) + PREFIX_BYTES
         if (
@@ -178,13 +180,13 @@ class Http2ClientEngine(CallSender):
         Metadata names must be lower case, and `-bin` values are raw bytes. If the connection is
         closed or has received GOAWAY, the call ends immediately with UNAVAILABLE.
         """
-        call = ClientCall(self, self.request_heads.block(path, metadata, timeout_s))
+        call = ClientCall(self, self.request_headers.block(path, metadata, timeout_s))
         self._begin(call)
         return call
 
     def _send_pong(self) -> None:
         pong, self.due_pong = self.due_pong, b""
-        super().answer_ping(pong)
+        super().ack_ping(pong)
 
     def _begin(self, call: ClientCall) -> None:
         """Start or queue a call on the slow path. It may send a lot of data, so a held PING
@@ -256,7 +258,7 @@ class Http2ClientEngine(CallSender):
         end = len(data)
         while end - pos >= 9:
             if data[pos : pos + 5] == self.head_start:  # quicker than `startswith`
-                stop = self._whole_answer(data, pos, end)
+                stop = self._whole_response(data, pos, end)
             else:
                 stop = self._message_frame(data, pos, end) if end - pos >= 14 else -1
             if stop < 0:
@@ -266,7 +268,7 @@ class Http2ClientEngine(CallSender):
             pos = stop
         self.rest = data[pos:]
 
-    def _whole_answer(self, data: bytes, pos: int, end: int) -> int:
+    def _whole_response(self, data: bytes, pos: int, end: int) -> int:
         """The fastest path: a complete, successful response with exactly one message.
 
         Returns the position after the response. For any other input, returns -1 and changes
@@ -277,14 +279,14 @@ class Http2ClientEngine(CallSender):
             return -1
         word, flags, sid, compressed, size = f.read_message_frame_header(data, at)
         stop = at + 14 + size
-        behind = stop + 9 + len(self.end_block)
+        after = stop + 9 + len(self.end_block)
         if (
             word != size + PREFIX_BYTES << 8
             or word > f.WORD_MAX
             or flags
             or compressed
             or data[pos + 5 : pos + 9] != sid
-            or data[stop:behind] != self.end_start + sid + self.end_block
+            or data[stop:after] != self.end_start + sid + self.end_block
         ):
             return -1
         call = self.streams.get(sid)
@@ -309,7 +311,7 @@ class Http2ClientEngine(CallSender):
         if self.waiting:
             self._start_waiting()
         call.end(status.OK, "")
-        return behind
+        return after
 
     def _message_frame(self, data: bytes, pos: int, end: int) -> int:
         """The fast path for streams: a DATA frame with exactly one message, while credit is ample.
@@ -323,16 +325,16 @@ class Http2ClientEngine(CallSender):
         call = self.streams.get(sid)
         if not isinstance(call, ClientCall) or self.block is not None or word > f.WORD_MAX:
             return -1
-        intake = call.intake
+        receiver = call.receiver
         if (
-            intake is None
-            or intake.buffer
+            receiver is None
+            or receiver.buffer
             or call.half_closed
             or size > self.max_message_bytes
-            or intake.window < CLIENT_STREAM_WINDOW // 2 + size + 5
+            or receiver.window < CLIENT_STREAM_WINDOW // 2 + size + 5
         ):
             return -1
-        intake.window -= size + 5
+        receiver.window -= size + 5
         self.received += size + 5
         self.idle_frames = 0
         call.take(data[pos + 14 : stop])
@@ -369,11 +371,11 @@ class Http2ClientEngine(CallSender):
     def _learn(self, block: bytes) -> list[Field]:
         changes = self.decoder.changes
         fields = decode_block(self.decoder, block)
-        if changes != self.decoder.changes or len(self.heads) >= HEAD_CACHE_ENTRIES_MAX:
+        if changes != self.decoder.changes or len(self.heads) >= HEADER_CACHE_ENTRIES_MAX:
             self.heads.clear()
             # the cached blocks may decode differently now
             self.head_start = self.end_start = _NEVER
-        if changes == self.decoder.changes and len(block) <= HEAD_CACHE_BLOCK_BYTES_MAX:
+        if changes == self.decoder.changes and len(block) <= HEADER_CACHE_BLOCK_BYTES_MAX:
             self.heads[block] = fields
         return fields
 
@@ -381,32 +383,32 @@ class Http2ClientEngine(CallSender):
         if first(fields, b":status")[:1] == b"1":
             return  # an interim response; the final response follows
         if fields is not self.good_head:  # `heads` returns the same list for the same block
-            refusal = _http_refusal(fields)
-            if refusal is not None:
-                self.cancel(call, refusal[0], refusal[1])
+            rejection = _http_rejection(fields)
+            if rejection is not None:
+                self.cancel(call, rejection[0], rejection[1])
                 return
             self.good_head = fields
             self.head_start = _NEVER
         call.headers = fields
-        if call.intake is None:
-            call.intake = Intake(self.stream_window)
+        if call.receiver is None:
+            call.receiver = Receiver(self.stream_window)
         if call.on_headers is not None:
             call.on_headers()
 
     def _on_trailers(self, call: ClientCall, fields: list[Field]) -> None:
         call.half_closed = True
-        refusal = None
+        rejection = None
         if call.headers is None:
             call.headers = fields
             if not first(fields, b"grpc-status"):
-                refusal = _http_refusal(fields)
+                rejection = _http_rejection(fields)
         call.trailers = fields
-        if call.intake is not None and call.intake.buffer:
-            refusal = (status.INTERNAL, "unexpected EOF")
-        if fields is self.good_end and refusal is None:
+        if call.receiver is not None and call.receiver.buffer:
+            rejection = (status.INTERNAL, "unexpected EOF")
+        if fields is self.good_end and rejection is None:
             code, details = status.OK, ""
         else:
-            code, details = _outcome(fields) if refusal is None else refusal
+            code, details = _outcome(fields) if rejection is None else rejection
             if code == status.OK and not details:
                 self.good_end = fields
                 self.end_start = _NEVER
@@ -434,12 +436,12 @@ class Http2ClientEngine(CallSender):
             self.max_streams = value
             self._start_waiting()
 
-    def answer_ping(self, data: bytes) -> None:
-        if data == MEASURING_PING and not self.due_pong and not self.queued_bytes:
+    def ack_ping(self, data: bytes) -> None:
+        if data == BDP_PING and not self.due_pong and not self.queued_bytes:
             self.due_pong = data
             self.due_pong_at = self.now + PONG_PAUSE_S
         else:
-            super().answer_ping(data)
+            super().ack_ping(data)
 
     def on_pong(self, data: bytes) -> None:
         self.pongs += 1
@@ -464,9 +466,9 @@ class Http2ClientEngine(CallSender):
     def _never_sent(self, call: ClientCall) -> None:
         call.state = DONE
         call.unprocessed = True
-        call.end(status.UNAVAILABLE, self._why_gone())
+        call.end(status.UNAVAILABLE, self._close_reason())
 
-    def _why_gone(self) -> str:
+    def _close_reason(self) -> str:
         if self.goaway is not None:
             code, reason = self.goaway
             return f"the server is going away: {reason or f.ERROR_NAMES.get(code, str(code))}"
@@ -501,7 +503,7 @@ def first(fields: Sequence[Field], name: bytes) -> bytes:
     return b""
 
 
-def _http_refusal(fields: list[Field]) -> tuple[int, str] | None:
+def _http_rejection(fields: list[Field]) -> tuple[int, str] | None:
     """Return the status for a response that is not gRPC, as from a proxy or a wrong port. Return
     None for a gRPC response."""
     http_status = first(fields, b":status")

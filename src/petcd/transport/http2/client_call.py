@@ -13,7 +13,7 @@ from petcd.transport.grpc_status import status_of_reset
 from petcd.transport.hpack import Field
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.connection import Http2Connection
-from petcd.transport.http2.stream import DONE, OPEN, MessageStream, Sender, prefix_refusal
+from petcd.transport.http2.stream import DONE, OPEN, MessageStream, Sender, prefix_rejection
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ class ClientCall(MessageStream):
         self.cancelled = False
         self.read_paused = False
         self.sender = None
-        self.intake = None
+        self.receiver = None
         self.engine = engine
         self.block = block
         self.messages: deque[bytes] = deque()
@@ -102,10 +102,10 @@ class ClientCall(MessageStream):
     # -- from the connection ---------------------------------------------------------------------
 
     def accepts(self, compressed: int, size: int) -> bool:
-        refusal = prefix_refusal(compressed, size, self.engine.max_message_bytes, False)
-        if refusal is not None:
-            self.engine.cancel(self, refusal[0], refusal[1])
-        return refusal is None
+        rejection = prefix_rejection(compressed, size, self.engine.max_message_bytes, False)
+        if rejection is not None:
+            self.engine.cancel(self, rejection[0], rejection[1])
+        return rejection is None
 
     def take(self, message: bytes) -> None:
         if self.headers is None:
@@ -159,7 +159,7 @@ class CallSender(Http2Connection):
         call.half_sent = last
         size = len(data)
         sender = self.sender_of(call)
-        if last and not sender.chunks and size <= self._room(sender):
+        if last and not sender.chunks and size <= self._sendable_bytes(sender):
             self.send_window -= size
             sender.window -= size
             start = f.frame_start(f.DATA, f.FLAG_END_STREAM, size)
@@ -172,7 +172,7 @@ class CallSender(Http2Connection):
         if last:
             self.close_sender(sender)
 
-    def _room(self, sender: Sender) -> int:
+    def _sendable_bytes(self, sender: Sender) -> int:
         """How many bytes one DATA frame may carry on a stream right now."""
         if self.write_paused:
             return 0

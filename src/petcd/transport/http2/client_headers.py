@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from petcd.transport.grpc_status import encode_binary, format_timeout
 from petcd.transport.hpack import Field, encode_block, encode_string
-from petcd.transport.limits import HEAD_CACHE_ENTRIES_MAX
+from petcd.transport.limits import HEADER_CACHE_ENTRIES_MAX
 
 TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _TIMEOUT_NAME: Final = b"\0" + encode_string(b"grpc-timeout")  # a literal without indexing
 
 
-class ClientHeads:
+class ClientHeaders:
     """Builds and caches the request header blocks of one connection."""
 
     __slots__ = (
@@ -78,7 +78,7 @@ class ClientHeads:
         return prefix
 
     def _metadata_block(self, metadata: tuple[Field, ...]) -> bytes:
-        if len(self.metadata_blocks) >= HEAD_CACHE_ENTRIES_MAX:
+        if len(self.metadata_blocks) >= HEADER_CACHE_ENTRIES_MAX:
             self.metadata_blocks.clear()
         block = self.metadata_blocks[metadata] = encode_block(
             [

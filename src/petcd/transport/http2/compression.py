@@ -28,17 +28,17 @@ def inflate(data: bytes, bytes_max: int) -> bytes:
     try:
         message = stream.decompress(data, bytes_max + 1)
     except zlib.error as error:
-        raise _damaged(str(error)) from None
+        raise _corrupt(str(error)) from None
     if len(message) > bytes_max:
         text = "grpc: received message after decompression larger than max "
         raise CannotInflate(RESOURCE_EXHAUSTED, f"{text}({len(message)} vs. {bytes_max})")
     if not stream.eof:
-        raise _damaged("unexpected EOF")
+        raise _corrupt("unexpected EOF")
     if stream.unused_data:
-        raise _damaged("trailing data after the gzip stream")
+        raise _corrupt("trailing data after the gzip stream")
     return message
 
 
-def _damaged(reason: str) -> CannotInflate:
+def _corrupt(reason: str) -> CannotInflate:
     text = f"grpc: failed to decompress the received message: {reason}"
     return CannotInflate(INTERNAL, text)

@@ -27,7 +27,7 @@ from petcd.transport.hpack import Field, HpackDecoder, HpackError
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.frame_format import Http2Error
 from petcd.transport.http2.output import Http2Output
-from petcd.transport.http2.stream import DONE, Intake, Stream
+from petcd.transport.http2.stream import DONE, Receiver, Stream
 from petcd.transport.limits import (
     CONTINUATION_FRAMES_MAX,
     FRAME_BYTES_MAX,
@@ -105,7 +105,7 @@ class Http2Connection(Http2Output):
     def on_ping(self) -> None:
         """Called for each PING that is not an acknowledgement. Raise Http2Error to reject it."""
 
-    def answer_ping(self, data: bytes) -> None:
+    def ack_ping(self, data: bytes) -> None:
         """Acknowledge the peer's PING, echoing its payload."""
         self.control(f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, data))
 
@@ -205,13 +205,13 @@ class Http2Connection(Http2Output):
         elif kind == f.PUSH_PROMISE:
             raise Http2Error(f.PROTOCOL_ERROR, "PUSH_PROMISE is not allowed")
 
-    def _count_idle_frame(self, complaint: str) -> None:
+    def _count_idle_frame(self, reason: str) -> None:
         if self.idle_frames <= 0:
             self.idle_since = self.now
         self.idle_frames += 1
         if self.idle_frames > IDLE_FRAMES_MAX:
             if self.now - self.idle_since < IDLE_FRAMES_WITHIN_S:
-                raise Http2Error(f.ENHANCE_YOUR_CALM, complaint)
+                raise Http2Error(f.ENHANCE_YOUR_CALM, reason)
             self.idle_frames = 0
 
     def _on_rst_stream(self, sid: bytes, payload: bytes) -> None:
@@ -229,7 +229,7 @@ class Http2Connection(Http2Output):
         if flags & f.FLAG_ACK:
             self.on_pong(payload)
             return
-        self.answer_ping(payload)
+        self.ack_ping(payload)
         self.on_ping()
 
     def _on_settings(self, sid: bytes, flags: int, payload: bytes) -> None:
@@ -322,58 +322,58 @@ class Http2Connection(Http2Output):
         if stream.half_closed:
             self.reset(stream, f.STREAM_CLOSED)
             return
-        intake = stream.intake
-        if intake is None:
-            intake = stream.intake = Intake(self.stream_window)
-        intake.window -= size
-        if intake.window < 0:
+        receiver = stream.receiver
+        if receiver is None:
+            receiver = stream.receiver = Receiver(self.stream_window)
+        receiver.window -= size
+        if receiver.window < 0:
             self.reset(stream, f.FLOW_CONTROL_ERROR)
             return
         if payload and stream.state != DONE:
             stream.feed(payload)
         if flags & f.FLAG_END_STREAM:
             stream.half_closed = True
-            self.release(intake)
+            self.release(receiver)
             if stream.state != DONE:
                 stream.ended()
         elif stream.state != DONE:
             self.replenish(stream)
         if stream.state == DONE:  # the rest of the request is not needed
-            intake.buffer.clear()
+            receiver.buffer.clear()
             stream.drop_request()
-        self.recount(stream, intake)
+        self.recount(stream, receiver)
 
-    def recount(self, stream: Stream, intake: Intake) -> None:
+    def recount(self, stream: Stream, receiver: Receiver) -> None:
         """Update `kept_bytes` for a stream, and call `on_overfull` if the limit is exceeded."""
-        kept = len(intake.buffer) + stream.kept_bytes()
-        self.kept_bytes += kept - intake.kept
-        intake.kept = kept
+        kept = len(receiver.buffer) + stream.kept_bytes()
+        self.kept_bytes += kept - receiver.kept
+        receiver.kept = kept
         if kept and self.kept_bytes > KEPT_BYTES_MAX:
             self.on_overfull(stream)
 
     def replenish(self, stream: Stream) -> None:
         """Return credit for consumed data. For a long message, also request credit from the
         reserve."""
-        intake = stream.intake
-        if intake is None or stream.half_closed or stream.read_paused or stream.state == DONE:
+        receiver = stream.receiver
+        if receiver is None or stream.half_closed or stream.read_paused or stream.state == DONE:
             return
-        missing = intake.needed - len(intake.buffer)
-        if intake.reserved and missing <= 0:
-            self.release(intake)
+        missing = receiver.needed - len(receiver.buffer)
+        if receiver.reserved and missing <= 0:
+            self.release(receiver)
         if stream.queued_bytes > STREAM_OUTPUT_HIGH_BYTES:
             return  # `on_drained` tries again
-        if missing > intake.window:
+        if missing > receiver.window:
             if missing <= self.stream_window:
-                self._credit(stream, intake, self.stream_window - intake.window)
-            elif not intake.waiting:
-                intake.waiting = True
+                self._credit(stream, receiver, self.stream_window - receiver.window)
+            elif not receiver.waiting:
+                receiver.waiting = True
                 self.reserve_waiting.append(stream)
                 self._grant_reserve()
-        elif intake.window < self.stream_window // 2:
-            self._credit(stream, intake, self.stream_window - intake.window)
+        elif receiver.window < self.stream_window // 2:
+            self._credit(stream, receiver, self.stream_window - receiver.window)
 
-    def _credit(self, stream: Stream, intake: Intake, credit: int) -> None:
-        intake.window += credit
+    def _credit(self, stream: Stream, receiver: Receiver, credit: int) -> None:
+        receiver.window += credit
         self.out.append(f.window_update(stream.sid, credit))
         if self.idle:
             self.wake()
@@ -382,26 +382,26 @@ class Http2Connection(Http2Output):
         waiting = self.reserve_waiting
         while waiting:
             stream = waiting[0]
-            intake = stream.intake
-            if intake is None or not intake.waiting or stream.state == DONE:
+            receiver = stream.receiver
+            if receiver is None or not receiver.waiting or stream.state == DONE:
                 waiting.popleft()
                 continue
-            credit = intake.needed - len(intake.buffer) - intake.window
-            credit = min(credit, WINDOW_MAX - intake.window)
+            credit = receiver.needed - len(receiver.buffer) - receiver.window
+            credit = min(credit, WINDOW_MAX - receiver.window)
             if self.reserve_used and self.reserve_used + credit > RESERVE_BYTES:
                 return
             waiting.popleft()
-            intake.waiting = False
-            intake.reserved += credit
+            receiver.waiting = False
+            receiver.reserved += credit
             self.reserve_used += credit
-            self._credit(stream, intake, credit)
+            self._credit(stream, receiver, credit)
 
-    def release(self, intake: Intake) -> None:
+    def release(self, receiver: Receiver) -> None:
         """Return a message's credit to the reserve."""
-        intake.waiting = False
-        if intake.reserved:
-            self.reserve_used -= intake.reserved
-            intake.reserved = 0
+        receiver.waiting = False
+        if receiver.reserved:
+            self.reserve_used -= receiver.reserved
+            receiver.reserved = 0
         if self.reserve_waiting:
             self._grant_reserve()
 
@@ -459,16 +459,16 @@ class Http2Connection(Http2Output):
         sender = stream.sender
         if sender is not None:
             self.queued_bytes -= sender.queued_bytes
-            if sender.answers_on:
+            if sender.is_streaming:
                 self.streaming_bytes -= sender.queued_bytes
             sender.queued_bytes = 0
             sender.chunks.clear()
             sender.closing = False
-        intake = stream.intake
-        if intake is not None:
-            self.kept_bytes -= intake.kept
-            intake.kept = 0
-            self.release(intake)
+        receiver = stream.receiver
+        if receiver is not None:
+            self.kept_bytes -= receiver.kept
+            receiver.kept = 0
+            self.release(receiver)
 
 
 def decode_block(decoder: HpackDecoder, block: bytes) -> list[Field]:

@@ -12,13 +12,13 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
 from petcd.transport.hpack import encode_block
-from petcd.transport.http import Header, HttpRequest, Share, target_text
+from petcd.transport.http import Header, HttpRequest, RequestBudget, target_text
 from petcd.transport.http2 import frame_format as f
 from petcd.transport.http2.call import Http2Dispatcher
 from petcd.transport.http2.stream import DONE, OPEN, Stream
 
 if TYPE_CHECKING:
-    from petcd.transport.http2.request_headers import RequestHead
+    from petcd.transport.http2.request_headers import RequestHeaders
 
 _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding", b"upgrade"))
 
@@ -33,12 +33,12 @@ class Http2Exchange(Stream):
         "exchanges",
         "head",
         "on_close",
-        "started_answer",
+        "response_started",
         "without_body",
     )
 
     def __init__(
-        self, engine: Http2Dispatcher, exchanges: Exchanges, sid: bytes, head: RequestHead
+        self, engine: Http2Dispatcher, exchanges: Exchanges, sid: bytes, head: RequestHeaders
     ) -> None:
         super().__init__(sid, OPEN, engine.now)
         self.engine = engine
@@ -46,7 +46,7 @@ class Http2Exchange(Stream):
         self.head = head
         self.body = bytearray()
         self.closed = False
-        self.started_answer = False
+        self.response_started = False
         self.without_body = head.first(b":method") == b"HEAD"
         self.on_close: Callable[[], Any] | None = None
 
@@ -61,7 +61,7 @@ class Http2Exchange(Stream):
         self.body += payload
         length, limits = len(self.body), self.engine.limits
         if length > limits.max_http_body_bytes and length > limits.body_bytes_max(self.target):
-            self.refuse(413, b"request body too large\n")
+            self.reject(413, b"request body too large\n")
 
     def kept_bytes(self) -> int:
         return len(self.body)
@@ -69,7 +69,7 @@ class Http2Exchange(Stream):
     def drop_request(self) -> None:
         self.body.clear()
 
-    def refuse(self, status: int, text: bytes) -> None:
+    def reject(self, status: int, text: bytes) -> None:
         """Send an error response before the request is complete."""
         self.send(status, [(b"content-type", b"text/plain; charset=utf-8")], text)
 
@@ -91,8 +91,8 @@ class Http2Exchange(Stream):
         target = self.target
         body = bytes(self.body)
         self.body.clear()
-        if self.intake is not None:
-            self.engine.recount(self, self.intake)
+        if self.receiver is not None:
+            self.engine.recount(self, self.receiver)
         engine = self.engine
         return HttpRequest(method, target, headers, body, engine.peer, engine.common_name)
 
@@ -139,12 +139,12 @@ class Http2Exchange(Stream):
             self._headers(status, headers, self.without_body)
 
     def _headers(self, status: int, headers: Sequence[Header], last: bool) -> None:
-        assert not self.started_answer, "responded twice"
-        self.started_answer = True
+        assert not self.response_started, "responded twice"
+        self.response_started = True
         fields = [(b":status", b"%d" % status)]
         fields += [field for field in headers if field[0] not in _DROPPED]
         fields.append((b"date", self.engine.http_date()))
-        block = self.engine.answers.begin() + encode_block(fields)
+        block = self.engine.response_blocks.begin() + encode_block(fields)
         if not last:
             self.engine.send_block(self.sid, 0, block)
             return
@@ -181,11 +181,11 @@ class Exchanges:
     because a client may send more requests before it reads any response.
     """
 
-    __slots__ = ("_engine", "_left_bytes", "_share", "_waiting")
+    __slots__ = ("_budget", "_engine", "_left_bytes", "_waiting")
 
     def __init__(self, engine: Http2Dispatcher) -> None:
         self._engine = engine
-        self._share = Share()
+        self._budget = RequestBudget()
         self._left_bytes = 0
         """The connection's `queued_bytes` at the end of the previous iteration."""
         self._waiting: OrderedDict[bytes, Http2Exchange] = OrderedDict()
@@ -201,9 +201,9 @@ class Exchanges:
         """Remove a closed stream from the queue."""
         self._waiting.pop(sid, None)
 
-    def begin_turn(self) -> None:
+    def begin_iteration(self) -> None:
         """Serve queued requests, if this iteration was requested for them."""
-        if not self._share.begins():
+        if not self._budget.begins():
             return
         self._engine.idle = False
         while self._waiting and self._may_serve():
@@ -211,30 +211,30 @@ class Exchanges:
             if exchange.state != DONE:
                 self._serve(exchange)
 
-    def want_turn(self) -> bool:
+    def wants_iteration(self) -> bool:
         """Called when the output is empty. Return whether to request another iteration. A full
         connection requests none, because it could not serve anything."""
         engine = self._engine
         self._left_bytes = engine.queued_bytes
-        return not engine.is_full() and self._share.ended()
+        return not engine.is_full() and self._budget.ended()
 
     def _may_serve(self) -> bool:
         engine = self._engine
         unsent = engine.queued_bytes
         if not engine.is_full():
-            unsent += engine.turn_bytes - self._left_bytes
-        return self._share.may_serve(unsent)
+            unsent += engine.iteration_bytes - self._left_bytes
+        return self._budget.may_serve(unsent)
 
     def _serve(self, exchange: Http2Exchange) -> None:
         engine = self._engine
         assert engine.http_handler is not None
-        self._share.served += 1
+        self._budget.served += 1
         request = exchange.take_request()
         try:
             engine.http_handler(request, exchange)
         except Exception as error:
             engine.on_failure(f"{request.method} {request.target}", error)
-            if exchange.started_answer:
+            if exchange.response_started:
                 exchange.cut()
             else:
                 exchange.send(500, [], b"")

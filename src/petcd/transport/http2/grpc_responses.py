@@ -33,7 +33,7 @@ _CONTENT_TYPE: Final = (b"content-type", b"application/grpc")
 _OK: Final = (b"grpc-status", b"0")
 
 
-class AnswerBlocks:
+class ResponseBlocks:
     """Builds a connection's response header blocks. The fast path requires `indexed`, which is true
     once both fields are in the client's table."""
 

@@ -15,13 +15,13 @@ from __future__ import annotations
 from petcd.transport.grpc_status import parse_timeout
 from petcd.transport.hpack import Field, HpackDecoder
 from petcd.transport.http2.connection import decode_block
-from petcd.transport.http2.request_headers import RequestHead, understand
-from petcd.transport.http2.timed_headers import TimedHeads
-from petcd.transport.limits import HEAD_CACHE_BLOCK_BYTES_MAX, HEAD_CACHE_ENTRIES_MAX
+from petcd.transport.http2.request_headers import RequestHeaders, classify_request
+from petcd.transport.http2.timed_headers import TimedHeaders
+from petcd.transport.limits import HEADER_CACHE_BLOCK_BYTES_MAX, HEADER_CACHE_ENTRIES_MAX
 from petcd.transport.router import Router
 
 
-class HeadCache:
+class HeaderCache:
     """Maps header blocks to `RequestHeaders`.
 
     The fast path may read `heads` directly, because those entries include their timeout. After
@@ -35,12 +35,12 @@ class HeadCache:
         self._decoder = decoder
         self._router = router
         self._http = http
-        self._timed = TimedHeads(decoder)
-        self._shapes: dict[tuple[Field, ...], RequestHead] = {}
-        self.heads: dict[bytes, RequestHead] = {}
+        self._timed = TimedHeaders(decoder)
+        self._shapes: dict[tuple[Field, ...], RequestHeaders] = {}
+        self.heads: dict[bytes, RequestHeaders] = {}
         self.timeout_s: float | None = None
 
-    def read(self, block: bytes) -> RequestHead:
+    def read(self, block: bytes) -> RequestHeaders:
         """Return the parsed headers of a block. Raises Http2Error."""
         head = self.heads.get(block)
         if head is None:
@@ -48,7 +48,7 @@ class HeadCache:
         self.timeout_s = head.timeout_s
         return head
 
-    def read_new(self, block: bytes) -> RequestHead:
+    def read_new(self, block: bytes) -> RequestHeaders:
         """Return the parsed headers of a block that is not in `heads`. Raises Http2Error."""
         timed = self._timed
         head = timed.find(block)
@@ -59,14 +59,14 @@ class HeadCache:
         self.timeout_s = timed.timeout_s
         return head
 
-    def pass_over(self, block: bytes) -> None:
+    def skip_block(self, block: bytes) -> None:
         """Decode a trailer block only to keep the HPACK table in sync. Raises Http2Error."""
         changes = self._decoder.changes
         decode_block(self._decoder, block)
         if changes != self._decoder.changes:
             self.heads.clear()
 
-    def _learn(self, block: bytes) -> RequestHead:
+    def _learn(self, block: bytes) -> RequestHeaders:
         decoder = self._decoder
         changes = decoder.changes
         fields = decode_block(decoder, block)
@@ -79,7 +79,7 @@ class HeadCache:
                 timeout = field[1]
                 del fields[index]
                 break
-        small = len(block) <= HEAD_CACHE_BLOCK_BYTES_MAX
+        small = len(block) <= HEADER_CACHE_BLOCK_BYTES_MAX
         head = self._shape(tuple(fields), small)
         self.timeout_s = None
         if timeout is not None:
@@ -87,25 +87,25 @@ class HeadCache:
                 self.timeout_s = parse_timeout(timeout)
             except ValueError:
                 fields.append((b"grpc-timeout", timeout))
-                head = understand(fields, self._router, self._http)
+                head = classify_request(fields, self._router, self._http)
         if changes != decoder.changes:
             self.heads.clear()
             if self.timeout_s is not None and small:
                 self._timed.learn(block, at, count, changes, head)
         elif small:
-            if len(self.heads) >= HEAD_CACHE_ENTRIES_MAX:
+            if len(self.heads) >= HEADER_CACHE_ENTRIES_MAX:
                 self.heads.clear()
             if self.timeout_s is not None:
                 head = head.with_timeout(self.timeout_s)
             self.heads[block] = head
         return head
 
-    def _shape(self, shape: tuple[Field, ...], keep: bool) -> RequestHead:
+    def _shape(self, shape: tuple[Field, ...], keep: bool) -> RequestHeaders:
         head = self._shapes.get(shape)
         if head is None:
-            head = understand(list(shape), self._router, self._http)
+            head = classify_request(list(shape), self._router, self._http)
             if keep:
-                if len(self._shapes) >= HEAD_CACHE_ENTRIES_MAX:
+                if len(self._shapes) >= HEADER_CACHE_ENTRIES_MAX:
                     self._shapes.clear()
                 self._shapes[shape] = head
         return head

@@ -33,7 +33,7 @@ from petcd.transport.limits import (
 )
 
 
-def _nobody() -> None:
+def _ignore_output() -> None:
     """The default `on_output`, which does nothing."""
 
 
@@ -45,20 +45,20 @@ class Http2Output:
     """
 
     __slots__ = (
-        "answered",
+        "chunk_bytes",
         "fast_limit",
         "idle",
         "idle_frames",
+        "iteration_bytes",
         "on_output",
         "out",
         "peer_frame_bytes",
         "peer_window",
-        "portion_bytes",
         "queued_bytes",
         "ready",
         "send_window",
+        "sent_since_ping",
         "streaming_bytes",
-        "turn_bytes",
         "unsent_control_bytes",
         "write_paused",
     )
@@ -66,30 +66,30 @@ class Http2Output:
     def __init__(self) -> None:
         self.out: list[bytes | memoryview] = []
         self.idle = True
-        self.on_output: Callable[[], None] = _nobody
+        self.on_output: Callable[[], None] = _ignore_output
         self.send_window = DEFAULT_WINDOW
         self.peer_window = DEFAULT_WINDOW
         self.peer_frame_bytes = FRAME_BYTES_MAX
         self.fast_limit = -1
         self.write_paused = False
-        self.portion_bytes = OUTPUT_CHUNK_BYTES
+        self.chunk_bytes = OUTPUT_CHUNK_BYTES
         self.ready: deque[Sender] = deque()
         self.queued_bytes = 0
         self.streaming_bytes = 0
         """The part of `queued_bytes` that belongs to streaming responses."""
         self.unsent_control_bytes = 0
-        self.turn_bytes = 0
+        self.iteration_bytes = 0
         """Bytes of DATA in `out`. Once a chunk is full, further DATA goes to the stream queues,
         where it counts toward backpressure."""
         self.idle_frames = 0
         """The peer's control frames since the last progress, limited by `IDLE_FRAMES_MAX`."""
-        self.answered = False  # whether response data was sent since the peer's last PING
+        self.sent_since_ping = False  # whether response data was sent since the peer's last PING
 
     def on_drained(self, stream: Stream) -> None:
         """Called when a stream's queue has fallen to the low-water mark."""
         raise NotImplementedError
 
-    def on_room(self) -> None:
+    def on_queue_shrunk(self) -> None:
         """Called when `queued_bytes` has decreased."""
 
     def take_output(self) -> bytes:
@@ -103,7 +103,7 @@ class Http2Output:
             self.pump()
         self.idle = True
         self.unsent_control_bytes = 0
-        self.turn_bytes = 0
+        self.iteration_bytes = 0
         out = self.out
         if not out:
             return b""
@@ -160,21 +160,21 @@ class Http2Output:
             size <= self.send_window
             and not sender.chunks
             and not self.write_paused
-            and self.turn_bytes <= OUTPUT_CHUNK_BYTES
+            and self.iteration_bytes <= OUTPUT_CHUNK_BYTES
             and size <= self.peer_frame_bytes
             and size <= self.peer_window + sender.window
         ):
             self.send_window -= size
             sender.window -= size
-            self.turn_bytes += size
+            self.iteration_bytes += size
             self.out.append(b"".join((size.to_bytes(3, "big"), b"\0\0", sender.sid, data)))
             self.idle_frames = 0
-            self.answered = True
+            self.sent_since_ping = True
         elif size:
             sender.chunks.append(memoryview(data))
             sender.queued_bytes += size
             self.queued_bytes += size
-            if sender.answers_on:
+            if sender.is_streaming:
                 self.streaming_bytes += size
             self.make_ready(sender)
         if self.idle:
@@ -198,16 +198,16 @@ class Http2Output:
     def pump(self) -> None:
         """Move queued DATA into `out`, round-robin with one frame per stream, until the windows or
         the output chunk are used up."""
-        room = self.portion_bytes
+        budget = self.chunk_bytes
         ready = self.ready
         before = self.queued_bytes
-        while ready and room > 0 and self.send_window > 0 and not self.write_paused:
+        while ready and budget > 0 and self.send_window > 0 and not self.write_paused:
             sender = ready.popleft()
             sender.ready = False
             allowed = min(self.send_window, self.peer_window + sender.window, self.peer_frame_bytes)
             if allowed <= 0 or not sender.chunks:
                 continue
-            room -= self._send_portion(sender, allowed)
+            budget -= self._send_queued_frame(sender, allowed)
             if sender.chunks:
                 self.make_ready(sender)
             elif sender.closing:
@@ -216,16 +216,16 @@ class Http2Output:
                 sender.stream.sent()
                 continue
             if sender.queued_bytes <= STREAM_OUTPUT_LOW_BYTES:
-                self._tell_drained(sender)
+                self._notify_drained(sender)
         if self.queued_bytes < before:
-            self.on_room()
+            self.on_queue_shrunk()
 
-    def _tell_drained(self, sender: Sender) -> None:
+    def _notify_drained(self, sender: Sender) -> None:
         if sender.on_drain is not None and not sender.closing:
             sender.on_drain()
         self.on_drained(sender.stream)
 
-    def _send_portion(self, sender: Sender, allowed: int) -> int:
+    def _send_queued_frame(self, sender: Sender, allowed: int) -> int:
         """Send one DATA frame of at most `allowed` queued bytes, and return its payload size."""
         chunks = sender.chunks
         pieces: list[bytes | memoryview] = []
@@ -247,8 +247,8 @@ class Http2Output:
         sender.window -= size
         sender.queued_bytes -= size
         self.queued_bytes -= size
-        if sender.answers_on:
+        if sender.is_streaming:
             self.streaming_bytes -= size
         self.idle_frames = 0
-        self.answered = True
+        self.sent_since_ping = True
         return size

@@ -39,7 +39,7 @@ _REQUEST_PSEUDO: Final = frozenset((b":method", b":scheme", b":path", b":authori
 _NO_CALLS: Final = StartedCalls()  # a placeholder for requests without a gRPC method
 
 
-class Refusal:
+class Rejection:
     """The response to a gRPC request that is rejected before it reaches a handler."""
 
     __slots__ = ("code", "http_status", "text")
@@ -50,7 +50,7 @@ class Refusal:
         self.text = text
 
 
-class RequestHead:
+class RequestHeaders:
     """A classified request. Exactly one of `method`, `rejection`, `is_http` and `malformed` is set.
 
     If `is_gzip` is true, messages may be compressed. `calls` is the counter to increment for each
@@ -58,25 +58,25 @@ class RequestHead:
     """
 
     __slots__ = (
-        "calls", "fields", "is_gzip", "is_http", "malformed", "method", "refusal", "timeout_s",
+        "calls", "fields", "is_gzip", "is_http", "malformed", "method", "rejection", "timeout_s",
     )  # fmt: skip
 
     def __init__(self, fields: list[Field]) -> None:
         self.fields = fields
         self.method: Method | None = None
         self.calls = _NO_CALLS
-        self.refusal: Refusal | None = None
+        self.rejection: Rejection | None = None
         self.is_http = False
         self.is_gzip = False
         self.malformed = ""
         self.timeout_s: float | None = None
 
-    def with_timeout(self, timeout_s: float) -> RequestHead:
+    def with_timeout(self, timeout_s: float) -> RequestHeaders:
         """Return a copy with the given timeout."""
-        head = RequestHead(self.fields)
+        head = RequestHeaders(self.fields)
         head.method = self.method
         head.calls = self.calls
-        head.refusal = self.refusal
+        head.rejection = self.rejection
         head.is_http = self.is_http
         head.is_gzip = self.is_gzip
         head.malformed = self.malformed
@@ -101,9 +101,9 @@ class RequestHead:
         return None
 
 
-def understand(fields: list[Field], router: Router, http: bool) -> RequestHead:
+def classify_request(fields: list[Field], router: Router, http: bool) -> RequestHeaders:
     """Classify a request. `http` says whether there is a handler for requests that are not gRPC."""
-    head = RequestHead(fields)
+    head = RequestHeaders(fields)
     head.malformed = _malformed(fields)
     if head.malformed:
         return head
@@ -113,17 +113,17 @@ def understand(fields: list[Field], router: Router, http: bool) -> RequestHead:
             head.is_http = True
         else:
             text = content_type.decode("utf-8", "replace")
-            head.refusal = Refusal(
+            head.rejection = Rejection(
                 415, status.INVALID_ARGUMENT, f'invalid gRPC request content-type "{text}"'
             )
         return head
-    head.refusal = _refusal(head)
-    if head.refusal is None:
+    head.rejection = _rejection(head)
+    if head.rejection is None:
         path = head.first(b":path") or b""
         head.method = router.find(path)
         if head.method is None:
-            code, text = router.refusal(path)
-            head.refusal = Refusal(200, code, text)
+            code, text = router.rejection(path)
+            head.rejection = Rejection(200, code, text)
         else:
             head.calls = head.method.calls_of(head.first(b"client-api-version"))
     return head
@@ -155,20 +155,20 @@ def _malformed(fields: list[Field]) -> str:
     return ""
 
 
-def _refusal(head: RequestHead) -> Refusal | None:
+def _rejection(head: RequestHeaders) -> Rejection | None:
     hosts = sum(name == b"host" for name, _ in head.fields)
     if hosts > 1:
         text = (
             f"num values of :authority: {int(head.first(b':authority') is not None)}, "
             f"num values of host: {hosts}, both must only have 1 value as per HTTP/2 spec"
         )
-        return Refusal(400, status.INTERNAL, text)
+        return Rejection(400, status.INTERNAL, text)
     timeout = head.first(b"grpc-timeout")
     if timeout is not None:
         try:
             head.timeout_s = parse_timeout(timeout)
         except ValueError as error:
-            return Refusal(400, status.INTERNAL, f"malformed grpc-timeout: {error}")
+            return Rejection(400, status.INTERNAL, f"malformed grpc-timeout: {error}")
     for name, value in head.fields:
         if name[-4:] == b"-bin":
             try:
@@ -176,16 +176,16 @@ def _refusal(head: RequestHead) -> Refusal | None:
             except ValueError as error:
                 text = f'malformed binary metadata "{value.decode("utf-8", "replace")}" in header '
                 text += f'"{name.decode("utf-8", "replace")}": {error}'
-                return Refusal(400, status.INTERNAL, text)
+                return Rejection(400, status.INTERNAL, text)
     method = head.first(b":method") or b""
     if method != b"POST":
         verb = method.decode("utf-8", "replace")
         text = f'Received a HEADERS frame with :method "{verb}" which should be POST'
-        return Refusal(405, status.INTERNAL, text)
+        return Rejection(405, status.INTERNAL, text)
     encoding = head.first(b"grpc-encoding")
     head.is_gzip = encoding == GZIP
     if encoding not in (None, b"", b"identity", GZIP):
         name_text = encoding.decode("utf-8", "replace") if encoding else ""
         text = f'grpc: Decompressor is not installed for grpc-encoding "{name_text}"'
-        return Refusal(200, status.UNIMPLEMENTED, text)
+        return Rejection(200, status.UNIMPLEMENTED, text)
     return None

@@ -31,7 +31,7 @@ from petcd.transport.http2.grpc_responses import (
     SMALL_BODY,
     TAIL_BLOCK,
     TAIL_START,
-    AnswerBlocks,
+    ResponseBlocks,
 )
 from petcd.transport.http2.stream import DONE, OPEN, MessageStream, Stream
 from petcd.transport.router import Method
@@ -58,18 +58,18 @@ class ResponseStream(MessageStream):
 _StreamT = TypeVar("_StreamT", bound=ResponseStream)
 
 
-class Http2Answers(Http2Connection):
+class Http2Responses(Http2Connection):
     """The part of a server connection that writes gRPC responses.
 
     `clock` is the source of the times passed to `receive`, and is used to measure call latency.
     While `draining`, responses take the slow path, which notices when the last call ends.
     """
 
-    __slots__ = ("answers", "clock", "draining", "message_bytes_sent")
+    __slots__ = ("clock", "draining", "message_bytes_sent", "response_blocks")
 
     def __init__(self) -> None:
         super().__init__()
-        self.answers = AnswerBlocks()
+        self.response_blocks = ResponseBlocks()
         self.clock: Callable[[], float] = no_time
         self.draining = False
         self.message_bytes_sent = 0
@@ -93,7 +93,7 @@ class Http2Answers(Http2Connection):
         self.send_window -= size + 5
         self.message_bytes_sent += size
         self.idle_frames = 0
-        self.answered = True
+        self.sent_since_ping = True
         self.out.append(
             b"".join(
                 (
@@ -127,8 +127,8 @@ class Http2Answers(Http2Connection):
             or (size + 5) * len(calls) > self.send_window
             or method.observe_s is not None
         ):
-            for place, call in enumerate(calls):
-                self.reply(call, bodies[place])
+            for index, call in enumerate(calls):
+                self.reply(call, bodies[index])
             return
         start, prefix, open_before = DATA_START[size], MESSAGE_PREFIX[size], len(streams)
         parts: list[bytes] = []
@@ -145,13 +145,13 @@ class Http2Answers(Http2Connection):
         self.send_window -= (size + 5) * count
         self.message_bytes_sent += size * count
         self.idle_frames = 0
-        self.answered = True
+        self.sent_since_ping = True
         method.msg_sent += count
         method.handled[0] += count
         if self.idle:
             self.wake()
 
-    def has_lone_answer(self) -> bool:
+    def has_unbatched_response(self) -> bool:
         """Whether the pending output is a single write from the unary fast path."""
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 
@@ -159,13 +159,15 @@ class Http2Answers(Http2Connection):
         """Send the response headers, unless they have been sent."""
         if not call.headers_sent:
             call.headers_sent = True
-            self.send_block(call.sid, 0, self.answers.head() + encode_block(metadata))
+            self.send_block(call.sid, 0, self.response_blocks.head() + encode_block(metadata))
 
     def send_message(self, call: ResponseStream, body: bytes) -> None:
         """Send one response message, preceded by the response headers if necessary."""
         if not call.headers_sent:
             call.headers_sent = True
-            self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
+            self.out.append(
+                f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.response_blocks.head())
+            )
         call.method.msg_sent += 1
         size = len(body)
         self.message_bytes_sent += size
@@ -176,7 +178,9 @@ class Http2Answers(Http2Connection):
         """Send several response messages in as few frames as possible."""
         if not call.headers_sent:
             call.headers_sent = True
-            self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
+            self.out.append(
+                f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.response_blocks.head())
+            )
         call.method.msg_sent += len(bodies)
         parts: list[bytes] = []
         gathered = 0
@@ -197,7 +201,9 @@ class Http2Answers(Http2Connection):
         """Send one message in parts, because joining a large message would delay other calls."""
         if not call.headers_sent:
             call.headers_sent = True
-            self.out.append(f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.answers.head()))
+            self.out.append(
+                f.frame(f.HEADERS, f.FLAG_END_HEADERS, call.sid, self.response_blocks.head())
+            )
         call.method.msg_sent += 1
         size = sum(map(len, parts))
         self.message_bytes_sent += size
@@ -225,13 +231,13 @@ class Http2Answers(Http2Connection):
         """Return the frames that end a call. They are built at send time, because their encoding
         depends on the state of the client's HPACK table."""
         if not call.headers_sent:
-            block = self.answers.status_only(call.code, call.text)
+            block = self.response_blocks.status_only(call.code, call.text)
         elif call.code == status.OK:
-            block = self.answers.good_trailers()
+            block = self.response_blocks.good_trailers()
             if self.fast_limit < 0:
                 self.set_fast_limit()
         else:
-            block = self.answers.bad_trailers(call.code, call.text)
+            block = self.response_blocks.bad_trailers(call.code, call.text)
         if call.trailers is not None:
             block += encode_block(call.trailers)
         return f.headers_frames(call.sid, f.FLAG_END_STREAM, block, self.peer_frame_bytes)
@@ -244,5 +250,5 @@ class Http2Answers(Http2Connection):
 
     def set_fast_limit(self) -> None:
         super().set_fast_limit()
-        if self.draining or not self.answers.indexed:
+        if self.draining or not self.response_blocks.indexed:
             self.fast_limit = -1

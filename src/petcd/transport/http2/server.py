@@ -34,8 +34,8 @@ from petcd.transport.http2.call import Call, Http2Dispatcher
 from petcd.transport.http2.deadlines import Deadlines
 from petcd.transport.http2.exchange import Exchanges, Http2Exchange
 from petcd.transport.http2.frame_format import Http2Error
-from petcd.transport.http2.header_cache import HeadCache
-from petcd.transport.http2.request_headers import Refusal, RequestHead
+from petcd.transport.http2.header_cache import HeaderCache
+from petcd.transport.http2.request_headers import Rejection, RequestHeaders
 from petcd.transport.http2.stream import AWAITS_UNARY, DONE, OPEN, Stream
 from petcd.transport.http2.timeouts import ClientTimeouts
 from petcd.transport.limits import (
@@ -47,7 +47,7 @@ from petcd.transport.limits import (
     HEADER_TABLE_BYTES,
     PING_IDLE_INTERVAL_S,
     UNLIMITED_STREAMS,
-    UNSENT_PIECES_MAX,
+    UNSENT_WRITES_MAX,
 )
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import UNARY, Method, Router
@@ -55,7 +55,7 @@ from petcd.transport.router import UNARY, Method, Router
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
 """Payloads of the server's PINGs, which identify the acknowledgements."""
-_EXPIRED: Final = Refusal(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
+_EXPIRED: Final = Rejection(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
 """The response to a timeout of zero. Older Go clients send that when they retry a call after its
 deadline, and the first attempt may still be applied."""
 MANY_CALLS: Final = 4
@@ -82,12 +82,12 @@ class Http2ServerEngine(Http2Dispatcher):
         "abuse",
         "deadlines",
         "exchanges",
-        "farewell",
+        "header_cache",
         "max_streams",
-        "memory",
         "on_deadline",
         "preface",
         "router",
+        "stop_reason",
         "timeouts",
     )
 
@@ -103,9 +103,9 @@ class Http2ServerEngine(Http2Dispatcher):
         self.on_deadline: Callable[[float], None] = no_clock
         self.max_streams = min(limits.max_concurrent_streams, limits.hard_concurrent_streams)
         self.preface = True
-        self.memory = HeadCache(self.decoder, router, http_handler is not None)
+        self.header_cache = HeaderCache(self.decoder, router, http_handler is not None)
         self.exchanges = Exchanges(self)
-        self.farewell = ""
+        self.stop_reason = ""
         self.deadlines = Deadlines()
         self.abuse = AbuseLimits()
         self.timeouts = ClientTimeouts(limits)
@@ -156,7 +156,7 @@ class Http2ServerEngine(Http2Dispatcher):
         end = len(data)
         while end - pos >= 9:
             if self.block is None:
-                pos = self._usual_frames(data, pos)
+                pos = self._fast_frames(data, pos)
                 if end - pos < 9:
                     break
             stop = self.frame(data, pos, end)
@@ -165,7 +165,7 @@ class Http2ServerEngine(Http2Dispatcher):
             pos = stop
         self.rest = data[pos:]
 
-    def _usual_frames(self, data: bytes, pos: int) -> int:
+    def _fast_frames(self, data: bytes, pos: int) -> int:
         """The fast path: process frames that open a call or carry its whole request message.
 
         Returns the position of the first other frame. Consecutive calls of a method with
@@ -173,8 +173,8 @@ class Http2ServerEngine(Http2Dispatcher):
         """
         end = len(data)
         limit = end - 14
-        streams, memory = self.streams, self.memory
-        heads = memory.heads
+        streams, header_cache = self.streams, self.header_cache
+        heads = header_cache.heads
         unpack, word_max = f.read_message_frame_header, f.WORD_MAX
         calls: list[Call] = []
         bodies: list[bytes] = []
@@ -187,7 +187,7 @@ class Http2ServerEngine(Http2Dispatcher):
             kind = word & 0xFF
             if kind == 0:
                 stream = streams.get(sid)
-                if stream is None or stream.state != AWAITS_UNARY or stream.intake is not None:
+                if stream is None or stream.state != AWAITS_UNARY or stream.receiver is not None:
                     break
                 if flags != 1 or compressed or size != stop - pos - 14:
                     break
@@ -213,8 +213,8 @@ class Http2ServerEngine(Http2Dispatcher):
                 if head is not None:
                     self.open(sid, head, head.timeout_s)
                 else:
-                    head = memory.read_new(block)
-                    self.open(sid, head, memory.timeout_s)
+                    head = header_cache.read_new(block)
+                    self.open(sid, head, header_cache.timeout_s)
             else:
                 break
             pos = stop
@@ -228,9 +228,9 @@ class Http2ServerEngine(Http2Dispatcher):
             self.message_bytes_received += sum(map(len, bodies))
             calls[0].method.msg_received += len(calls)
             return
-        for place, call in enumerate(calls):
+        for index, call in enumerate(calls):
             if call.state != DONE:
-                self.dispatch(call, bodies[place])
+                self.dispatch(call, bodies[index])
 
     def _take_many(self, calls: list[Call], bodies: list[bytes]) -> bool:
         try:
@@ -244,7 +244,7 @@ class Http2ServerEngine(Http2Dispatcher):
         if isinstance(stream, Call):
             stream.end(status.RESOURCE_EXHAUSTED, "too many request bytes on this connection")
         elif isinstance(stream, Http2Exchange):
-            stream.refuse(503, b"too many request bytes on this connection\n")
+            stream.reject(503, b"too many request bytes on this connection\n")
 
     # -- requests --------------------------------------------------------------------------------
 
@@ -256,8 +256,8 @@ class Http2ServerEngine(Http2Dispatcher):
             self._on_trailers(sid, ended, block)
             return
         self.last_sid = sid
-        head = self.memory.read(block)
-        self.open(sid, head, self.memory.timeout_s)
+        head = self.header_cache.read(block)
+        self.open(sid, head, self.header_cache.timeout_s)
         stream = self.streams.get(sid)
         if ended and stream is not None:
             self._ended(stream)
@@ -268,7 +268,7 @@ class Http2ServerEngine(Http2Dispatcher):
             stream.ended()
 
     def _on_trailers(self, sid: bytes, ended: int, block: bytes) -> None:
-        self.memory.pass_over(block)
+        self.header_cache.skip_block(block)
         stream = self.streams.get(sid)
         if stream is None:
             return  # the response ended before the client finished its request
@@ -278,10 +278,10 @@ class Http2ServerEngine(Http2Dispatcher):
             self.reset(stream, f.PROTOCOL_ERROR)
         else:
             self._ended(stream)
-            if stream.intake is not None:
-                self.recount(stream, stream.intake)
+            if stream.receiver is not None:
+                self.recount(stream, stream.receiver)
 
-    def open(self, sid: bytes, head: RequestHead, timeout_s: float | None) -> None:
+    def open(self, sid: bytes, head: RequestHeaders, timeout_s: float | None) -> None:
         """Open or reject a new stream whose headers have arrived."""
         method = head.method
         if method is None or len(self.streams) >= self.max_streams or self.draining:
@@ -290,7 +290,7 @@ class Http2ServerEngine(Http2Dispatcher):
         deadline = None
         if timeout_s is not None:
             if timeout_s == 0:
-                self._refuse(sid, _EXPIRED)
+                self._reject(sid, _EXPIRED)
                 return
             deadline = self.now + timeout_s
             if not self.deadlines.armed:
@@ -304,29 +304,31 @@ class Http2ServerEngine(Http2Dispatcher):
         self.streams[sid] = call
         self.guard(call, method.handler, call)
 
-    def _open_other(self, sid: bytes, head: RequestHead) -> None:
+    def _open_other(self, sid: bytes, head: RequestHeaders) -> None:
         if len(self.streams) >= self.max_streams or self.draining:
             self.control(f.rst_stream(sid, f.REFUSED_STREAM))
         elif head.malformed:
             self.on_stream_error()
             self.control(f.rst_stream(sid, f.PROTOCOL_ERROR))
-        elif head.refusal is not None:
-            self._refuse(sid, head.refusal)
+        elif head.rejection is not None:
+            self._reject(sid, head.rejection)
         else:
             self.streams[sid] = Http2Exchange(self, self.exchanges, sid, head)
 
-    def _refuse(self, sid: bytes, refusal: Refusal) -> None:
-        block = self.answers.status_only(refusal.code, refusal.text, refusal.http_status)
+    def _reject(self, sid: bytes, rejection: Rejection) -> None:
+        block = self.response_blocks.status_only(
+            rejection.code, rejection.text, rejection.http_status
+        )
         headers = f.headers_frames(sid, f.FLAG_END_STREAM, block, self.peer_frame_bytes)
         self.control(headers + f.rst_stream(sid, f.NO_ERROR))
 
     def take_output(self) -> bytes:
         """Serve held calls and deferred HTTP requests, then return the bytes to write."""
         if self.held:
-            self.on_room()
-        self.exchanges.begin_turn()
+            self.on_queue_shrunk()
+        self.exchanges.begin_iteration()
         data = super().take_output()
-        if not data and self.exchanges.want_turn():
+        if not data and self.exchanges.wants_iteration():
             self.wake()
         return data
 
@@ -344,15 +346,15 @@ class Http2ServerEngine(Http2Dispatcher):
 
     def on_ping(self) -> None:
         allowed = self.limits.keepalive_min_time_s if self.streams else PING_IDLE_INTERVAL_S
-        self.abuse.ping(self.answered, allowed, self.now)
-        self.answered = False
+        self.abuse.ping(self.sent_since_ping, allowed, self.now)
+        self.sent_since_ping = False
 
     def on_stream_error(self) -> None:
         self.abuse.reset(self.now, self.now)
 
     def on_setting(self, number: int, value: int) -> None:
         if number == f.SETTINGS_HEADER_TABLE_SIZE and value < HEADER_TABLE_BYTES:
-            self.answers.use_literals()
+            self.response_blocks.use_literals()
 
     # -- timeouts and shutdown ---------------------------------------------------------------------
 
@@ -366,10 +368,10 @@ class Http2ServerEngine(Http2Dispatcher):
     def tick(self, now: float) -> None:
         """Enforce the keepalive, preface and header timeouts. May set `closed`."""
         unfinished = b"preface" if self.preface else b"" if self.block is None else self.block_sid
-        due = self.timeouts.ask(now, self.now, unfinished, self.preface)
+        due = self.timeouts.due_action(now, self.now, unfinished, self.preface)
         if due == h2_timeouts.TOO_SLOW:
             self.fail(Http2Error(f.ENHANCE_YOUR_CALM, "request headers took too long"))
-        elif due == h2_timeouts.GIVE_UP:
+        elif due == h2_timeouts.DISCONNECT:
             self.connection_lost()
         elif due == h2_timeouts.PING:
             self._ping(_KEEPALIVE)
@@ -389,24 +391,24 @@ class Http2ServerEngine(Http2Dispatcher):
         with UNAVAILABLE.
         """
         if not self.draining and not self.closed:
-            self.farewell = reason
+            self.stop_reason = reason
             self.out.append(f.goaway(b"\x7f\xff\xff\xff", f.NO_ERROR, b"graceful_stop"))
-            self._end_lasting()
+            self._end_streaming_calls()
             self._ping(_DRAIN)
 
-    def _end_lasting(self) -> None:
+    def _end_streaming_calls(self) -> None:
         """End the streaming calls on which the client can still send, as they may never finish."""
         for stream in list(self.streams.values()):
-            if isinstance(stream, Call) and stream.answers_on and not stream.half_closed:
-                stream.end(status.UNAVAILABLE, self.farewell)
+            if isinstance(stream, Call) and stream.is_streaming and not stream.half_closed:
+                stream.end(status.UNAVAILABLE, self.stop_reason)
 
-    def give_up(self) -> None:
+    def end_open_calls(self) -> None:
         """End all open calls with UNAVAILABLE when the shutdown's grace period is over."""
         if self.closed:
             return
         for stream in list(self.streams.values()):
             if isinstance(stream, Call):
-                stream.end(status.UNAVAILABLE, self.farewell)
+                stream.end(status.UNAVAILABLE, self.stop_reason)
         self.closed = True
 
     @property
@@ -422,11 +424,11 @@ class Http2ServerEngine(Http2Dispatcher):
         Reading pauses only while the socket is full, when no input can help. If only the
         flow-control windows are full, reading must continue so that WINDOW_UPDATE frames arrive.
         """
-        return not self.write_paused or len(self.out) < UNSENT_PIECES_MAX
+        return not self.write_paused or len(self.out) < UNSENT_WRITES_MAX
 
     def on_pong(self, data: bytes) -> None:
         if data == _DRAIN and not self.draining:
-            self._end_lasting()
+            self._end_streaming_calls()
             self.draining = True
             self.set_fast_limit()
             self.out.append(f.goaway(self.last_sid, f.NO_ERROR, b"graceful_stop"))

@@ -42,9 +42,9 @@ class Sender:
     """
 
     __slots__ = (
-        "answers_on",
         "chunks",
         "closing",
+        "is_streaming",
         "on_drain",
         "queued_bytes",
         "ready",
@@ -55,7 +55,7 @@ class Sender:
 
     def __init__(self, stream: Stream) -> None:
         self.stream = stream
-        self.answers_on = stream.answers_on
+        self.is_streaming = stream.is_streaming
         self.sid = stream.sid
         self.window = 0
         self.chunks: deque[memoryview] = deque()
@@ -65,7 +65,7 @@ class Sender:
         self.on_drain: Callable[[], None] | None = None
 
 
-class Intake:
+class Receiver:
     """The receive state of one stream.
 
     `window` is the peer's remaining credit, and `reserved` is the credit granted from the
@@ -91,8 +91,8 @@ class Stream:
     __slots__ = (
         "cancelled",
         "half_closed",
-        "intake",
         "read_paused",
+        "receiver",
         "sender",
         "sid",
         "started",
@@ -107,10 +107,10 @@ class Stream:
         self.cancelled = False
         self.read_paused = False
         self.sender: Sender | None = None
-        self.intake: Intake | None = None
+        self.receiver: Receiver | None = None
 
     @property
-    def answers_on(self) -> bool:
+    def is_streaming(self) -> bool:
         """Whether the response is open-ended, like a watch. Its producer checks `queued_bytes`
         itself, and its backlog must not delay other calls."""
         return False
@@ -158,9 +158,9 @@ class MessageStream(Stream):
     __slots__ = ()
 
     def feed(self, payload: bytes) -> None:
-        intake = self.intake
-        assert intake is not None
-        buffer = intake.buffer
+        receiver = self.receiver
+        assert receiver is not None
+        buffer = receiver.buffer
         if not buffer and len(payload) >= PREFIX_BYTES:
             size = int.from_bytes(payload[1:PREFIX_BYTES], "big")
             if size == len(payload) - PREFIX_BYTES and self.accepts(payload[0], size):
@@ -168,19 +168,19 @@ class MessageStream(Stream):
                 return
         buffer += payload
         while self.state != DONE:
-            if not intake.needed:
+            if not receiver.needed:
                 if len(buffer) < PREFIX_BYTES:
                     return
                 size = int.from_bytes(buffer[1:PREFIX_BYTES], "big")
                 if not self.accepts(buffer[0], size):
                     return
-                intake.needed = PREFIX_BYTES + size
-            if len(buffer) < intake.needed:
+                receiver.needed = PREFIX_BYTES + size
+            if len(buffer) < receiver.needed:
                 return
-            message = bytes(memoryview(buffer)[PREFIX_BYTES : intake.needed])
+            message = bytes(memoryview(buffer)[PREFIX_BYTES : receiver.needed])
             compressed = buffer[0]
-            del buffer[: intake.needed]
-            intake.needed = 0
+            del buffer[: receiver.needed]
+            receiver.needed = 0
             self._take(compressed, message)
 
     def _take(self, compressed: int, message: bytes) -> None:
@@ -202,7 +202,7 @@ class MessageStream(Stream):
         raise NotImplementedError
 
 
-def prefix_refusal(
+def prefix_rejection(
     compressed: int, size: int, limit: int, may_compress: bool
 ) -> tuple[int, str] | None:
     """Return the status code and grpc-go's text for an invalid message prefix, or None."""

@@ -23,9 +23,9 @@ from typing import Final
 
 from petcd.transport.grpc_status import parse_timeout
 from petcd.transport.hpack import Field, HpackDecoder
-from petcd.transport.http2.request_headers import RequestHead
+from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.transport.huffman import huffman_decode
-from petcd.transport.limits import HEAD_CACHE_ENTRIES_MAX, TIMEOUTS_REMEMBERED_MAX
+from petcd.transport.limits import HEADER_CACHE_ENTRIES_MAX, TIMEOUT_CACHE_ENTRIES_MAX
 
 _NAME: Final = b"grpc-timeout"
 _LITERAL: Final = 0x7E
@@ -65,26 +65,26 @@ def _new_timeout(literal: bytes) -> tuple[Field, float, int] | None:
         timeout = ((_NAME, value), parse_timeout(value), len(_NAME) + len(value) + 32)
     except ValueError:
         return None
-    if len(_timeouts) >= TIMEOUTS_REMEMBERED_MAX:
+    if len(_timeouts) >= TIMEOUT_CACHE_ENTRIES_MAX:
         _timeouts.clear()
     _timeouts[literal] = timeout
     return timeout
 
 
-class TimedHeads:
+class TimedHeaders:
     """The cache of one connection. After a hit, `timeout_s` is the block's timeout."""
 
     __slots__ = ("_at", "_decoder", "_known", "timeout_s")
 
     def __init__(self, decoder: HpackDecoder) -> None:
         self._decoder = decoder
-        self._known: dict[bytes, tuple[RequestHead, int]] = {}
+        self._known: dict[bytes, tuple[RequestHeaders, int]] = {}
         """Maps a key to the headers and the oldest absolute number that the block refers to."""
         self._at = 0
         """The offset of the timeout in a block, or 0 until such a block has arrived."""
         self.timeout_s = 0.0
 
-    def find(self, block: bytes) -> RequestHead | None:
+    def find(self, block: bytes) -> RequestHeaders | None:
         """Return a block's cached headers and insert its timeout into the table. Return None if the
         block must be decoded."""
         at = self._at
@@ -114,7 +114,7 @@ class TimedHeads:
         decoder.size = size
         return known[0]
 
-    def learn(self, block: bytes, at: int, fields: int, changes: int, head: RequestHead) -> None:
+    def learn(self, block: bytes, at: int, fields: int, changes: int, head: RequestHeaders) -> None:
         """Cache a decoded block. It has `fields` fields, with the timeout at position `at`.
         `changes` is the decoder's change count before the block."""
         if at + 2 > len(block) or block[at] != _LITERAL or not at:
@@ -124,7 +124,7 @@ class TimedHeads:
         key = rest.translate(_SHIFTS[changes & 0x7F])
         if len(rest) != fields - 1 or _UNFIT in key or self._decoder.changes != changes + 1:
             return
-        if at != self._at or len(self._known) >= HEAD_CACHE_ENTRIES_MAX:
+        if at != self._at or len(self._known) >= HEADER_CACHE_ENTRIES_MAX:
             self._known.clear()
             self._at = at
         oldest = changes + _FIRST_DYNAMIC - max(block[:at])

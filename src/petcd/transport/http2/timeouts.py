@@ -12,7 +12,7 @@ from petcd.transport.options import TransportLimits
 WAIT: Final = 0
 PING: Final = 1
 """Send a PING now."""
-GIVE_UP: Final = 2
+DISCONNECT: Final = 2
 """Nothing has arrived since the PING, so close the connection."""
 TOO_SLOW: Final = 3
 """A preface or header block takes too long."""
@@ -30,7 +30,7 @@ class ClientTimeouts:
         self._unfinished = b""
         self._since = 0.0
 
-    def ask(self, now: float, heard: float, unfinished: bytes, preface: bool) -> int:
+    def due_action(self, now: float, heard: float, unfinished: bytes, preface: bool) -> int:
         """Return the action that is due at `now`.
 
         `heard` is the time of the client's last input. `unfinished` identifies an incomplete header
@@ -48,7 +48,7 @@ class ClientTimeouts:
             if heard > self._pinged_at:
                 self._pinged_at = -1.0
             elif now - self._pinged_at > limits.keepalive_timeout_s:
-                return GIVE_UP
+                return DISCONNECT
         elif now - heard > limits.keepalive_interval_s:
             self._pinged_at = now
             return PING

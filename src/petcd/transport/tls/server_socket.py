@@ -211,7 +211,7 @@ class TlsSocket(asyncio.Protocol):
         self._above.connection_made(cast(asyncio.BaseTransport, self))
         if rejection is not None:
             self._listener.rejected(self._peer, rejection)
-            self._above.refuse(rejection)
+            self._above.reject(rejection)
         return not self._closing
 
     def _fail(self, why: str) -> None:

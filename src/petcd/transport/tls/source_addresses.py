@@ -22,7 +22,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
-from petcd.transport.name_lookups import ask_in_thread
+from petcd.transport.name_lookups import run_in_thread
 from petcd.transport.tls.identity import Identity
 
 MATCH_TTL_S = 60.0
@@ -63,7 +63,7 @@ class SourceAddresses:
         result, started_at = self._cache.get(query, (None, 0.0))
         if result is None or (result.done() and now - started_at >= _ttl_s(result)):
             self._cache.pop(query, None)
-            result = ask_in_thread(f"look up {address}", partial(self._look_up, address, hosts))
+            result = run_in_thread(f"look up {address}", partial(self._look_up, address, hosts))
             self._cache[query] = result, now
             if len(self._cache) > CACHED_MAX:
                 del self._cache[next(iter(self._cache))]

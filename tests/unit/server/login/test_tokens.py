@@ -11,7 +11,7 @@ from petcd.auth import Identity
 from petcd.auth.errors import InvalidToken
 from petcd.proxy.grpc_forwarding import PROXIED
 from petcd.server.passwords import hash_at
-from petcd.transport.http2.request_headers import RequestHead
+from petcd.transport.http2.request_headers import RequestHeaders
 from petcd.wire.auth import (
     AuthenticateRequest,
     AuthenticateResponse,
@@ -32,7 +32,7 @@ class Asked:
 
     def __init__(self, *fields, common_name=""):
         self.answer = None
-        self.head = RequestHead([(b":path", b"/x"), *fields])
+        self.head = RequestHeaders([(b":path", b"/x"), *fields])
         self.engine = SimpleNamespace(common_name=common_name)
 
     def reply(self, body):
