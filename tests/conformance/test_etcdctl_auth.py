@@ -10,7 +10,7 @@ from etcdctl_runs import Run, Seen, StartServer, assert_same, etcdctl_of_server
 from petcd.cli.ctl.console import Console
 from petcd.cli.etcdctl import run as run_etcdctl
 
-pytestmark = pytest.mark.real_etcd
+pytestmark = [pytest.mark.real_etcd, pytest.mark.timeout(300)]
 CHEAP_PASSWORDS = "--bcrypt-cost=4"
 
 

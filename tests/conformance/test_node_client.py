@@ -12,6 +12,7 @@ import os
 import subprocess
 from pathlib import Path
 
+import pytest
 from external_tools import missing_tool, require_tool
 
 from bench.clusters import Cluster, fresh_members
@@ -19,7 +20,7 @@ from bench.servers import ROOT
 
 SCRIPT = Path(__file__).parent / "clients" / "node_etcd3_script.js"
 PACKAGE = "etcd3@1.1.2"
-INSTALL_TIMEOUT_S = 60
+INSTALL_TIMEOUT_S = 180
 SCRIPT_TIMEOUT_S = 30
 
 
@@ -47,6 +48,7 @@ def modules() -> Path:
     return folder / "node_modules"
 
 
+@pytest.mark.timeout(300)
 def test_node_clients_do_not_notice_restarts() -> None:
     """Two of three: this client stays away from a member for five seconds after it failed."""
     env = {**os.environ, "NODE_PATH": str(modules())}

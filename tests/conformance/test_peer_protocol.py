@@ -222,7 +222,7 @@ def split(cluster: MixedCluster, peer: int, kind: StreamKind, raw: bytes) -> lis
 
 
 def without_heartbeats(kind: StreamKind, piece: bytes) -> bytes:
-    heartbeat = MessageWriter.heartbeat if kind is MESSAGE else b"\0"
+    heartbeat = MessageWriter().heartbeat if kind is MESSAGE else b"\0"
     while piece.startswith(heartbeat):
         piece = piece.removeprefix(heartbeat)
     return piece
@@ -285,7 +285,7 @@ def test_bad_requests_are_refused_as_by_etcd(tmp_path: Path) -> None:
             ("GET", "/raft/snapshot", {}, b""),
             ("POST", "/raft/snapshot", {b"x-etcd-cluster-id": b"1"}, b""),
             ("POST", "/raft/snapshot", {}, b"\xff" * 8),
-            ("POST", "/raft/snapshot", {}, MessageWriter.heartbeat),
+            ("POST", "/raft/snapshot", {}, MessageWriter().heartbeat),
             ("GET", "/raft/probing", {}, b""),
             ("POST", "/members", {}, b""),
             ("POST", "/version", {}, b""),

@@ -30,6 +30,7 @@ NEEDS_OLD = {
     "test_article.py": "its expected output was recorded with 3.5.1, and it uses the v2 API",
     "test_bench.py": "./dev bench compares with 3.5.1 by default",
     "test_etcd_joins.py::test_an_old_one": "petcd must remove a member that is too old",
+    "test_mixed_cluster.py::test_odd_names": "like 3.5.1, petcd does not list the name 0xff",
     "test_mixed_cluster.py::test_users_are_not_turned_on": "needs a member that is too old",
     "test_mixed_users.py::test_petcd_neither_stays": "needs a member that is too old",
     "test_proxy.py::test_the_smaller_proxies": "lists the flags that were added after 3.5.1",
@@ -61,6 +62,9 @@ NEWER_ETCD_DIFFERS = {
     "test_monitoring.py::test_what_etcd_tells_of": "3.6 and 3.7 added metrics that petcd lacks",
     "test_proxy.py": NO_V2,
     "test_proxy_tls.py": NO_V2,
+    "test_python_clients.py::test_the_client_sees_the_same_on_both[etcd3gw]": (
+        "3.6 removed the field `error` from the JSON gateway's errors"
+    ),
     "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
     "test_snapshots.py": NO_DATA,
     "test_take_over.py": NO_DATA,
