@@ -13,9 +13,6 @@ import pytest
 
 SRC = Path(__file__).resolve().parents[2] / "src"
 
-# Known cycles, each as the names of its modules below `petcd`. Do not add to this list.
-ALLOWED_CYCLES: list[str] = ["transport.listener transport.tls.server_socket"]
-
 
 def imports_of(module: str, sources: Mapping[str, str]) -> Iterator[str]:
     """Yield the modules of `sources` that `module` imports."""
@@ -50,7 +47,7 @@ def find_cycles(sources: Mapping[str, str]) -> set[frozenset[str]]:
     }
 
 
-def test_petcd_has_no_import_cycles_except_the_allowed_ones() -> None:
+def test_petcd_has_no_import_cycles() -> None:
     sources = {
         ".".join(path.relative_to(SRC).with_suffix("").parts).removesuffix(".__init__"): (
             path.read_text()
@@ -61,9 +58,7 @@ def test_petcd_has_no_import_cycles_except_the_allowed_ones() -> None:
         " ".join(sorted(module.removeprefix("petcd.") for module in cycle))
         for cycle in find_cycles(sources)
     }
-    new, broken = found - set(ALLOWED_CYCLES), set(ALLOWED_CYCLES) - found
-    assert not new, "these modules import each other:\n" + "\n".join(sorted(new))
-    assert not broken, "remove from ALLOWED_CYCLES:\n" + "\n".join(sorted(broken))
+    assert not found, "these modules import each other:\n" + "\n".join(sorted(found))
 
 
 @pytest.mark.parametrize(

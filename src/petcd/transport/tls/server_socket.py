@@ -20,8 +20,7 @@ from petcd.transport.tls.handshake_errors import HandshakeFailed
 from petcd.transport.tls.source_addresses import hosts_to_resolve
 
 if TYPE_CHECKING:
-    from petcd.transport.listener import Listener
-    from petcd.transport.server_connection import ServerConnection
+    from petcd.transport.server_connection import ConnectionGroup, ServerConnection
     from petcd.transport.tls.contexts import ServerTls
     from petcd.transport.tls.server_session import ServerSession
 
@@ -41,7 +40,7 @@ class TlsSocket(asyncio.Protocol):
 
     def __init__(
         self,
-        listener: Listener,
+        listener: ConnectionGroup,
         tls: ServerTls,
         above: ServerConnection,
         *,
