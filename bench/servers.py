@@ -152,7 +152,7 @@ class Server:
         return self.process
 
     async def start(self) -> float:
-        """Starts the process and waits until a range request succeeds. Returns the seconds taken."""
+        """Starts the process and returns the seconds until a range request succeeds."""
         begin = time.perf_counter()
         process = self.spawn()
         while True:

@@ -103,7 +103,7 @@ def pip_install(*arguments: str) -> None:
 
 
 def watch(process: subprocess.Popen[bytes], log: Path) -> None:
-    """Draws the progress bar until `process` exits. Without a terminal, draws it only on success."""
+    """Draws the progress bar until `process` exits; without a terminal, only on success."""
     start = time.monotonic()
     live = sys.stderr.isatty()
     while True:
