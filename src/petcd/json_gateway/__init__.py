@@ -1,17 +1,18 @@
-"""API 3 as JSON over HTTP, for those who have no gRPC: etcd's gateway.
+"""etcd's JSON gateway: the v3 API as JSON over HTTP, for clients without gRPC.
 
     POST /v3/kv/put  {"key":"Zm9v","value":"YmFy"}  ->  {"header":{...,"revision":"2"}}
 
-The gateway stands before a router of gRPC methods and knows nothing of what they do: it turns JSON
-into the message that a gRPC client would send, hands the method a call that looks like any other,
-and turns the answer back. So rights, limits, audit log, metrics and errors are those of gRPC.
+The gateway sits in front of a router of gRPC methods and does not depend on what they do. It
+converts the JSON request to the protobuf message that a gRPC client would send, calls the method's
+handler, and converts the response to JSON. Permissions, limits, the audit log, metrics and errors
+are therefore the same as for gRPC.
 
-    routes       which path is which method, with which messages
-    reading      JSON to messages, by the tables of `wire`
-    writing      messages to JSON, likewise
-    calls        one request and one answer
-    streams      JSON lines, or a WebSocket, to and from methods that stream
-    endpoints    finds the route of an HTTP request
+    routes       maps each path to a gRPC method and its message types
+    reading      converts JSON to protobuf, using the field tables of `wire`
+    writing      converts protobuf to JSON, using the same tables
+    calls        unary calls
+    streams      streaming calls, as JSON lines or over a WebSocket
+    endpoints    dispatches an HTTP request to its route
 
-Rules, texts and statuses are those of etcd 3.5 unless a module says otherwise.
+Behaviour, error messages and status codes match etcd 3.5 unless a module says otherwise.
 """

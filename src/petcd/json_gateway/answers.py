@@ -1,7 +1,7 @@
-"""How answers and refusals look: headers, statuses, and errors as JSON.
+"""Headers, HTTP status codes and JSON error bodies of gateway responses.
 
-a request      {"error":"...","code":3,"message":"..."}
-in a stream    {"error":{"grpc_code":3,"http_code":400,"message":"...","http_status":"..."}}
+unary error    {"error":"...","code":3,"message":"..."}
+stream error   {"error":{"grpc_code":3,"http_code":400,"message":"...","http_status":"..."}}
 """
 
 from __future__ import annotations
@@ -38,24 +38,24 @@ _HTTP_STATUS: Final = {
 
 
 class Responder(Protocol):
-    """The part of `HttpResponder` that answers at once."""
+    """The part of `HttpResponder` that sends a complete response."""
 
     def send(self, status: int, headers: list[Header], body: bytes) -> None: ...
 
 
 def http_status(code: int) -> int:
-    """The HTTP status for a gRPC code."""
+    """Return the HTTP status for a gRPC status code."""
     return _HTTP_STATUS.get(code, 500)
 
 
 def error_body(code: int, text: str) -> bytes:
-    """The answer to a request that failed."""
+    """Return the JSON body for a failed request."""
     quoted = quote_json(text.encode("utf-8", "replace"))
     return b'{"error":%b,"code":%d,"message":%b}' % (quoted, code, quoted)
 
 
 def error_line(code: int, text: str) -> bytes:
-    """The last line of a stream that failed."""
+    """Return the last line of a failed stream."""
     answer = http_status(code)
     return b'{"error":{"grpc_code":%d,"http_code":%d,"message":%b,"http_status":"%b"}}' % (
         code,
@@ -66,5 +66,5 @@ def error_line(code: int, text: str) -> bytes:
 
 
 def refuse(respond: Responder, answer: int, more: list[Header]) -> None:
-    """Answer with a status and its name."""
+    """Send an error response whose body is the reason phrase of the HTTP status."""
     respond.send(answer, [*more, *_TEXT], REASONS[answer] + b"\n")

@@ -1,7 +1,8 @@
-"""Bytes in JSON: base64 as Go reads it.
+"""Decodes base64 in JSON requests with Go's rules and error messages.
 
-Only the standard alphabet with padding counts. Line breaks are skipped, bits behind the last byte
-ignored. Source: the documented behaviour of Go's encoding/base64, tried on an etcd server.
+Only the standard alphabet with padding is accepted. Line breaks are skipped, and unused bits after
+the last byte are ignored. Source: the documented behaviour of Go's encoding/base64, checked against
+an etcd server.
 """
 
 from __future__ import annotations
@@ -17,12 +18,12 @@ _PAD: Final = 0x3D
 
 
 class NotBase64(ValueError):
-    """With Go's text."""
+    """The input is not valid base64. The message matches Go's."""
 
 
 def decode_base64(text: str) -> bytes:
-    """The bytes of a text. Raises NotBase64."""
-    # Python would take padding that is not needed.
+    """Decode base64 text. Raises `NotBase64` if the text is invalid."""
+    # Python accepts excess padding, but Go does not.
     if len(text) % 4 == 0 and not text.endswith("==="):
         try:
             return a2b_base64(text, strict_mode=True)
@@ -32,7 +33,7 @@ def decode_base64(text: str) -> bytes:
 
 
 def _decode_slowly(text: bytes) -> bytes:
-    """For text with line breaks, and to say where it is wrong."""
+    """Decode text that contains line breaks, or report the offset of the first invalid byte."""
     at = _end_of(_DIGITS, text, 0)
     digits = text[:at].translate(None, _BREAKS)
     begun = len(digits) % 4
@@ -42,14 +43,14 @@ def _decode_slowly(text: bytes) -> bytes:
         _check_padding(text, at, begun)
         digits += b"=" * (4 - begun)
     elif begun:
-        for _ in range(begun):  # back to where the group begins
+        for _ in range(begun):  # go back to the start of the incomplete group
             at = len(text[:at].rstrip(_BREAKS)) - 1
         raise _corrupt(at)
     return a2b_base64(digits)
 
 
 def _check_padding(text: bytes, at: int, digits: int) -> None:
-    """The padding begins here, behind so many digits of its group of four."""
+    """Validate the padding at offset `at`, which follows `digits` digits of a four-digit group."""
     if digits < 2:
         raise _corrupt(at)
     end = _end_of(_SPACE, text, at + 1)
@@ -64,7 +65,7 @@ def _check_padding(text: bytes, at: int, digits: int) -> None:
 
 
 def _end_of(run: re.Pattern[bytes], text: bytes, pos: int) -> int:
-    """Where a run of characters ends that begins here."""
+    """Return the end offset of the match of `run` that starts at `pos`."""
     found = run.match(text, pos)
     assert found is not None
     return found.end()

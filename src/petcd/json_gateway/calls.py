@@ -20,20 +20,20 @@ from petcd.transport.http2.stream import prefix_rejection
 from petcd.transport.router import Method
 
 Slices = Generator[None, None, list[bytes]]
-"""Work that is done in slices, and its parts."""
+"""A generator that yields between time slices and returns the parts of a response body."""
 
-# Header fields that are metadata for the method, as if a gRPC client had sent it.
+# Headers with this prefix are passed to the method as gRPC metadata.
 _METADATA: Final = b"grpc-metadata-"
 _API_VERSION: Final = _METADATA + b"client-api-version"
 _AUTHORIZATION: Final = b"authorization"
-# Shows the services that the request came through a gateway: what it tells of the connection, such
-# as the client's certificate, is not proof of a user, since browsers send it with any page's
-# requests.
+# This metadata key tells the services that the request came through the gateway. They must then not
+# authenticate the user from the connection, for example by its client certificate, because browsers
+# present the certificate for requests from any web page.
 _BY_GATEWAY: Final = b"grpcgateway-accept"
 
 
 def metadata_head(request: HttpRequest) -> RequestHeaders:
-    """The metadata that a request brings for its method."""
+    """Return the gRPC metadata carried by the headers of an HTTP request."""
     fields: list[Field] = [(_BY_GATEWAY, request.header(b"accept") or b"")]
     for name, value in request.headers:
         if name.startswith(_METADATA) and not name.endswith(b"-bin"):
@@ -44,13 +44,15 @@ def metadata_head(request: HttpRequest) -> RequestHeaders:
 
 
 def json_bytes_max(message_bytes_max: int) -> int:
-    """How long a request may be whose message may have so many bytes: base64 adds a third."""
+    """Return the JSON body limit for a protobuf size limit, allowing for base64's extra third."""
     return 2 * message_bytes_max
 
 
 class Asked:
-    """What calls of both kinds know of the request behind them. `started` is in the loop's
-    seconds; `context` is the handler's own."""
+    """Base class of unary and streaming gateway calls: the request, metrics and cancellation.
+
+    `started` is the event loop's time in seconds. `context` is reserved for the handler.
+    """
 
     __slots__ = (
         "_head",
@@ -67,7 +69,7 @@ class Asked:
 
     def __init__(self, request: HttpRequest, method: Method, loop: AbstractEventLoop) -> None:
         self.engine = request
-        """Who is at the other end of the connection: `peer` and `common_name`."""
+        """Identifies the client through its `peer` and `common_name` attributes."""
         self.method = method
         self.started = loop.time()
         self.identity: Any = None
@@ -81,13 +83,13 @@ class Asked:
 
     @property
     def head(self) -> RequestHeaders:
-        """The metadata as header fields."""
+        """The gRPC metadata as header fields."""
         if self._head is None:
             self._head = metadata_head(self.engine)
         return self._head
 
     def metadata(self) -> dict[bytes, bytes]:
-        """See `Call`."""
+        """Return the gRPC metadata of the request by name."""
         return self.head.metadata()
 
     @property
@@ -96,7 +98,7 @@ class Asked:
         return self.engine.peer
 
     def count(self, code: int) -> None:
-        """The call has ended with this status; only the first end counts."""
+        """Record the call's final status in the metrics. Only the first status is recorded."""
         if self._is_counted:
             return
         self._is_counted = True
@@ -106,7 +108,7 @@ class Asked:
             method.observe_s(self._loop.time() - self.started, code)
 
     def cancel(self) -> None:
-        """The client is gone, or the call was ended for the handler, which hears of it once."""
+        """Notify the handler, once, that the client disconnected or the server ended the call."""
         if self.cancelled:
             return
         self.cancelled = True
@@ -116,7 +118,7 @@ class Asked:
 
 
 class Responder(Protocol):
-    """The part of `HttpResponder` that gives one answer."""
+    """The part of `HttpResponder` that a unary call needs."""
 
     on_close: Callable[[], Any] | None
 
@@ -127,7 +129,7 @@ class Responder(Protocol):
 
 
 class JsonCall(Asked):
-    """One request that gets one answer; `more` are headers for it."""
+    """A unary call with a JSON request and response. `more` lists extra response headers."""
 
     __slots__ = ("_more", "_respond", "_route")
 
@@ -147,7 +149,7 @@ class JsonCall(Asked):
         respond.on_close = self.cancel
 
     def serve(self, body: bytes, message_bytes_max: int) -> None:
-        """Hand the request to its method; refuse one that cannot be read or is too long."""
+        """Decode the request and call the handler. Reject malformed or oversized requests."""
         method = self.method
         try:
             message = read_message(self._route.request, body)
@@ -164,16 +166,16 @@ class JsonCall(Asked):
 
     @property
     def has_ended(self) -> bool:
-        """Whether nothing more can be answered."""
+        """Whether the response was sent or the client disconnected."""
         return self._respond.closed
 
     def reply(self, body: bytes) -> None:
-        """See `UnaryCall`."""
+        """Send the encoded response message as JSON. Large messages use time slices."""
         if self._respond.closed:
             return
         self.method.msg_sent += 1
         self.count(OK)
-        self._respond.on_close = None  # so that nothing is left for the garbage collector
+        self._respond.on_close = None  # breaks a reference cycle
         if len(body) > SLICE_BYTES:
             slices = write_slices(self._route.answer, body, 0, len(body))
             send_slices(self._respond, 200, self._more + ANSWER, slices, loop=self._loop)
@@ -181,11 +183,11 @@ class JsonCall(Asked):
             self._respond.send(200, self._more + ANSWER, write_message(self._route.answer, body))
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """See `UnaryCall`."""
+        """Send a response message that is given as a list of encoded parts."""
         self.reply(b"".join(parts))
 
     def fail(self, code: int, message: str) -> None:
-        """See `UnaryCall`."""
+        """Send an error response with a gRPC status code and message."""
         if self._respond.closed:
             return
         self.count(code)
@@ -193,11 +195,11 @@ class JsonCall(Asked):
         self._respond.send(http_status(code), [*self._more, JSON], error_body(code, message))
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """See `Call`."""
+        """Complete the call with a status and no response message."""
         self.fail(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """See `Call`."""
+        """Fail the call on behalf of the server and notify the handler."""
         self.fail(code, message)
         self.cancel()
 
@@ -210,7 +212,7 @@ def send_slices(
     *,
     loop: AbstractEventLoop,
 ) -> None:
-    """Write the next slice of a long answer, which goes out with the last one."""
+    """Build a large response one time slice per loop iteration, and send it when complete."""
     if respond.closed:
         return
     try:

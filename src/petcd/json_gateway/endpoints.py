@@ -1,11 +1,11 @@
-"""The paths below /v3/: finds the route of an HTTP request and makes it a call.
+"""Dispatches HTTP requests under /v3/ to gRPC methods.
 
-    POST /v3/kv/range            a unary method: one answer
-    POST /v3/watch               a method that streams: lines
-    GET /v3/watch, as WebSocket  both kinds
+    POST /v3/kv/range            unary method: one response
+    POST /v3/watch               streaming method: one JSON line per response
+    GET /v3/watch, as WebSocket  unary or streaming method
 
-Also under /v3beta/, as etcd 3.5 has it; /v3alpha/ is gone there. What etcd has not is in front of
-this class, in `plain_mode`.
+As in etcd 3.5, the same paths are served under /v3beta/ but not under /v3alpha/. petcd's extensions
+are in `plain_mode`, which wraps this module.
 """
 
 from __future__ import annotations
@@ -26,12 +26,12 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import UNARY, Router
 
-# How many streams are noted before those that have ended are looked for.
+# Minimum number of tracked streams before finished streams are pruned.
 _STREAMS_MIN: Final = 64
 
 
 class JsonGateway:
-    """Answers requests in JSON with the methods of a router. `loop` is the member's."""
+    """Serves the gRPC methods of a router as JSON. `loop` is the member's event loop."""
 
     def __init__(self, router: Router, loop: AbstractEventLoop, message_bytes_max: int) -> None:
         self._routes = routes_to(router, is_plain=False)
@@ -42,7 +42,7 @@ class JsonGateway:
         self._streams_max = _STREAMS_MIN
 
     def paths(self) -> list[str]:
-        """All that are served."""
+        """Return all served paths."""
         return list(self._routes)
 
     def handle(
@@ -52,8 +52,11 @@ class JsonGateway:
         more: Sequence[Header],
         is_plain: bool = False,
     ) -> None:
-        """Answer one request; `more` are headers for every answer, those of CORS. `is_plain`: keys
-        and values are text."""
+        """Handle one HTTP request.
+
+        `more` lists the CORS headers to add to the response. If `is_plain` is true, keys and values
+        are text instead of base64.
+        """
         headers = list(more)
         path = request.target
         if "?" in path:
@@ -67,7 +70,7 @@ class JsonGateway:
             self._switch(request, respond, route, headers)
         elif route.method.kind == UNARY:
             if path in TURNS and isinstance(respond, Http1Responder):
-                respond.is_endless = True  # a client that has left must not get the turn
+                respond.is_endless = True  # a disconnected client must not acquire the lock
             call = JsonCall(request, respond, route, more=headers, loop=self.loop)
             call.serve(request.body, self._message_bytes_max)
         else:
@@ -79,7 +82,7 @@ class JsonGateway:
     def _switch(
         self, request: HttpRequest, respond: HttpResponder, route: Route, more: list[Header]
     ) -> None:
-        """Go on as a WebSocket, if that is wanted."""
+        """Upgrade to a WebSocket if the request asks for one; otherwise respond with 405."""
         if not (asks_for_socket(request) and isinstance(respond, Http1Responder)):
             refuse(respond, 405, more)
             return
@@ -95,14 +98,14 @@ class JsonGateway:
             self.note(stream)
 
     def note(self, stream: StreamCall) -> None:
-        """Remember a stream for the end of the process."""
+        """Track a stream so that `close` can end it at shutdown."""
         if len(self._streams) >= self._streams_max:
             self._streams = {known for known in self._streams if not known.has_ended}
             self._streams_max = max(_STREAMS_MIN, 2 * len(self._streams))
         self._streams.add(stream)
 
     def close(self, why: str) -> None:
-        """The server stops: end what would go on for ever."""
+        """End all open streams with UNAVAILABLE because the server is stopping."""
         for stream in self._streams:
             stream.end(UNAVAILABLE, why)
         self._streams.clear()

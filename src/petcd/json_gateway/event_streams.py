@@ -1,20 +1,20 @@
-"""A watch as Server-Sent Events, for browsers and `curl -N`.
+"""Serves a watch as Server-Sent Events, for browsers and `curl -N`.
 
     GET /v3/keys/app/?prefix&watch      retry: 1000
                                         id: 17
-
                                         id: 18
                                         data: {"revision":"18","events":[{"type":"PUT","kv":{...}}]}
 
-A message is a whole revision, and its id is that revision. A browser that lost the connection says
-in `Last-Event-ID` which message it had last, and goes on behind it: nothing is left out or split.
-Ids without data tell how far a quiet watch is, so that it can resume after long.
+Each message holds all events of one revision and uses that revision as its ID. A browser that
+reconnects sends the last ID it received in `Last-Event-ID`, and the watch resumes after that
+revision, so no revision is skipped or split. IDs without data are progress notifications: they let
+a watch resume even after a long idle period.
 
-    event: reset                        changes were missed: read the keys again; those that come
-    data: {"revision":"90",...}         after that revision follow here
+    event: reset                        changes were missed: read the keys again; the stream
+    data: {"revision":"90",...}         continues with the changes after this revision
 
-That happens when history is compacted (`compact_revision` says up to where), and when the store is
-an older one than the client knew, restored from a snapshot.
+A reset is sent if the requested history was compacted (up to `compact_revision`), or if the store
+was restored from a snapshot and is older than the client's last revision.
 
 Source: the section on server-sent events in the HTML standard.
 """
@@ -45,19 +45,19 @@ TYPE: Final = b"text/event-stream"
 HEADERS: Final[list[Header]] = [
     (b"content-type", TYPE),
     (b"cache-control", b"no-store"),
-    (b"x-accel-buffering", b"no"),  # nginx would wait for more
+    (b"x-accel-buffering", b"no"),  # disables response buffering in nginx
 ]
 RETRY: Final = b"retry: 1000\n\n"
-"""Browsers would wait for three seconds or more before they connect again."""
+"""Sets the reconnection delay to one second. Browsers default to three seconds or more."""
 QUIET_S: Final = 15.0
-"""Proxies close a connection on which nothing comes for a minute or less."""
+"""Interval between keepalive comments. Proxies close idle connections after a minute or less."""
 _LATER: Final = (429, 503, 504)
 _COMMENT: Final = b":\n\n"
 _LEADER: Final = (b"hasleader", b"true")
 
 
 class EventStream(StreamCall):
-    """One watch. `more` are headers for the answer."""
+    """One watch, sent as an event stream. `more` lists extra response headers."""
 
     __slots__ = ("_compacted", "_has_begun", "_has_missed", "_more", "_wanted")
 
@@ -72,7 +72,7 @@ class EventStream(StreamCall):
         loop: AbstractEventLoop,
     ) -> None:
         super().__init__(request, respond, method, loop)
-        # A member that loses the others ends the stream, and the client notices.
+        # Require a leader, so that a partitioned member closes the stream and the client notices.
         self._head = RequestHeaders([*metadata_head(request).fields, _LEADER])
         self._wanted = watch.wanted
         self._has_missed = watch.has_missed
@@ -83,7 +83,7 @@ class EventStream(StreamCall):
             respond.is_endless = True
 
     def open(self) -> None:
-        """Begin to watch."""
+        """Open the gRPC stream and create the watch."""
         self.method.handler(self)
         self._create()
 
@@ -92,7 +92,7 @@ class EventStream(StreamCall):
             self.method.msg_received += 1
             self.on_message(WatchRequest(create_request=self._wanted).encode())
 
-    # -- what comes --------------------------------------------------------------------------------
+    # -- responses from the Watch service ----------------------------------------------------------
 
     def _write(self, bodies: list[bytes]) -> None:
         for body in bodies:
@@ -116,7 +116,7 @@ class EventStream(StreamCall):
                 b'id: %d\nevent: reset\ndata: {"revision":"%d","compact_revision":"%d"}\n\n' % told
             )
         elif self._wanted.start_revision:
-            self._say(b"")  # the client knows where it is
+            self._say(b"")  # the client chose the start revision, so it needs no ID
         else:
             self._say(b"id: %d\n\n" % revision)
 
@@ -126,10 +126,10 @@ class EventStream(StreamCall):
             self._has_missed = True
             self._wanted.start_revision = 0
             self._create()
-        else:  # the user may not read this, or not any more
+        else:  # the user lacks read permission, or has lost it
             self.end(UNKNOWN, answer.cancel_reason)
 
-    # -- what goes out -----------------------------------------------------------------------------
+    # -- output to the client ----------------------------------------------------------------------
 
     def _say(self, text: bytes) -> None:
         if not self._has_begun:
@@ -157,8 +157,11 @@ class EventStream(StreamCall):
 def refuse_stream(
     request: HttpRequest, respond: Responder, answer: Answer, more: list[Header]
 ) -> bool:
-    """Answer a browser that is to try again later, if that is so: once it is refused, it never
-    does, but it does so when a stream ends."""
+    """Make a browser retry after a temporary error. Return whether a response was sent.
+
+    EventSource never reconnects after an error status, but it does after a stream ends. A temporary
+    error is therefore sent as an empty event stream with status 200.
+    """
     is_later = answer.status in _LATER and TYPE in (request.header(b"accept") or b"")
     if is_later:
         respond.send(200, [*HEADERS, *more], RETRY)

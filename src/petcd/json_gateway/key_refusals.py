@@ -1,6 +1,6 @@
-"""Refusals of gRPC methods as people with curl expect them: a status, and a line with the way out.
+"""Maps gRPC errors to an HTTP status and a one-line message with advice, for /v3/keys.
 
-What has no row here keeps etcd's text and the gateway's status.
+Errors that are not listed here keep etcd's message and the gateway's HTTP status.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from petcd.transport.grpc_status import (
 from petcd.transport.http import Header
 
 TEXT: Final[Header] = (b"content-type", b"text/plain; charset=utf-8")
-# A value, or a part of it, is what somebody wrote, not a page of this server.
+# Responses can contain user data, which browsers must not run as a page of this server.
 SAFE: Final[list[Header]] = [
     (b"x-content-type-options", b"nosniff"),
     (b"content-security-policy", b"default-src 'none'; sandbox"),
@@ -49,24 +49,24 @@ _WAYS_OUT: Final[dict[str, tuple[int, str]]] = {
     "too many requests": (429, "too many requests: try again in a moment"),
 }
 UNSURE: Final = frozenset((CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE))
-"""With these codes a write may have happened: calls that broke off have them, too."""
-# The first part is in the reasons for which etcd ends watches.
+"""Status codes after which a write may have been applied. Interrupted calls also return these."""
+# The "rpc error" prefix appears in the cancel reasons of etcd's watches.
 _PREFIX: Final = re.compile(r"(rpc error: code = \w+ desc = )?(etcdserver: )?")
 _MAYBE: Final = "; the write may have happened: look before you repeat it"
 
 
 def refusal(status: int, text: str) -> Answer:
-    """A line for people."""
+    """Return a plain-text error response of one line."""
     return Answer(status, [TEXT, *SAFE], text.encode("utf-8", "replace") + b"\n")
 
 
 def refuse_key(code: int, text: str, is_write: bool) -> tuple[int, str]:
-    """The HTTP status and the line for a gRPC code and its text."""
+    """Return the HTTP status and error line for a gRPC status code and message."""
     told = _PREFIX.sub("", text, count=1)
     known = _WAYS_OUT.get(told)
     if known is not None:
         return known
-    if "larger than max" in told:  # gRPC's own limit is a little above etcd's
+    if "larger than max" in told:  # gRPC's message size limit is slightly above etcd's
         return _TOO_LONG
     is_open = is_write and code in UNSURE
     return http_status(code), told + _MAYBE if is_open else told

@@ -1,9 +1,9 @@
-"""What a request to /v3/keys asks for: its key, its parameters and its conditions.
+"""Parses the key, query parameters and preconditions of a request to /v3/keys.
 
-    /v3/keys/app/colour        the key `app/colour`: the bytes behind the slash, %XX undone
-    /v3/keys?key=%2Fa%2F..     any key, also those that browsers and curl would tidy up in a path
+    /v3/keys/app/colour        the key `app/colour`: the percent-decoded rest of the path
+    /v3/keys?key=%2Fa%2F..     any key, including keys that browsers and curl normalize in a path
 
-Whatever is not understood is refused, for a parameter with a slip in its name would change what is
+Unknown parameters are rejected, because ignoring a misspelled parameter could change which keys are
 deleted.
 """
 
@@ -34,7 +34,7 @@ ANY: Final = b"*"
 
 
 class Unusable(Exception):
-    """A request that makes no sense, with the HTTP status and a line for the client."""
+    """The request cannot be served. Carries the HTTP status and a message for the client."""
 
     def __init__(self, text: str, status: int = 400) -> None:
         super().__init__(text)
@@ -42,12 +42,12 @@ class Unusable(Exception):
 
 
 class KeyRequest:
-    """One request. `key` is None where none is named; `names_key` tells that ?key= did it."""
+    """A parsed request. `key` is empty if none is given; `names_key` is true if ?key= is used."""
 
     __slots__ = ("_options", "headers", "key", "method", "names_key", "value")
 
     def __init__(self, request: HttpRequest) -> None:
-        """Raises Unusable."""
+        """Parse the method, key and query string. Raises `Unusable` if any of them is invalid."""
         path, _, query = request.target.partition("?")
         self.method = request.method
         known = PARAMETERS.get(self.method)
@@ -68,13 +68,13 @@ class KeyRequest:
                 raise Unusable(f"{self.method} has no parameter {name!r}; it has {listed}")
 
     def refuse(self, why: str, *names: str) -> None:
-        """Raise Unusable if one of these parameters is there."""
+        """Raise `Unusable` with the reason `why` if any of the named parameters is present."""
         for name in names:
             if name in self._options:
                 raise Unusable(f"?{name} {why}")
 
     def is_on(self, name: str) -> bool:
-        """A parameter that is there or not, or says true or false. Raises Unusable."""
+        """Return a boolean parameter, which is true if given without a value. Raises `Unusable`."""
         if name not in self._options:
             return False
         text = self._options[name].decode("latin-1").lower()
@@ -83,8 +83,11 @@ class KeyRequest:
         return _TRUTH[text]
 
     def number(self, name: str, least: int = 1) -> int:
-        """A parameter's number, 0 when it is absent; 0x before it makes it hexadecimal. Raises
-        Unusable."""
+        """Return an integer parameter, or 0 if it is absent.
+
+        The prefix 0x selects hexadecimal. Raises `Unusable` if the value is not a 64-bit integer of
+        at least `least`.
+        """
         if name not in self._options:
             return 0
         text = self._options[name].decode("latin-1")
@@ -97,16 +100,16 @@ class KeyRequest:
         return found
 
     def text(self, name: str) -> bytes:
-        """A parameter's bytes, empty when it is absent."""
+        """Return a parameter's bytes, or empty bytes if it is absent."""
         return self._options.get(name, b"")
 
     def wants_json(self) -> bool:
-        """Whether the client asks for more than the value. Raises Unusable."""
+        """Return whether the client wants JSON instead of the raw value. Raises `Unusable`."""
         accept = self.headers.header(b"accept") or b""
         return self.is_on("plain") or PLAIN_TYPE in accept or _JSON_TYPE in accept
 
     def last_event(self) -> int:
-        """The revision that a browser had last, 0 when it begins. Raises Unusable."""
+        """Return the revision in Last-Event-ID, or 0 without that header. Raises `Unusable`."""
         text = self.headers.header(b"last-event-id")
         if not text:
             return 0
@@ -115,15 +118,20 @@ class KeyRequest:
         return int(text)
 
     def has_seen(self, revision: int) -> bool:
-        """Whether If-None-Match says that the client has this one. Proxies that compress make the
-        ETag a weak one, and caches list several."""
+        """Return whether If-None-Match matches this revision.
+
+        Weak ETags and lists are accepted: compressing proxies weaken the ETag, and caches send
+        several.
+        """
         text = self.headers.header(b"if-none-match") or b""
         tags = [tag.strip().removeprefix(b"W/").strip(b'"') for tag in text.split(b",")]
         return ANY in tags or b"%d" % revision in tags
 
     def revision_in(self, name: bytes) -> int | None:
-        """The revision in If-Match or If-None-Match of a write: 0 for `*`, None without the
-        header. Raises Unusable."""
+        """Return the revision in the If-Match or If-None-Match header of a write.
+
+        Return 0 for `*`, and None if the header is absent. Raises `Unusable` if it is malformed.
+        """
         text = self.headers.header(name)
         if text is None:
             return None

@@ -1,14 +1,14 @@
-"""Keys as paths, for people with curl.
+"""The /v3/keys API: keys as URL paths, for curl and similar clients.
 
-    GET /v3/keys/a                        the value as it is; its revision as ETag
+    GET /v3/keys/a                        the raw value, with its mod revision as the ETag
     GET /v3/keys/a, Accept: .../json      {"key":"a","create_revision":"2",...,"value":"1",...}
     GET /v3/keys/a?prefix                 {"revision":"9","kvs":[...],"more":false,"count":"2"}
-    GET /v3/keys/a?prefix&watch           changes as they happen (`event_streams`)
+    GET /v3/keys/a?prefix&watch           a watch as Server-Sent Events (`event_streams`)
     PUT /v3/keys/a                        {"revision":"10"}
     DELETE /v3/keys/a                     {"revision":"11","deleted":"1"}
 
-If-Match and If-None-Match make a write depend on the revision that the client has seen. What fails
-is answered in a line that says what to do about it.
+If-Match and If-None-Match turn a write into a compare-and-swap on the key's revision. An error
+response is one line of text that says what to do.
 """
 
 from __future__ import annotations
@@ -56,11 +56,11 @@ GRANT: Final = b"/etcdserverpb.Lease/LeaseGrant"
 REVOKE: Final = b"/etcdserverpb.Lease/LeaseRevoke"
 
 _BYTES: Final[Header] = (b"content-type", b"application/octet-stream")
-_VARY: Final[Header] = (b"vary", b"accept")  # as it is, or as JSON
+_VARY: Final[Header] = (b"vary", b"accept")  # Accept selects the raw value or JSON
 
 
 def answer_key(request: KeyRequest) -> Waits:
-    """The steps to the answer."""
+    """Serve a /v3/keys request: yield the gRPC calls it needs and return the result."""
     steps = {"PUT": _put, "DELETE": _delete}.get(request.method, _get)
     try:
         yield from log_in(request.headers)
@@ -164,7 +164,7 @@ _page: Final = _without_header()
 
 
 def page(answer: bytes) -> bytes | Slices:
-    """A RangeResponse with the revision in place of the header."""
+    """Convert a RangeResponse to JSON, with a `revision` field in place of the header."""
     header = RangeResponse.decode(answer[: answer[1] + 2]).header if answer else None
     start = b'{"revision":"%d",' % (ResponseHeader() if header is None else header).revision
     if len(answer) > SLICE_BYTES:
@@ -191,7 +191,7 @@ def _shown(key: bytes) -> str:
 
 
 def _condition(request: KeyRequest, key: bytes) -> Compare | None:
-    """What has to hold for a write."""
+    """Return the comparison for a conditional write, or None for an unconditional write."""
     seen, unseen = request.revision_in(b"if-match"), request.revision_in(b"if-none-match")
     if seen is not None and unseen is not None:
         raise Unusable("If-Match and If-None-Match exclude each other")
@@ -208,7 +208,10 @@ def _condition(request: KeyRequest, key: bytes) -> Compare | None:
 def _if_it_holds(
     condition: Compare, operation: RequestOp
 ) -> Generator[Wait, bytes, tuple[int, Message]]:
-    """The revision afterwards, and the operation's own answer."""
+    """Run `operation` in a transaction if `condition` holds; otherwise fail with status 412.
+
+    Return the store revision after the transaction and the operation's response.
+    """
     now = RangeRequest(key=condition.key, keys_only=True)
     txn = TxnRequest(
         compare=[condition], success=[operation], failure=[RequestOp(request_range=now)]
@@ -247,7 +250,7 @@ def _put(request: KeyRequest) -> Waits:
             revision, _ = yield from _if_it_holds(condition, RequestOp(request_put=put))
     except (Refused, Unusable) as fault:
         is_unsure = isinstance(fault, Refused) and fault.code in UNSURE
-        if ttl_s and not is_unsure:  # else the key may be there, and would go with its lease
+        if ttl_s and not is_unsure:  # revoking would delete a key that may have been written
             yield from _forget(lease)
         raise
     told = b',"lease":"%d"' % lease if lease else b""
@@ -255,7 +258,7 @@ def _put(request: KeyRequest) -> Waits:
 
 
 def _forget(lease: int) -> Generator[Wait, bytes, None]:
-    """A lease that no key has needed; if that fails it ends by itself."""
+    """Revoke an unused lease. Errors are ignored because the lease expires anyway."""
     try:
         yield REVOKE, LeaseRevokeRequest(ID=lease)
     except Refused:

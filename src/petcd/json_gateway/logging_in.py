@@ -1,8 +1,9 @@
-"""Names and passwords, as `curl -u` sends them, are exchanged for a token.
+"""Exchanges HTTP Basic credentials, as sent by `curl -u`, for an auth token.
 
     Authorization: Basic YW5uOnNlY3JldA==    ->    Authorization: TOKEN
 
-Each request costs the check of a password: programs with many of them get a token once.
+Every such request costs a password check. Clients that send many requests should get a token once
+and reuse it.
 """
 
 from __future__ import annotations
@@ -22,7 +23,7 @@ _NO_USERS: Final = "etcdserver: authentication is not enabled"
 
 
 def log_in(request: HttpRequest) -> Generator[Wait, bytes, None]:
-    """Put a token in the place of a password. Raises Refused."""
+    """Replace Basic credentials in the request with a token. Raises `Refused` if login fails."""
     given = request.header(_FIELD) or b""
     if given[: len(_BASIC)].lower() != _BASIC:
         return
@@ -38,7 +39,7 @@ def log_in(request: HttpRequest) -> Generator[Wait, bytes, None]:
 
 
 def _credentials(text: bytes) -> AuthenticateRequest:
-    """What cannot be read is nobody's name."""
+    """Decode Basic credentials. Malformed credentials yield an empty user name and password."""
     try:
         name, _, password = a2b_base64(text).decode().partition(":")
     except ValueError:

@@ -1,12 +1,12 @@
-"""HTTP requests that are answered with the help of gRPC methods, one after the other.
+"""Serves an HTTP request by calling a sequence of gRPC methods.
 
     request -> steps -- method, message --> handler
-                     <-- answer, or Refused --
-               steps -> Answer, or Watch
+                     <-- response or error --
+               steps -> HTTP response or watch
 
-The steps are a generator. They know no member: whoever has a router of gRPC methods can serve them,
-be these the member's own or ones that pass calls on to a cluster. The methods see the credentials
-of the request, so rights, limits, audit log and metrics are those of gRPC.
+The steps are a generator and do not depend on a member. They work with any router of gRPC methods:
+a member's own router, or one that forwards calls to a cluster. The methods receive the request's
+credentials, so permissions, limits, the audit log and metrics are the same as for gRPC.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from petcd.wire.watch import WatchCreateRequest
 
 
 class Answer(NamedTuple):
-    """What the client gets."""
+    """The HTTP response to send to the client."""
 
     status: int
     headers: list[Header]
@@ -32,14 +32,14 @@ class Answer(NamedTuple):
 
 
 class Watch(NamedTuple):
-    """What a client wants to see; `has_missed`: it has to be told that there is a gap."""
+    """A watch to open. If `has_missed` is true, the client must be told that it missed events."""
 
     wanted: WatchCreateRequest
     has_missed: bool = False
 
 
 class Refused(Exception):
-    """A method has refused, with its gRPC code and text."""
+    """A gRPC method failed. Carries the status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)
@@ -48,13 +48,16 @@ class Refused(Exception):
 
 
 Wait = tuple[bytes, Message]
-"""The path of a method, and the request for it."""
+"""A gRPC call to make: the method's path and the request message."""
 Waits = Generator[Wait, bytes, Answer | Watch]
-"""The steps of one request. Refused is raised in them."""
+"""The steps of one HTTP request. A failed call raises `Refused` inside the generator."""
 
 
 class _MethodCall(Asked):
-    """A call whose outcome goes to a function; see `petcd.transport.http2.call.UnaryCall`."""
+    """A unary call that passes its result to a callback.
+
+    Implements the interface of `petcd.transport.http2.call.UnaryCall`.
+    """
 
     __slots__ = ("_done",)
 
@@ -70,39 +73,38 @@ class _MethodCall(Asked):
 
     @property
     def has_ended(self) -> bool:
-        """Whether nobody waits any more."""
+        """Whether the call was cancelled."""
         return self.cancelled
 
     def reply(self, body: bytes) -> None:
-        """See `UnaryCall`."""
+        """Pass the encoded response message to the callback."""
         if not self.cancelled:
             self.method.msg_sent += 1
             self.count(OK)
             self._done(body)
 
     def reply_parts(self, parts: list[bytes]) -> None:
-        """See `UnaryCall`."""
+        """Join the parts of an encoded response message and pass it to the callback."""
         self.reply(b"".join(parts))
 
     def fail(self, code: int, message: str) -> None:
-        """See `UnaryCall`."""
+        """Pass an error with this gRPC status code and message to the callback."""
         if not self.cancelled:
             self.count(code)
             self._done(Refused(code, message))
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """See `Call`."""
+        """Complete the call with a status and no response message."""
         self.fail(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """See `Call`."""
+        """Fail the call on behalf of the server and notify the handler."""
         self.fail(code, message)
         self.cancel()
 
 
 class Conversation:
-    """The steps of one request on their way; what a client that has left asked for goes no
-    further."""
+    """Runs the steps of one HTTP request, and stops if the client disconnects."""
 
     __slots__ = ("_done", "_loop", "_request", "_respond", "_router", "_waits")
 
@@ -116,7 +118,7 @@ class Conversation:
         waits: Waits,
         done: Callable[[Answer | Watch], None],
     ) -> None:
-        """`done` gets what the steps return."""
+        """`done` is called with the return value of the generator."""
         self._request = request
         self._respond = respond
         self._router = router
@@ -125,7 +127,7 @@ class Conversation:
         self._done = done
 
     def go_on(self, outcome: bytes | Refused | None = None) -> None:
-        """Take the next step, with the outcome of the last one."""
+        """Resume the generator with the result of the previous call, and make the next call."""
         self._respond.on_close = None
         try:
             if isinstance(outcome, Refused):

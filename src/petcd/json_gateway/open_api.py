@@ -1,7 +1,7 @@
-"""The paths below /v3/ as OpenAPI: what documentation and clients can be made from.
+"""Generates the OpenAPI document of the /v3/ paths, for documentation and client generators.
 
-The gateway's part comes from its table of routes and from the fields of the messages, so it cannot
-differ from what is served; keys as paths are described in `open_api_keys`.
+The gateway paths are generated from the route table and the message fields, so they always match
+what is served. `open_api_keys` describes /v3/keys.
 
 Source: OpenAPI 3.0.3.
 """
@@ -35,7 +35,7 @@ _TOKEN: Final[Part] = {
 
 
 def describe_api(router: Router) -> bytes:
-    """The document for the methods that a router has."""
+    """Return the OpenAPI document, as JSON, for the methods of a router."""
     served = routes_to(router, False)
     schemas, paths = dict(SCHEMAS), dict(KEY_PATHS)
     _add_schema(schemas, shape_of(KeyValue))
@@ -86,7 +86,7 @@ def _reference(name: str) -> Part:
 
 
 def _add_schema(schemas: Part, shape: Shape) -> None:
-    """Describe a message, and those in it."""
+    """Add the schema of a message, and of its nested messages, to `schemas`."""
     if shape.name in schemas:
         return
     properties: Part = {}

@@ -1,4 +1,4 @@
-"""Keys as paths in OpenAPI: what `key_requests` takes and `keys` answers."""
+"""OpenAPI description of /v3/keys: the parameters of `key_requests` and responses of `keys`."""
 
 from __future__ import annotations
 

@@ -1,14 +1,14 @@
-"""Which web pages may use plain mode: those of this server, and those that --cors names by hand.
+"""Restricts plain mode to same-origin web pages and to origins listed explicitly in --cors.
 
-A browser sends requests for whatever page it shows, so what a member does for anybody on its
-network it would do for every page that somebody there looks at.
+A browser sends requests on behalf of any page it displays. Without these checks, any page opened
+inside the member's network could use the member. Three headers are checked:
 
-    Origin           is this server's, or one of --cors
-    Sec-Fetch-Site   tells of pages that ask without Origin, as for pictures
-    Host             is a name that is not a stranger's to give: the owner of any other could let
-                     it lead here, and the browser would take his page for one of this server
+    Origin           must be this server's origin or be listed in --cors
+    Sec-Fetch-Site   identifies cross-site requests that have no Origin, such as image loads
+    Host             must be an IP address, an allowed name, or a name that cannot be publicly
+                     registered; this prevents DNS rebinding
 
-Clients that are no browsers see none of this, as long as they use the server's address or name.
+Clients other than browsers are unaffected if they use the server's address or an accepted name.
 """
 
 from __future__ import annotations
@@ -21,18 +21,18 @@ from urllib.parse import urlsplit
 from petcd.transport.http import Header, HttpRequest
 
 ANY: Final = "*"
-# Addresses, names without a dot, and endings that cannot be bought.
+# IP addresses, single-label names, and suffixes that cannot be publicly registered.
 _OWN_HOST: Final = re.compile(
     r"[\d.]+|\[[\da-f:.%]+\]|[^.]+\.?|.*\.(localhost|local|internal|svc|test)\.?", re.IGNORECASE
 )
 _PORT: Final = re.compile(r":\d*$")
 _OTHER_SITES: Final = (b"cross-site", b"same-site")
-# What pages of other sites may see and say beside what etcd lets them.
+# CORS response headers that petcd adds to etcd's, so that other origins can read the ETag.
 _MORE: Final[list[Header]] = [(b"access-control-expose-headers", b"etag"), (b"vary", b"origin")]
 
 
 class PageRefused(Exception):
-    """With the HTTP status and a line for the client."""
+    """The request's origin or host is not allowed. Carries the HTTP status and a message."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)
@@ -40,16 +40,22 @@ class PageRefused(Exception):
 
 
 class Pages:
-    """`origins` are those that were named by hand, `hosts` further names of this server; `*` are
-    all."""
+    """The origin and host policy of plain mode.
+
+    `origins` lists the explicitly allowed origins, and `hosts` lists additional names of this
+    server. In either list, `*` allows everything.
+    """
 
     def __init__(self, *, origins: Iterable[str] = (), hosts: Iterable[str] = ()) -> None:
         self._origins = frozenset(origins)
         self._hosts = frozenset(host.lower() for host in hosts)
 
     def admit(self, request: HttpRequest, more: Sequence[Header]) -> list[Header]:
-        """The headers for the answer: `more`, those of CORS only for pages of other sites. Raises
-        PageRefused."""
+        """Check a request and return the response headers. Raises `PageRefused` if it is denied.
+
+        The result is based on `more`, but keeps the CORS headers only for allowed cross-origin
+        requests.
+        """
         host = (request.header(b"host") or b"").decode("latin-1")
         if host and not self._is_ours(host):
             raise PageRefused(
@@ -66,7 +72,7 @@ class Pages:
                 return [*more, *_MORE]
         elif (
             request.header(b"sec-fetch-site") not in _OTHER_SITES
-            or request.header(b"sec-fetch-mode") == b"navigate"  # a link: the page sees nothing
+            or request.header(b"sec-fetch-mode") == b"navigate"  # the page cannot read the response
         ):
             return own
         raise PageRefused(403, "pages of other sites may not use this: name theirs with --cors")
@@ -77,9 +83,9 @@ class Pages:
 
 
 def is_from_here(request: HttpRequest) -> bool:
-    """Whether no page of another site is behind a request."""
+    """Return whether a request is same-origin or has no Origin header."""
     origin, host = request.header(b"origin"), request.header(b"host")
     try:
         return origin is None or urlsplit(origin).netloc == host
-    except ValueError:  # an invalid one
+    except ValueError:  # malformed Origin
         return False

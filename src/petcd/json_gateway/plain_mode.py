@@ -1,12 +1,13 @@
-"""Plain mode: the paths below /v3/ for people with curl, and for web pages.
+"""Plain mode: petcd's extensions to the JSON gateway, for curl and web pages.
 
-    /v3/keys/KEY                          keys as paths (`keys`)
+    /v3/keys/KEY                          keys as URL paths (`keys`)
     /v3/kv/range?plain=true, and others   the gateway's paths with keys and values as text
-    /openapi.json                         all of it, described (`open_api`)
+    /openapi.json                         the OpenAPI document (`open_api`)
     everything else                       the gateway, as in etcd
 
-It works with any router of gRPC methods: a member's own, or one that passes calls on to a cluster
-(`petcd.console.forwarding`). Pages of other sites may use it only if they are named (`pages`).
+Plain mode works with any router of gRPC methods: a member's own router, or one that forwards calls
+to a cluster (`petcd.console.forwarding`). Cross-origin requests are accepted only from explicitly
+allowed origins (`pages`).
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ _OFF: Final = ("false", "0")
 
 
 class PlainMode:
-    """Answers all that begins with /v3/. The router is the gateway's."""
+    """Handles all requests under /v3/. `router` must be the router that `gateway` uses."""
 
     def __init__(self, gateway: JsonGateway, router: Router, pages: Pages) -> None:
         self._gateway = gateway
@@ -46,11 +47,11 @@ class PlainMode:
         self._description = b""
 
     def paths(self) -> list[str]:
-        """All that are served."""
+        """Return all served paths."""
         return [PATH, OPEN_API, *self._gateway.paths()]
 
     def handle(self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]) -> None:
-        """Answer one request; `more` are headers for every answer, those of CORS."""
+        """Handle one HTTP request. `more` lists the CORS headers to add to the response."""
         target = request.target
         if not (target.startswith(_OWN) or _is_plain(request, target)):
             self._gateway.handle(request, respond, more)
@@ -125,7 +126,7 @@ class PlainMode:
 
 
 def _is_plain(request: HttpRequest, target: str) -> bool:
-    """Whether a request to the gateway asks for text."""
+    """Return whether a gateway request selects plain mode, by Accept header or by ?plain."""
     if (request.header(b"accept") or b"").find(PLAIN_TYPE) >= 0:  # `in` is slow for bytes
         return True
     if "plain" not in target:

@@ -1,10 +1,10 @@
-"""Bytes as text, the way people read them, and back.
+"""Converts between bytes and their JSON form in plain mode.
 
-    what is UTF-8     "config/colour"
+    valid UTF-8       "config/colour"
     anything else     {"base64":"/wA="}
 
-Both may be written in requests. A text is never decoded, so every string of bytes has one form in
-answers, and what a client reads it can write again.
+Requests may use either form. A JSON string is never interpreted as base64, so each byte string has
+exactly one form in responses, and a client can write back whatever it reads.
 """
 
 from __future__ import annotations
@@ -20,14 +20,14 @@ MARK: Final = "base64"
 
 
 class NotPlain(ValueError):
-    """A value that stands for no bytes; the text is for the client."""
+    """The JSON value is neither valid text nor a base64 object. The message is for the client."""
 
     def __init__(self) -> None:
         super().__init__('expected text, or {"base64":"..."} for bytes that are not UTF-8')
 
 
 def write_plain(raw: bytes) -> bytes:
-    """The JSON value for some bytes."""
+    """Encode bytes as a JSON string, or as a base64 object if they are not UTF-8."""
     try:
         return _quote(raw.decode()).encode()
     except UnicodeDecodeError:
@@ -35,11 +35,11 @@ def write_plain(raw: bytes) -> bytes:
 
 
 def read_plain(value: Any) -> bytes:
-    """The bytes for a JSON value. Raises NotPlain, and NotBase64."""
+    """Return the bytes that a JSON value represents. Raises `NotPlain` or `NotBase64`."""
     try:
         if type(value) is str:
             return value.encode()
-    except UnicodeEncodeError:  # half a character, or a byte that is no UTF-8
+    except UnicodeEncodeError:  # an unpaired surrogate, or a byte that is not UTF-8
         raise NotPlain from None
     if type(value) is dict and list(value) == [MARK] and type(value[MARK]) is str:
         return decode_base64(value[MARK])

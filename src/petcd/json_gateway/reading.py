@@ -1,15 +1,15 @@
-"""JSON to an encoded message, with the rules of etcd's gateway.
+"""Converts JSON to an encoded protobuf message, with the rules of etcd's gateway.
 
-    fields         as in the .proto file or in lower camel case, which wins if there are both;
-                   unknown ones are passed over, null is as good as absent
-    64-bit numbers  as numbers or strings
-    bytes          base64, or a list of numbers; in plain messages as `plain_text` has it
-    enums          names or numbers
-    oneofs         of several members the one with the highest number counts
+    field names     as in the .proto file or in lowerCamelCase, which wins if both are present;
+                    unknown fields are ignored, and null is treated as absent
+    64-bit numbers  numbers or strings
+    bytes           base64 or an array of numbers; for plain mode see `plain_text`
+    enums           names or numbers
+    oneofs          if several members are set, the highest field number wins
 
-What is refused is refused in Go's words, and in the order of the fields in the .proto file.
+Error messages match Go's, and fields are validated in the order of the .proto file.
 
-Source: the documented behaviour of Go's jsonpb and encoding/json, tried on an etcd server.
+Source: the documented behaviour of Go's jsonpb and encoding/json, checked against an etcd server.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ _BROKEN: Final = "surrogateescape"
 _TOO_DEEP: Final = "exceeded max depth"
 _MESSAGE: Final = "map[string]json.RawMessage"
 _LIST: Final = "[]json.RawMessage"
-# Go's name of a kind of numbers, the least and the greatest.
+# For each numeric field kind: the Go type name, the minimum and the maximum.
 _NUMBERS: Final[dict[int, tuple[str, int, int]]] = {
     INT64: ("int64", -SIGN_64, SIGN_64 - 1),
     UINT64: ("uint64", 0, MASK_64),
@@ -50,15 +50,15 @@ _NUMBERS: Final[dict[int, tuple[str, int, int]]] = {
     UINT32: ("uint32", 0, (1 << 32) - 1),
     ENUM: ("protoreflect.EnumNumber", -(1 << 31), (1 << 31) - 1),
 }
-_DIGITS_MAX: Final = 18  # so many always fit into 64 bits
+_DIGITS_MAX: Final = 18  # a number with this many digits always fits in 64 bits
 
 
 class Unreadable(ValueError):
-    """A request that is no such message; the text is for the client."""
+    """The JSON is not a valid request message. The error text is for the client."""
 
 
 class OddNumber:
-    """A number that is no integer, or a very long one, as it was written."""
+    """The source text of a JSON number that is not an integer or is too long to parse."""
 
     __slots__ = ("text",)
 
@@ -67,7 +67,7 @@ class OddNumber:
 
 
 def _refuse_constant(name: str) -> None:
-    """Python would take NaN and Infinity."""
+    """Reject NaN and Infinity, which Python's JSON parser accepts by default."""
     raise ValueError(name)
 
 
@@ -78,19 +78,19 @@ _for_long_numbers: Final = json.JSONDecoder(
 
 
 def text_of(body: bytes) -> str:
-    """A body as `read_value` wants it: what is no UTF-8 becomes halves of characters."""
+    """Decode a request body for `read_value`. Invalid UTF-8 bytes become surrogate escapes."""
     return body.decode("utf-8", _BROKEN)
 
 
 def skip_space(text: str, pos: int) -> int:
-    """Where the next value begins, or the end."""
+    """Return the position of the next non-whitespace character, or the end of the text."""
     found = _SPACE.match(text, pos)
     assert found is not None
     return found.end()
 
 
 def read_value(text: str, pos: int) -> tuple[Any, int]:
-    """The JSON value that begins at `pos`, and the position behind it. Raises Unreadable."""
+    """Return the JSON value at `pos` and the position after it. Raises `Unreadable`."""
     try:
         return _usual.raw_decode(text, pos)
     except RecursionError:
@@ -106,8 +106,11 @@ def read_value(text: str, pos: int) -> tuple[Any, int]:
 
 
 def read_message(shape: Shape, body: bytes) -> bytes:
-    """The encoded message of a request's first JSON value; without any it is empty. What follows
-    does not count. Raises Unreadable."""
+    """Encode the first JSON value of a request body as a protobuf message.
+
+    An empty body yields an empty message, and data after the first value is ignored. Raises
+    `Unreadable` if the value is invalid.
+    """
     text = text_of(body)
     start = 0 if text.startswith("{") else skip_space(text, 0)
     if start == len(text):
@@ -116,7 +119,7 @@ def read_message(shape: Shape, body: bytes) -> bytes:
 
 
 def encode_value(shape: Shape, value: Any) -> bytes:
-    """The encoded message of a value that `read_value` found. Raises Unreadable."""
+    """Encode a value from `read_value` as a protobuf message. Raises `Unreadable`."""
     try:
         return _encode_message(shape, value)
     except (NotBase64, NotPlain) as error:
@@ -146,7 +149,7 @@ def _encode_message(shape: Shape, value: Any) -> bytes:
     oneof, oneof_at = "", 0
     for _, row, inner in found:
         if row.oneof:
-            if row.oneof == oneof:  # its members stand together
+            if row.oneof == oneof:  # the members of a oneof have adjacent field numbers
                 del out[oneof_at:]
             oneof, oneof_at = row.oneof, len(out)
         if row.is_list:
@@ -174,7 +177,7 @@ def _encode_list(out: list[bytes], row: Row, value: Any) -> None:
 
 
 def _encode_field(out: list[bytes], row: Row, value: Any, writes_zero: bool) -> None:
-    """One value. Zero and empty ones are written only if `writes_zero`, as every encoder does."""
+    """Append one field to `out`. As usual in protobuf, omit zero values unless `writes_zero`."""
     kind = row.kind
     if kind >= BYTES:
         if row.is_text:
@@ -195,7 +198,7 @@ def _encode_field(out: list[bytes], row: Row, value: Any, writes_zero: bool) -> 
 
 
 def _bytes_of(value: Any) -> bytes:
-    """Bytes that are not written as a string. Go takes a list of numbers, too."""
+    """Decode a bytes field that is not a JSON string. Go also accepts an array of numbers."""
     if value is None:
         return b""
     if type(value) is not list:
@@ -211,7 +214,7 @@ def _text_of(value: Any) -> bytes:
     text: str = value
     try:
         return text.encode()
-    except UnicodeEncodeError:  # half a character: U+FFFD for Go
+    except UnicodeEncodeError:  # Go replaces an unpaired surrogate with U+FFFD
         return text.encode("utf-16", "surrogatepass").decode("utf-16", "replace").encode()
 
 
@@ -224,7 +227,7 @@ def _truth_of(value: Any) -> bool:
 
 
 def _integer(row: Row, value: Any) -> int:
-    """The number of a field that is one, or an enum."""
+    """Return the value of an integer or enum field."""
     if type(value) is str:
         text: str = value
         if row.kind == ENUM:
@@ -241,7 +244,7 @@ def _integer(row: Row, value: Any) -> int:
 
 
 def _value_in_string(text: str) -> Any:
-    """What stands between quotes where a number is expected; it has to be one JSON value."""
+    """Parse a quoted number. The string must contain exactly one JSON value."""
     fault = whole_json_fault(text.encode("utf-8", "replace"))
     if fault:
         raise Unreadable(fault)
@@ -262,7 +265,7 @@ def _in_range(value: Any, name: str, low: int, high: int) -> int:
 
 
 def _mismatch(value: Any, name: str) -> Unreadable:
-    """A value of another kind than this type of Go's."""
+    """Return Go's error for a JSON value that does not match the Go type `name`."""
     kind = "number"
     if value is True or value is False:
         kind = "bool"

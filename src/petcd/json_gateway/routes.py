@@ -1,7 +1,7 @@
-"""Which path is which method, with which messages.
+"""Maps each gateway path to its gRPC method and message types.
 
-A path is served if its method is: what the router does not know has no path either. Source: the
-gateway paths in etcd's rpc.proto, v3lock.proto and v3election.proto.
+A path is served only if the router has its method. Source: the gateway paths in etcd's rpc.proto,
+v3lock.proto and v3election.proto.
 """
 
 from __future__ import annotations
@@ -21,19 +21,19 @@ from petcd.wire.codec import Message
 from petcd.wire.watch import WatchRequest, WatchResponse
 
 PREFIX: Final = "/v3/"
-# The name of the same paths in etcd 3.3.
+# The prefix that etcd 3.3 used for the same paths.
 OLD_PREFIX: Final = "/v3beta/"
 
-# Method, request, answer.
+# Method name, request type, response type.
 Entry = tuple[str, type[Message], type[Message]]
 
-# In etcd these have two paths each.
+# etcd serves each of these methods under both lease/ and kv/lease/.
 _LEASES: Final[dict[str, Entry]] = {
     "revoke": ("LeaseRevoke", le.LeaseRevokeRequest, le.LeaseRevokeResponse),
     "timetolive": ("LeaseTimeToLive", le.LeaseTimeToLiveRequest, le.LeaseTimeToLiveResponse),
     "leases": ("LeaseLeases", le.LeaseLeasesRequest, le.LeaseLeasesResponse),
 }
-# By service and by path below /v3/.
+# Keyed by gRPC service, then by path relative to /v3/.
 TABLE: Final[dict[str, dict[str, Entry]]] = {
     "etcdserverpb.KV": {
         "kv/range": ("Range", kv.RangeRequest, kv.RangeResponse),
@@ -126,12 +126,12 @@ TABLE: Final[dict[str, dict[str, Entry]]] = {
     },
 }
 
-# Those that answer when the caller's turn has come, which may never be.
+# These paths block until the caller acquires the lock or wins the election, possibly forever.
 TURNS: Final = frozenset((PREFIX + "lock/lock", PREFIX + "election/campaign"))
 
 
 class Route(NamedTuple):
-    """A path's method and the shapes of its messages."""
+    """The gRPC method of a path, and the JSON shapes of its request and response."""
 
     method: Method
     request: Shape
@@ -139,7 +139,7 @@ class Route(NamedTuple):
 
 
 def routes_to(router: Router, is_plain: bool) -> dict[str, Route]:
-    """The routes to all methods that a router has, by path; `is_plain`: with bytes as text."""
+    """Return the routes for a router's methods, by path. With `is_plain`, bytes are text."""
     routes: dict[str, Route] = {}
     for service, paths in TABLE.items():
         for path, (name, request, answer) in paths.items():

@@ -1,10 +1,10 @@
-"""What a message class looks like in JSON: names and kinds of its fields, made of `wire`'s tables.
+"""Describes the JSON form of each message class, derived from the field tables of `wire`.
 
-A field is called as in the .proto file; requests may also write it in lower camel case. `reading`
-and `writing` walk these shapes, so that no message needs code of its own.
+Fields are named as in the .proto file, and requests may also use lowerCamelCase. `reading` and
+`writing` are driven by these shapes, so no message needs its own conversion code.
 
-Each message has two: as in etcd, and a plain one, in which bytes are text (`plain_text`) and fields
-that are zero or empty are there, too.
+Each message has two shapes. One matches etcd. The other is for plain mode, where bytes are text
+(`plain_text`) and zero or empty fields are included.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from petcd.wire.maintenance import AlarmAction, AlarmType, DowngradeAction
 from petcd.wire.walking import BOOL, BYTES, ENUM, INT64, MESSAGE, PACKED, REPEATED, UINT64
 from petcd.wire.watch import FilterType
 
-# What Go calls them when it refuses a value.
+# The enum names that appear in Go's error messages.
 _ENUM_NAMES: Final[dict[type[EnumType], str]] = {
     SortOrder: "etcdserverpb.RangeRequest.SortOrder",
     SortTarget: "etcdserverpb.RangeRequest.SortTarget",
@@ -35,8 +35,11 @@ _ENUM_NAMES: Final[dict[type[EnumType], str]] = {
 
 
 class Row:
-    """One field. `shape` is that of its message, None for other kinds; `camel` the second name, or
-    the same as `name`."""
+    """One field of a message.
+
+    `shape` describes the nested message, and is None for scalar fields. `camel` is the
+    lowerCamelCase name, which may equal `name`.
+    """
 
     __slots__ = (
         "camel",
@@ -70,7 +73,7 @@ class Row:
         self.is_text = is_plain and field.kind == BYTES
         self.shape = shape
         self.names: dict[int, str] = {}
-        """Of an enum: number to name, and back."""
+        """For an enum field, maps numbers to names. `numbers` is the reverse mapping."""
         self.numbers: dict[str, int] = {}
         self.enum_name = ""
         if field.enum is not None:
@@ -79,8 +82,10 @@ class Row:
             self.enum_name = _ENUM_NAMES[field.enum]
 
     def zero(self) -> bytes:
-        """What stands for a value that is absent because it is zero or empty; nothing where it may
-        be absent for other reasons."""
+        """Return the JSON for this field's zero value.
+
+        Return empty bytes for oneof members and nested messages, where absent does not mean zero.
+        """
         if self.is_list:
             return b"[]"
         if self.oneof or self.kind == MESSAGE:
@@ -95,8 +100,10 @@ class Row:
 
 
 class Shape:
-    """All fields of a message: by both names, and by the tag with which they begin on the wire.
-    `zeros` are written where there is nothing, by number."""
+    """The fields of a message, indexed by both of their names and by wire tag.
+
+    `zeros` maps field numbers to the JSON that plain mode writes for absent fields.
+    """
 
     __slots__ = ("by_name", "by_tag", "is_header", "is_pair", "is_plain", "name", "zeros")
 
@@ -114,11 +121,11 @@ _shapes: dict[tuple[type[Message], bool], Shape] = {}
 
 
 def shape_of(message: type[Message], is_plain: bool = False) -> Shape:
-    """The shape of a message class, made once."""
+    """Return the cached shape of a message class, building it on first use."""
     known = _shapes.get((message, is_plain))
     if known is not None:
         return known
-    # Kept before its fields are known, which may hold such a message again.
+    # Cache the shape before building its fields, because messages can be recursive.
     shape = _shapes[message, is_plain] = Shape(message, is_plain)
     targets: dict[int, Any] = {tag: entry[3] for tag, entry in message.tables().by_tag.items()}
     for field in message.FIELDS:
@@ -132,6 +139,6 @@ def shape_of(message: type[Message], is_plain: bool = False) -> Shape:
 
 
 def lower_camel(name: str) -> str:
-    """`range_end` -> `rangeEnd`; capitals stay."""
+    """Convert `range_end` to `rangeEnd`. Existing capital letters are preserved."""
     first, *others = name.split("_")
     return first + "".join([part[:1].upper() + part[1:] for part in others])

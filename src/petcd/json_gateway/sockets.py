@@ -1,13 +1,13 @@
-"""The gateway through a WebSocket: the same paths, a message instead of each line.
+"""Serves the gateway paths over a WebSocket, with one message for each JSON line.
 
     GET /v3/watch, Upgrade: websocket    101
     {"create_request":{"key":"Zm9v"}}    {"result":{...,"created":true}}
                                          {"result":{...,"events":[...]}}
     {"cancel_request":{...}}             ...
 
-Each message of the client holds whole JSON values. A browser cannot set `Authorization`; it offers
-the token as a protocol: `new WebSocket(url, ["Bearer", token])`. Other web pages may use it as far
-as `--cors` lets them. Source: RFC 6455, etcd's gateway.
+Each client message must contain complete JSON values. Browsers cannot set `Authorization` on a
+WebSocket, so they pass the token as a subprotocol: `new WebSocket(url, ["Bearer", token])`.
+Cross-origin connections are accepted if `--cors` allows them. Source: RFC 6455, etcd's gateway.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ _BEARER: Final = b"Bearer"
 
 
 def asks_for_socket(request: HttpRequest) -> bool:
-    """Whether a request wants to go on as a WebSocket."""
+    """Return whether a request asks for an upgrade to WebSocket."""
     return (request.header(b"upgrade") or b"").lower() == b"websocket"
 
 
@@ -56,7 +56,10 @@ def open_socket(
     loop: AbstractEventLoop,
     message_bytes_max: int,
 ) -> JsonStream | None:
-    """Answer a request that asks for a WebSocket; the stream that begins, if one does."""
+    """Perform the WebSocket handshake.
+
+    Return the streaming call, or None if the method is unary or the handshake is rejected.
+    """
     key = request.header(b"sec-websocket-key")
     if request.method != "GET" or not key or request.header(b"sec-websocket-version") != _VERSION:
         refuse(respond, 400, more)
@@ -79,13 +82,13 @@ def open_socket(
 
 
 def _token(request: HttpRequest) -> bytes | None:
-    """What stands behind `Bearer` in the list of protocols."""
+    """Return the token that follows `Bearer` in the subprotocol list, if any."""
     protocols = (request.header(b"sec-websocket-protocol") or b"").split(b",", 1)
     return protocols[1].strip() if len(protocols) == 2 and protocols[0] == _BEARER else None
 
 
 class _Socket:
-    """One WebSocket; see `Lines`. For a unary method it is also the responder."""
+    """One WebSocket connection. Implements `Lines`, and is the responder of a unary call."""
 
     __slots__ = (
         "_has_asked",
@@ -121,7 +124,7 @@ class _Socket:
     # -- from the client ---------------------------------------------------------------------------
 
     def take(self, data: bytes) -> None:
-        """Bytes of the connection."""
+        """Process bytes received from the client."""
         try:
             messages = self._reader.feed(data)
         except WebSocketError as error:
@@ -149,7 +152,7 @@ class _Socket:
             call.serve(payload, self._message_bytes_max)
 
     def _leave(self, status: int, why: str = "") -> None:
-        """The client closes, or has broken a rule."""
+        """Close the socket and cancel the call after a close frame or a protocol violation."""
         on_close = self._respond.on_close
         self._close(status, why)
         if on_close is not None:
@@ -162,40 +165,40 @@ class _Socket:
     # -- to the client -----------------------------------------------------------------------------
 
     def write(self, lines: list[bytes]) -> None:
-        """See `Lines`."""
+        """Send each line as a text message."""
         self._respond.write(b"".join([frame(TEXT, line) for line in lines]))
 
     def end(self) -> None:
-        """See `Lines`."""
+        """Close the WebSocket normally."""
         self._close(NORMAL)
 
     def fail(self, code: int, text: str) -> None:
-        """See `Lines`."""
+        """Send a stream error and close the WebSocket."""
         self.write([error_line(code, text)])
         self._close(NORMAL)
 
     def refuse(self, code: int, text: str) -> None:
-        """See `Lines`."""
+        """Report a malformed first request and close the WebSocket."""
         self.write([error_body(code, text)])
         self._close(NORMAL)
 
     def read_on(self) -> None:
-        """See `Lines`."""
+        """Resume reading from the connection."""
         self._respond.take_more(True)
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """See `HttpResponder`; there is no status here."""
+        """Send a unary response and close the WebSocket. The status and headers are unused."""
         self.write([body])
         self._close(NORMAL)
 
     @property
     def closed(self) -> bool:
-        """See `HttpResponder`."""
+        """Whether the connection is closed."""
         return self._respond.closed
 
     @property
     def on_close(self) -> Callable[[], Any] | None:
-        """See `HttpResponder`."""
+        """The callback to run when the client disconnects."""
         return self._respond.on_close
 
     @on_close.setter

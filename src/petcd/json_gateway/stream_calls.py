@@ -1,5 +1,7 @@
-"""What a gRPC method that streams sees of an HTTP request, however its answers are written
-(`petcd.transport.http2.call`)."""
+"""Presents an HTTP request to a streaming gRPC handler, independent of the response format.
+
+The interface is defined in `petcd.transport.http2.call`.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ from petcd.transport.router import Method
 
 
 class StreamCall(Asked):
-    """A call that goes on. Those that are made of it write the answers."""
+    """Base class of streaming calls. Subclasses implement the response format."""
 
     __slots__ = (
         "_is_over",
@@ -39,26 +41,26 @@ class StreamCall(Asked):
         respond.on_close = self.cancel
 
     def pause_reading(self) -> None:
-        """See `MessageStream`."""
+        """Stop delivering request messages to the handler."""
         self.read_paused = True
 
     def resume_reading(self) -> None:
-        """See `MessageStream`."""
+        """Resume delivering request messages to the handler."""
         self.read_paused = False
 
     @property
     def has_ended(self) -> bool:
-        """Whether nothing more can be answered."""
+        """Whether the call has finished or was cancelled."""
         return self._is_over or self.cancelled
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that the client has not taken."""
+        """The number of response bytes that are waiting to be sent."""
         return self._respond.queued_bytes
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
-        """Called when the client has taken what was queued."""
+        """The callback to run when the queued bytes have been sent."""
         return self._respond.on_drain
 
     @on_drain.setter
@@ -66,34 +68,34 @@ class StreamCall(Asked):
         self._respond.on_drain = callback
 
     def begin(self, metadata: list[Field]) -> None:
-        """See `Call`. There is no place for metadata here."""
+        """Ignore the initial response metadata, which the gateway does not forward."""
 
     def send(self, body: bytes) -> None:
-        """See `Call`."""
+        """Send one encoded response message."""
         self.send_many([body])
 
     def send_many(self, bodies: list[bytes]) -> None:
-        """See `Call`."""
+        """Send several encoded response messages, unless the call has ended."""
         if not self.has_ended:
             self.method.msg_sent += len(bodies)
             self._write(bodies)
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """See `Call`."""
+        """Close the stream with a gRPC status code and message."""
         if not self.has_ended:
             self._is_over = True
             self.count(code)
             self._close(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """See `Call`."""
+        """Close the stream on behalf of the server and notify the handler."""
         self.finish(code, message)
         self.cancel()
 
     def _write(self, bodies: list[bytes]) -> None:
-        """Some messages of the answer."""
+        """Write encoded response messages in the format of the subclass."""
         raise NotImplementedError
 
     def _close(self, code: int, text: str) -> None:
-        """That was all, with this status."""
+        """End the response with this gRPC status."""
         raise NotImplementedError

@@ -1,10 +1,10 @@
 """Presents a JSON request to the handler of a streaming gRPC method as a `Call`.
 
-    JSON values, one after another  -> on_message
-    send                            -> {"result":{...}}, a line each
-    finish                          -> the end, or a last line with the error
+    a sequence of JSON values       -> on_message
+    send                            -> {"result":{...}}, one line per message
+    finish                          -> end of the response, with an error line on failure
 
-The lines go out as pieces of an HTTP answer or through a WebSocket (`Lines`).
+The lines are sent in a streamed HTTP response or over a WebSocket (`Lines`).
 """
 
 from __future__ import annotations
@@ -26,31 +26,31 @@ REQUESTS_A_TURN: Final = 100
 
 
 class Lines(Protocol):
-    """How the lines of an answer are sent."""
+    """The transport for the JSON lines of a streaming response."""
 
     def write(self, lines: list[bytes]) -> None:
-        """Some lines, without their ends."""
+        """Send lines, which are given without trailing newlines."""
         ...
 
     def end(self) -> None:
-        """That was all."""
+        """End the response successfully."""
         ...
 
     def fail(self, code: int, text: str) -> None:
-        """The call has failed."""
+        """End the response with an error line."""
         ...
 
     def refuse(self, code: int, text: str) -> None:
-        """The first request could not be read."""
+        """Reject the call because its first request is malformed."""
         ...
 
     def read_on(self) -> None:
-        """The handler takes requests again."""
+        """Resume reading, because the handler accepts requests again."""
         ...
 
 
 class HttpLines:
-    """An HTTP answer that goes on."""
+    """Sends JSON lines in a streamed HTTP response."""
 
     __slots__ = ("_has_begun", "_more", "_respond")
 
@@ -65,32 +65,35 @@ class HttpLines:
             self._respond.start(answer, [*self._more, *headers])
 
     def write(self, lines: list[bytes]) -> None:
-        """See `Lines`."""
+        """Send the lines, preceded by the response headers on first use."""
         self._begin(200, ANSWER)
         self._respond.write(b"\n".join([*lines, b""]))
 
     def end(self) -> None:
-        """See `Lines`."""
+        """End the response successfully."""
         self._begin(200, [JSON])
         self._respond.end()
 
     def fail(self, code: int, text: str) -> None:
-        """See `Lines`."""
+        """End the response with an error line, and an error status if no headers were sent yet."""
         self._begin(http_status(code), [JSON])
         self._respond.write(error_line(code, text))
         self._respond.end()
 
     def refuse(self, code: int, text: str) -> None:
-        """See `Lines`."""
+        """Send a unary error response for a malformed first request."""
         self._respond.send(http_status(code), [*self._more, JSON], error_body(code, text))
 
     def read_on(self) -> None:
-        """All requests are there already."""
+        """Do nothing: the whole request body has already been read."""
 
 
 class JsonStream(StreamCall):
-    """A call that takes and gives any number of messages. Its method hears of it with the first
-    request, for without one there may be none to answer."""
+    """A streaming call with JSON requests and responses.
+
+    The handler is not started until the first request is decoded or the input ends, so a malformed
+    first request is rejected without starting it.
+    """
 
     __slots__ = (
         "_has_all",
@@ -116,17 +119,17 @@ class JsonStream(StreamCall):
         self._route = route
         self._lines = lines
         self._text, self._pos = "", 0
-        """JSON, and how far the method has taken it."""
+        """The buffered JSON input, and the position of the next request in it."""
         self._is_last = False
-        """Nothing comes behind the text."""
+        """True if no more input follows `_text`."""
         self._has_all = False
-        """The method has every request there will be."""
+        """True once the handler has received every request."""
         self._has_opened = self._is_feeding = False
 
     # -- requests ----------------------------------------------------------------------------------
 
     def receive(self, text: str, is_last: bool) -> None:
-        """Some requests; `is_last`: there will be no more."""
+        """Buffer JSON input and deliver its requests. `is_last` marks the end of the input."""
         if self._has_all:
             return
         rest = self._text[self._pos :]
@@ -135,7 +138,7 @@ class JsonStream(StreamCall):
         self._feed()
 
     def resume_reading(self) -> None:
-        """See `MessageStream`."""
+        """Resume delivering request messages, starting with the buffered input."""
         super().resume_reading()
         self._feed()
         if self.takes_more:
@@ -143,12 +146,14 @@ class JsonStream(StreamCall):
 
     @property
     def takes_more(self) -> bool:
-        """Whether it is time for more requests."""
+        """Whether the transport should read more input."""
         return not (self.read_paused or self._is_feeding)
 
     def _feed(self) -> None:
-        """Hand on what is there, as long as the method takes it; then the end, if this was all.
-        After some requests others have their turn."""
+        """Deliver buffered requests until the handler pauses, and half-close at the end of input.
+
+        Yields to the event loop after every `REQUESTS_A_TURN` requests.
+        """
         if self._is_feeding:
             return
         self._is_feeding = True
@@ -175,8 +180,11 @@ class JsonStream(StreamCall):
             self._lines.read_on()
 
     def _next(self) -> bytes | None:
-        """The next request. One that cannot be read is the last, and counts only if it is the
-        first."""
+        """Return the next encoded request, or None if there is none.
+
+        A malformed request ends the input. It is reported to the client only if it is the first
+        request.
+        """
         start = skip_space(self._text, self._pos)
         if start == len(self._text):
             self._text, self._pos = "", 0
@@ -197,7 +205,7 @@ class JsonStream(StreamCall):
 
     @property
     def _is_single(self) -> bool:
-        """Whether the method takes one request."""
+        """Whether the method takes a single request (server streaming)."""
         return self.method.kind == SERVER_STREAM
 
     def _take(self, message: bytes) -> None:
@@ -224,10 +232,10 @@ class JsonStream(StreamCall):
         if self.on_half_close is not None:
             self.on_half_close()
         elif isinstance(self._respond, Http1Responder):
-            # The method answers on until the client leaves.
+            # The method keeps sending responses until the client disconnects.
             self._respond.is_endless = True
 
-    # -- answers -----------------------------------------------------------------------------------
+    # -- responses ---------------------------------------------------------------------------------
 
     def _write(self, bodies: list[bytes]) -> None:
         shape = self._route.answer

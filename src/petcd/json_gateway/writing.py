@@ -1,12 +1,13 @@
-"""An encoded message to JSON, as etcd's gateway writes it.
+"""Converts an encoded protobuf message to JSON, in the format of etcd's gateway.
 
-    fields          in the order of the .proto file, under its names; zero and empty ones left out
-    64-bit numbers  as strings, others as numbers
-    bytes           base64; in plain messages as `plain_text` has it
-    enums           names, or the number where there is no name
+    fields          order and names as in the .proto file; zero and empty fields are omitted
+    64-bit numbers  strings; smaller integers are numbers
+    bytes           base64; for plain mode see `plain_text`
+    enums           names, or the number if it has no name
 
-The bytes are walked once and no message object is made. Fields may come in any order. Headers and
-key-value pairs, of which nearly every answer is made, have ways of their own that give the same.
+The conversion is a single pass over the bytes and creates no message objects. Fields may arrive in
+any order. Response headers and key-value pairs make up most responses, so they have fast paths that
+produce the same output.
 
 Source: the documented behaviour of Go's jsonpb.
 """
@@ -39,13 +40,13 @@ from petcd.wire.walking import (
 
 _TWO_64: Final = 1 << 64
 SLICE_FIELDS: Final = 500
-# Fields of a ResponseHeader.
+# Wire tags of ResponseHeader fields.
 REVISION_TAG: Final = 0x18
 TERM_TAG: Final = 0x20
 
 
 class _Header:
-    """The part of a ResponseHeader that a member never changes, encoded and in JSON."""
+    """Caches the constant prefix of a ResponseHeader (the two IDs), encoded and as JSON."""
 
     __slots__ = ("encoded", "written")
 
@@ -58,9 +59,9 @@ _header: Final = _Header()
 
 
 def write_message(shape: Shape, data: bytes) -> bytes:
-    """The JSON object of an encoded message that one of our services has made."""
+    """Convert an encoded message to a JSON object. The message must come from a trusted service."""
     size = len(data)
-    if 2 < size < 128 and data[1] == size - 2 and not shape.is_plain:  # one field, as of a put
+    if 2 < size < 128 and data[1] == size - 2 and not shape.is_plain:  # e.g. a PutResponse
         row = shape.by_tag.get(data[0])
         if row is not None and row.shape is not None and row.shape.is_header:
             return b"{%b%b}" % (row.label, _write_header(row.shape, data, 2, size))
@@ -104,7 +105,7 @@ def _object(shape: Shape, data: bytes, pos: int, end: int) -> bytes:
 
 
 class _Field:
-    """A field of a long message, in parts."""
+    """The JSON of one field of a large message, collected in parts."""
 
     __slots__ = ("is_list", "joined", "parts")
 
@@ -112,10 +113,10 @@ class _Field:
         self.is_list = row.is_list and not row.is_packed
         self.parts = [row.label, b"["] if self.is_list else [row.label]
         self.joined = 0
-        """So many of the parts are as long as they will be."""
+        """The number of leading parts that are already joined."""
 
     def join(self) -> None:
-        """Millions of small parts would take a second to join at the end."""
+        """Join the newest parts. Joining millions of parts at the end would block for a second."""
         self.parts[self.joined :] = [b"".join(self.parts[self.joined :])]
         self.joined = len(self.parts)
 
@@ -123,8 +124,10 @@ class _Field:
 def write_slices(
     shape: Shape, data: bytes, pos: int, end: int
 ) -> Generator[None, None, list[bytes]]:
-    """What `write_message` gives, in parts and in slices: for long answers, such as ranges and
-    transactions over many keys."""
+    """Convert a large message like `write_message`, yielding between time slices.
+
+    Return the JSON as a list of parts. Used for ranges and transactions over many keys.
+    """
     fields: dict[int, _Field] = {}
     count, full_at = 0, pos + SLICE_BYTES
     while pos < end:
@@ -179,7 +182,7 @@ def _write_header(shape: Shape, data: bytes, start: int, end: int) -> bytes:
 
 
 def _remember_header(encoded: bytes) -> None:
-    """The next one begins like this."""
+    """Cache the cluster and member ID of this header, which the next header will repeat."""
     header = ResponseHeader.decode(encoded)
     if header.cluster_id and header.member_id:
         _header.encoded = header_prefix(header.cluster_id, header.member_id)
@@ -211,7 +214,7 @@ def _write_plain_pair(pair: bytes) -> bytes:
 
 
 def _text(row: Row, data: bytes, start: int, end: int) -> bytes:
-    """A value that has a length."""
+    """Convert a length-delimited field value to JSON."""
     if row.is_text:
         return write_plain(data[start:end])
     if row.kind == BYTES:
