@@ -1,7 +1,7 @@
-"""The protocol between members. It is etcd's, so that members of petcd and etcd share a cluster.
+"""The peer protocol. It is etcd's rafthttp, so petcd and etcd members can share a cluster.
 
-network -> peer -> stream_writer  pipeline  snapshot_sender      what this member sends
-port_handler -> snapshot_sink     stream_reader                  what it receives
-messages  streams                                                the formats
-remote_requests                                                  questions to other members
+network -> peer -> stream_writer, pipeline, snapshot_sender    sending
+port_handler -> snapshot_sink; stream_reader                   receiving
+messages, streams                                              wire formats
+remote_requests                                                non-Raft requests to members
 """

@@ -1,4 +1,4 @@
-"""What a peer's answer to a request of ours means."""
+"""Maps a peer's unsuccessful HTTP response to an exception."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ MESSAGE_OF_REMOVED = 403
 
 
 class Answer(Protocol):
-    """The head of an answer."""
+    """The status and headers of a response."""
 
     @property
     def status(self) -> int: ...
@@ -28,11 +28,12 @@ class Answer(Protocol):
 
 
 def refusal(answer: Answer, body: bytes, cluster_id: int, removed_status: int) -> PeerError:
-    """The error behind an answer that is not the one we hoped for.
+    """Return the error that an unexpected response represents.
 
-    `removed_status` is what a member says to one that was removed: `STREAM_OF_REMOVED` to a GET,
-    `MESSAGE_OF_REMOVED` to a POST. It names the cluster then; a proxy between the members, which
-    refuses in its own name, does not.
+    `removed_status` is the status that a peer sends to a removed member: `STREAM_OF_REMOVED` for a
+    GET and `MESSAGE_OF_REMOVED` for a POST. That status means removal only if the response also
+    carries this cluster's ID. A proxy between the members may send the same status, but without the
+    ID.
     """
     status = answer.status
     text = body[:200].decode("utf-8", "replace").rstrip("\n")

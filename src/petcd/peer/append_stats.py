@@ -1,11 +1,11 @@
-"""How appends went, as /v2/stats shows it: numbers and rates of a member, latencies of followers.
+"""MsgApp statistics for /v2/stats: a member's counts and rates, and per-follower latencies.
 
-    self     recvAppendRequestCnt recvPkgRate recvBandwidthRate, the same with send
-    leader   of each follower: latency (ms) and counts (fail, success)
+    self     recvAppendRequestCnt, recvPkgRate, recvBandwidthRate, and their send equivalents
+    leader   for each follower: latency (ms) and counts (fail, success)
 
-As in etcd the latency is the time that a message took to be written, not to be answered. A rate is
-taken over the last `SAMPLES_MAX` writes or reads, each of which may hold several messages, and is
-left out when the last of them is more than a second old. Source: etcd's v2stats package.
+As in etcd, latency is the time to write a message, not the time until its response. Rates cover the
+last `SAMPLES_MAX` writes or reads, each of which may hold several messages. A rate is omitted if
+the newest sample is more than a second old. Source: etcd's v2stats package.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from math import sqrt
 SAMPLES_MAX = 200
 FRESH_S = 1.0
 NEVER_MS = float(1 << 63)
-"""What etcd calls the shortest latency of a follower that was never sent anything."""
+"""The minimum latency that etcd reports for a follower that has not been sent anything."""
 
 
 class AppendRate:
-    """Appends that went one way."""
+    """The count and rate of MsgApp messages in one direction."""
 
     __slots__ = ("_samples", "count")
 
@@ -29,12 +29,12 @@ class AppendRate:
         self._samples: deque[tuple[float, int, int]] = deque(maxlen=SAMPLES_MAX)
 
     def add(self, now_s: float, count: int, size_bytes: int) -> None:
-        """So many messages went, of so many bytes together."""
+        """Record `count` messages with a total size of `size_bytes`."""
         self.count += count
         self._samples.append((now_s, count, size_bytes))
 
     def per_second(self, now_s: float) -> tuple[float, float]:
-        """Messages and bytes a second; zeroes when nothing went of late."""
+        """Return messages and bytes per second, or zeros if there was no recent traffic."""
         samples = self._samples
         if not samples or now_s - samples[-1][0] > FRESH_S:
             samples.clear()
@@ -48,7 +48,8 @@ class AppendRate:
         )
 
     def numbers(self, way: str, now_s: float) -> dict[str, object]:
-        """Under etcd's names for this `way` ("recv" or "send"); rates of 0 are left out."""
+        """Return the statistics under etcd's names for `way` ("recv" or "send"), without zero
+        rates."""
         packages, size = self.per_second(now_s)
         found: dict[str, object] = {f"{way}AppendRequestCnt": self.count}
         if packages:
@@ -58,7 +59,7 @@ class AppendRate:
 
 
 class FollowerStats:
-    """Appends to one follower. `_sum_ms` and `_squares` are of all latencies."""
+    """Append statistics of one follower. `_sum_ms` and `_squares` accumulate all latencies."""
 
     __slots__ = ("_current_ms", "_max_ms", "_min_ms", "_squares", "_sum_ms", "fail", "success")
 
@@ -72,7 +73,7 @@ class FollowerStats:
         self._squares = 0.0
 
     def succeeded(self, count: int, took_s: float) -> None:
-        """So many messages were written, which took so long together."""
+        """Record that writing `count` messages took `took_s` seconds in total."""
         each_ms = took_s * 1000 / count
         self.success += count
         self._current_ms = each_ms
@@ -82,7 +83,7 @@ class FollowerStats:
         self._squares += count * each_ms * each_ms
 
     def numbers(self) -> dict[str, object]:
-        """In etcd's shape and order."""
+        """Return the statistics with etcd's structure and field order."""
         average = variance = 0.0
         if self.success:
             average = self._sum_ms / self.success

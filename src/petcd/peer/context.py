@@ -1,4 +1,4 @@
-"""What everything that speaks to one peer shares: who we are, time, news, counters, log."""
+"""State shared by all peer connections: identity, clock, event callbacks, counters and log."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from petcd.transport.http1.client import HttpClient
 
 
 class Timer(Protocol):
-    """A call that is due later."""
+    """A scheduled callback that can be cancelled."""
 
     def cancel(self) -> None: ...
 
 
 class Clock(Protocol):
-    """The part of an event loop that tells the time."""
+    """The clock and scheduling methods of an event loop."""
 
     def time(self) -> float: ...
 
@@ -31,7 +31,7 @@ class Clock(Protocol):
 
 
 class Log(Protocol):
-    """Where operators read."""
+    """The server log."""
 
     def debug(self, message: str, **fields: object) -> None: ...
 
@@ -42,9 +42,10 @@ class Log(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Timeouts:
-    """Seconds after which a connection that brings (`read_s`) or takes nothing (`write_s`) is cut.
+    """Read and write timeouts of peer connections, in seconds.
 
-    etcd's defaults. All members of a cluster should have the same.
+    A connection is closed if it receives nothing for `read_s` or accepts no data for `write_s`. The
+    defaults are etcd's. All members of a cluster should use the same values.
     """
 
     read_s: float = 5.0
@@ -52,12 +53,12 @@ class Timeouts:
 
     @property
     def heartbeat_s(self) -> float:
-        """A silent stream gets a link heartbeat after this."""
+        """The idle time after which a link heartbeat is sent on a stream."""
         return self.read_s / 3
 
     @property
     def probe_s(self) -> float:
-        """Between two probes: a kept connection is not cut meanwhile."""
+        """The interval between probes, short enough to keep a reused connection from timing out."""
         return max(self.read_s - 1, self.read_s / 2)
 
 
@@ -75,15 +76,16 @@ class Context:
     log: Log
     counters: NetworkCounters
     removed: Callable[[], None]
-    """A peer said that this member is none any more."""
+    """Called when a peer reports that this member was removed from the cluster."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS
     removal_is_logged: bool = False
-    """One line is enough, though every peer says it at every dial until this member ends."""
+    """Ensures that the removal is logged once, although every peer reports it on every dial."""
 
     def received(self, message: Message) -> bool:
-        """Hand a peer's message over; False when it is not for us to hear.
+        """Deliver a peer's message to the member. Return False if the message is rejected.
 
-        A message to another id comes from a peer that takes our address for that member's.
+        Messages from removed members are rejected. So are messages to another member ID, which come
+        from a peer that has this member's address on record for that ID.
         """
         if message.to != self.identity.member_id or self.events.is_removed(message.from_):
             self.log.warn(
@@ -97,7 +99,7 @@ class Context:
 
 
 class PeerStatus:
-    """Whether a peer is connected, and since when. One failure of any channel ends it."""
+    """Whether a peer is connected, and since when. A failure on any channel marks it inactive."""
 
     def __init__(self, context: Context, member_id: int) -> None:
         self._context = context
@@ -107,18 +109,18 @@ class PeerStatus:
 
     @property
     def active(self) -> bool:
-        """Whether the peer is connected, as far as we know."""
+        """Whether the peer is believed to be connected."""
         return self.since is not None
 
     def activate(self) -> None:
-        """Something works."""
+        """Mark the peer active after a successful operation."""
         if self.since is None:
             self.since = self._context.clock.time()
             self._counters.active = True
             self._context.log.info("peer became active", peer_id=self.id)
 
     def deactivate(self, action: str, channel: str, reason: object) -> None:
-        """Something failed."""
+        """Mark the peer inactive after `action` failed on `channel`, and log the reason."""
         why = f"failed to {action} {self.id} on {channel} ({reason})"
         if self.since is None:
             self._context.log.debug("peer deactivated again", peer_id=self.id, error=why)

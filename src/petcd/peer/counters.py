@@ -1,6 +1,7 @@
-"""What is counted about each peer, as plain numbers; `samples` names them as etcd does.
+"""Per-peer network counters. `samples` exports them under etcd's metric names.
 
-The server room turns the samples into metrics when somebody asks. Ids are labels in hexadecimal.
+The `server` package converts the samples to metrics on each scrape. Member IDs in labels are
+hexadecimal.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ SYNC_BOUNDS_S = [0.001 * 2**n for n in range(14)]
 
 
 class PeerCounters:
-    """Of one remote member."""
+    """The counters of one remote member."""
 
     __slots__ = (
         "active",
@@ -46,7 +47,7 @@ class PeerCounters:
 
 
 class SnapshotCounters:
-    """Of the snapshots that went one way."""
+    """The counters of snapshot transfers in one direction."""
 
     __slots__ = ("failures", "in_flight", "seconds", "successes")
 
@@ -58,31 +59,31 @@ class SnapshotCounters:
 
 
 class NetworkCounters:
-    """Of all remote members, those that are gone included."""
+    """The counters of all remote members, including removed members."""
 
     def __init__(self, local_id: int) -> None:
         self.sent_appends = AppendRate()
         self.received_appends = AppendRate()
-        # Of received snapshots: until the file was there, and its sync.
+        # For received snapshots: the total time to save the file, and the time of its fsync.
         self.snapshot_saves = Histogram(SNAPSHOT_BOUNDS_S)
         self.snapshot_syncs = Histogram(SYNC_BOUNDS_S)
         self._local = format_id(local_id)
         self._peers: dict[int, PeerCounters] = {}
 
     def of(self, member_id: int) -> PeerCounters:
-        """The counters of one remote member."""
+        """Return the counters of a remote member, creating them on first use."""
         counters = self._peers.get(member_id)
         if counters is None:
             counters = self._peers[member_id] = PeerCounters()
         return counters
 
     def append_numbers(self, now_s: float) -> dict[str, object]:
-        """Appends of this member, as /v2/stats/self shows them."""
+        """Return this member's append statistics for /v2/stats/self."""
         received = self.received_appends.numbers("recv", now_s)
         return received | self.sent_appends.numbers("send", now_s)
 
     def follower_numbers(self) -> dict[str, object]:
-        """Appends to each peer, as /v2/stats/leader shows them."""
+        """Return each peer's append statistics for /v2/stats/leader."""
         return {
             format_id(member_id): counters.follower.numbers()
             for member_id, counters in self._peers.items()
@@ -90,7 +91,7 @@ class NetworkCounters:
         }
 
     def samples(self) -> list[Family]:
-        """Everything that is counted, under etcd's names."""
+        """Return all counters as metric families with etcd's names."""
         return [*self._peer_families(), *self._snapshot_families(), *self._file_families()]
 
     def _peer_families(self) -> list[Family]:

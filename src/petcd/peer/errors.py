@@ -1,4 +1,4 @@
-"""What can go wrong between members. Texts that travel or are logged are etcd's."""
+"""Errors of the peer protocol. Messages that are sent to peers or logged match etcd's."""
 
 from __future__ import annotations
 
@@ -6,15 +6,15 @@ from petcd.transport.http1.response import ExchangeFailed
 
 
 class PeerError(ExchangeFailed):
-    """Something between two members failed; the text is for the log."""
+    """An exchange between two members failed. The message is for the server log."""
 
 
 class MalformedPeerData(PeerError):
-    """Bytes of a peer that are not what the protocol says: the connection is of no more use."""
+    """A peer sent data that violates the protocol. The connection must be closed."""
 
 
 class PeerRefused(PeerError):
-    """A peer answered with a status that says no; `status` is it, the text what it said."""
+    """A peer responded with an error status. `text` is the start of the response body."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(f"{status}: {text}" if text else f"unexpected http status {status}")
@@ -23,7 +23,7 @@ class PeerRefused(PeerError):
 
 
 class IncompatibleVersion(PeerError):
-    """One side is too old for the other."""
+    """One member's version is too old for the other member."""
 
     def __init__(self) -> None:
         super().__init__("incompatible version")
@@ -37,7 +37,7 @@ class ClusterIdMismatch(PeerError):
 
 
 class MemberRemoved(PeerError):
-    """The peer says that this member is none any more, and never will be again."""
+    """A peer reports that this member was permanently removed from the cluster."""
 
     def __init__(self) -> None:
         super().__init__("the member has been permanently removed from the cluster")

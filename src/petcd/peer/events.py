@@ -1,4 +1,4 @@
-"""What the network reports to its member."""
+"""The callbacks through which the peer network notifies its member."""
 
 from typing import Any, Protocol
 
@@ -6,10 +6,10 @@ from petcd.raft.types import Message
 
 
 class PeerEvents(Protocol):
-    """All calls are made on the loop's thread."""
+    """Receives network events. All methods are called on the event loop's thread."""
 
     def received(self, message: Message) -> None:
-        """A message arrived; it is handled in the next turn."""
+        """A Raft message arrived. The member handles it in the next Raft cycle."""
         ...
 
     def unreachable(self, member_id: int) -> None:
@@ -17,13 +17,13 @@ class PeerEvents(Protocol):
         ...
 
     def snapshot_sent(self, member_id: int, ok: bool) -> None:
-        """Sending a snapshot to this peer ended, well or not."""
+        """A snapshot transfer to this peer finished. `ok` is true if it succeeded."""
         ...
 
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
-        """A snapshot message arrived with its body: a file's path, or the simulator's object."""
+        """A snapshot arrived. `snapshot` is the path of its file, or an object of the simulator."""
         ...
 
     def is_removed(self, member_id: int) -> bool:
-        """Whether this member was removed from the cluster: it is told so and not listened to."""
+        """Return whether `member_id` was removed from the cluster, so its requests are rejected."""
         ...

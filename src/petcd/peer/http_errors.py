@@ -1,4 +1,4 @@
-"""Refusals as Go's http.Error writes them; peers compare their texts."""
+"""Error responses in the format of Go's http.Error. Peers compare the body text."""
 
 from __future__ import annotations
 
@@ -15,15 +15,15 @@ ERROR_HEADERS: tuple[Header, ...] = (
 def send_error(
     respond: HttpResponder, status: int, text: str, headers: Sequence[Header] = ()
 ) -> None:
-    """Answer with a status and a line of text."""
+    """Send an error response with a one-line text body."""
     respond.send(status, [*headers, *ERROR_HEADERS], text.encode() + b"\n")
 
 
 def send_method_not_allowed(respond: HttpResponder, allowed: str) -> None:
-    """The path is right, the method is not."""
+    """Send 405 Method Not Allowed, with the `allowed` methods in the Allow header."""
     send_error(respond, 405, "Method Not Allowed", [(b"allow", allowed.encode())])
 
 
 def send_not_found(respond: HttpResponder) -> None:
-    """Nothing is served under the path."""
+    """Send 404 Not Found with Go's default body."""
     send_error(respond, 404, "404 page not found")

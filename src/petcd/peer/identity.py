@@ -1,10 +1,13 @@
-"""Who speaks: the headers of every request between members, and what they must agree on.
+"""The headers that identify the sender of a peer request, and the compatibility checks on them.
 
-    X-Server-From          the sender's id              X-Etcd-Cluster-ID   must be the same
-    X-Server-Version       not older than the minimum   X-PeerURLs          where the sender is
-    X-Min-Cluster-Version  not newer than this member   X-Raft-To           streams: who is meant
+    X-Server-From          the sender's member ID
+    X-Server-Version       must not be older than the receiver's minimum cluster version
+    X-Min-Cluster-Version  must not be newer than the receiver's version
+    X-Etcd-Cluster-ID      must equal the receiver's cluster ID
+    X-PeerURLs             the sender's peer URLs
+    X-Raft-To              the intended receiver's member ID (streams only)
 
-Ids are lower-case hexadecimal. Pure. Source: etcd's rafthttp package.
+IDs are lower-case hexadecimal. This module does no I/O. Source: etcd's rafthttp package.
 """
 
 from __future__ import annotations
@@ -20,22 +23,22 @@ from petcd.transport.http import Header
 from petcd.version import ETCD_VERSION
 
 CLUSTER_ID = b"x-etcd-cluster-id"
-"""The header that names the cluster, in requests and in answers."""
+"""The header that carries the cluster ID in requests and responses."""
 MIN_CLUSTER_VERSION = "3.0.0"
-"""The oldest cluster that a member of this version can work in, as etcd 3.5 says of itself."""
+"""The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
 _UNSAID_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
 
 class Headers(Protocol):
-    """A request or an answer."""
+    """The headers of a request or response."""
 
     def header(self, name: bytes) -> bytes | None: ...
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """This member, as it introduces itself to the others."""
+    """The IDs, peer URLs and version that this member sends to its peers."""
 
     member_id: int
     cluster_id: int
@@ -43,7 +46,7 @@ class Identity:
     version: str = ETCD_VERSION
 
     def headers(self, to: int | None = None) -> list[Header]:
-        """The headers of a request; with `to`, of a stream from that member."""
+        """Return the request headers. Pass `to` when opening a stream from that member."""
         headers = [
             (b"x-server-from", format_id(self.member_id).encode()),
             (b"x-server-version", self.version.encode()),
@@ -57,7 +60,7 @@ class Identity:
         return headers
 
     def check(self, other: Headers) -> None:
-        """Raise `IncompatibleVersion` or `ClusterIdMismatch` when the two cannot work together."""
+        """Raise `IncompatibleVersion` or `ClusterIdMismatch` if the sender is incompatible."""
         theirs = _major_minor(other.header(b"x-server-version"))
         their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
         ours = _major_minor(self.version.encode())
@@ -68,12 +71,12 @@ class Identity:
 
 
 def names_other_cluster(said: Headers, cluster_id: int) -> bool:
-    """Whether a request or an answer comes from another cluster, as far as it says."""
+    """Return whether the headers carry a different cluster ID. A missing ID is not a mismatch."""
     return said.header(CLUSTER_ID) not in (None, format_id(cluster_id).encode())
 
 
 def sender_of(other: Headers) -> tuple[int, list[str]] | None:
-    """Id and peer URLs that a request's sender gave, when it gave both."""
+    """Return the member ID and peer URLs of a request's sender, or None if either is missing."""
     urls = (other.header(b"x-peerurls") or b"").decode("latin-1")
     sender = parse_member_id((other.header(b"x-server-from") or b"").decode("latin-1"))
     if sender is None or not urls:
@@ -82,13 +85,17 @@ def sender_of(other: Headers) -> tuple[int, list[str]] | None:
 
 
 def parse_member_id(text: str) -> int | None:
-    """An id as etcd reads it: 1 to 16 hexadecimal digits; None for anything else."""
+    """Parse an ID of 1 to 16 hexadecimal digits, as etcd does. Return None if it is invalid."""
     if re.fullmatch("0*[0-9a-fA-F]{1,16}", text) is None:
         return None
     return int(text, 16)
 
 
 def _major_minor(version: bytes | None) -> tuple[int, int]:
-    """What counts of a version. etcd before 2.1 did not say; an unreadable one is as old."""
+    """Return the major and minor version.
+
+    A missing version means 2.0, because etcd before 2.1 did not send one. An unparsable version is
+    also treated as too old.
+    """
     match = _VERSION.fullmatch(version or _UNSAID_VERSION)
     return (int(match[1]), int(match[2])) if match is not None else (0, 0)

@@ -1,11 +1,11 @@
-"""A file that is either there whole, synced and under its name, or not at all.
+"""Writes a received snapshot file atomically and durably.
 
     tmp<random>.snap.db in the directory -> fsync -> rename to its name -> fsync of the directory
 
-It never takes the disk's last bytes: the log needs those, and the member ends without them.
-
-What a crash leaves behind has the suffix by which the next start finds and removes it. Every
-method may block and is called on a thread; a `discard` may come while another one is under way.
+Writing fails before the disk is full, because the member exits if the WAL runs out of space. A
+temporary file left by a crash has the suffix `.snap.db`, so the next start finds and removes it.
+Every method may block and runs on a worker thread. `discard` may be called while another method is
+running.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ from petcd.storage.disk_space import DiskSpace
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
 COPIES_ON_DISK = 2
-"""The file, and the database that is made of it beside the one in use."""
+"""Space is needed for the file and for the database built from it next to the current one."""
 
 
 class IncomingFile:
-    """One file in the making."""
+    """A snapshot file that is being received."""
 
     def __init__(self, directory: Path) -> None:
         self._directory = directory
@@ -36,15 +36,17 @@ class IncomingFile:
         self._ended = False
         self._size = 0
         self.sync_s = 0.0
-        """How long the sync of the file took."""
+        """The duration of the file's fsync, in seconds."""
 
     def expect(self, size_bytes: int) -> None:
-        """The file will have this size. Raises OSError when it would fill the disk."""
+        """Check that a file of this size and its copy fit on the disk. Raises OSError if not."""
         self._check_room(COPIES_ON_DISK * size_bytes)
 
     def write(self, data: bytes) -> None:
-        """Append; the file begins with the first call. Raises OSError, also when the disk would
-        have no room for the copies."""
+        """Append data, creating the file on the first call.
+
+        Raises OSError if the write fails or if the disk has no space left for a copy of the file.
+        """
         with self._lock:
             self._open().write(data)
             self._size += len(data)
@@ -56,7 +58,7 @@ class IncomingFile:
         self._disk_space.demand(size_bytes)
 
     def commit(self, name: str) -> Path:
-        """Make it durable under this name; one that is there already stays. Raises OSError."""
+        """Sync the file and rename it to `name`, unless that file exists. Raises OSError."""
         path = self._directory / name
         with self._lock:
             file = self._open()
@@ -74,7 +76,7 @@ class IncomingFile:
         return path
 
     def discard(self) -> None:
-        """Remove it, whether it was committed or not; raises nothing."""
+        """Delete the file, even if it was committed. A missing file is not an error."""
         with self._lock:
             self._ended = True
             if self._file is not None:

@@ -1,21 +1,21 @@
-"""raft's messages as bytes: `petcd.raft.types.Message` <-> raftpb.Message of etcd 3.5.
+"""Converts between `petcd.raft.types.Message` and the encoded raftpb.Message of etcd 3.5.
 
 ```
   08 type  10 to  18 from  20 term  28 log term  30 index  [3a entry]*  40 commit
   4a snapshot  50 reject  58 reject hint  [62 context]
 ```
 
-Every number is written, zero or not, and so is an absent snapshot (twelve bytes that say nothing).
-Writers join ready-made pieces. The reader walks the fields in the order in which every member
-writes them; whatever is written differently goes through the general codec, so that it is right
-for any bytes and fast for usual ones.
+Every numeric field is written even if it is zero, and an absent snapshot is written as an empty one
+(twelve bytes). The encoder joins precomputed byte strings. The decoder has a fast path for the
+field order that all members use, and falls back to the general codec for any other input.
 
-Invariants: what is written here is what `wire.raftpb` writes; any bytes decode or raise
-`MalformedPeerData`. Messages that only pass inside a member (and could command its storage) are
-refused from outside. `vote` and `responses` stay inside a member and are neither written nor read.
+Invariants: the output equals that of `wire.raftpb`, and any input either decodes or raises
+`MalformedPeerData`. Local message types, which could control a member's storage, are rejected from
+the network. The `vote` and `responses` fields are local to a member and are neither encoded nor
+decoded.
 
-Does not do: check what a message says; that is raft's task. No tricks, so that mypyc can compile
-it. Source: raft.proto of etcd 3.5.
+Validating a message's content is left to Raft. The module avoids dynamic features so that mypyc can
+compile it. Source: raft.proto of etcd 3.5.
 """
 
 from __future__ import annotations
@@ -54,21 +54,21 @@ TRAVELLING: Final = frozenset(
         MessageType.FORGET_LEADER,
     )
 )
-"""Kinds of messages that one member may send to another."""
+"""The message types that one member may send to another."""
 
 _EMPTY_SNAPSHOT: Final = raftpb.Snapshot().encode()
 _NO_SNAPSHOT: Final = b"\x4a" + uvarint(len(_EMPTY_SNAPSHOT)) + _EMPTY_SNAPSHOT
 _NO_SNAPSHOT_SIZE: Final = len(_NO_SNAPSHOT)
 _SNAPSHOT: Final = MessageType.SNAP
-# Pairs of ids whose encoding is remembered; a cluster of seven has twelve.
+# Limit of the cache of encoded (to, from) pairs. A member of a seven-member cluster uses twelve.
 _ROUTES_MAX: Final = 256
 _routes: dict[tuple[int, int], bytes] = {}
 
 
 class Route:
-    """The two ids of the messages that come from one peer, and their bytes.
+    """The receiver and sender IDs of the messages from one peer, and their encoding.
 
-    Ids are ten bytes long more often than not, and the same in all messages of a stream.
+    An ID usually takes ten bytes, and the IDs are the same in all messages of a stream.
     """
 
     __slots__ = ("end", "prefix", "sender", "to")
@@ -93,7 +93,7 @@ def _route(to: int, sender: int) -> bytes:
 
 
 def encode_message(m: Message) -> bytes:
-    """A message's bytes."""
+    """Encode a message as a raftpb.Message."""
     route = _routes.get((m.to, m.from_)) or _route(m.to, m.from_)
     parts = [
         b"\x08",
@@ -145,9 +145,9 @@ def _encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_message(data: bytes, route: Route | None = None) -> Message:
-    """Read a message; `route` makes those between its two members quick.
+    """Decode a raftpb.Message. `route` enables the fast path for messages with its two IDs.
 
-    Raises `MalformedPeerData`.
+    Raises `MalformedPeerData` if the data is invalid or the message type is local.
     """
     message = None
     if route is not None:
@@ -163,7 +163,7 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
 
 
 def _decode_usual(data: bytes, route: Route) -> Message | None:
-    """The message, or None (or an error) when it is not written as members write theirs."""
+    """Decode on the fast path. Return None, or raise, if the data has an unusual layout."""
     if data[0] != 0x08 or data[1] > 127 or not data.startswith(route.prefix, 2):
         return None
     pos = route.end
@@ -221,7 +221,7 @@ def _decode_usual(data: bytes, route: Route) -> Message | None:
 
 
 def decode_entry(data: bytes) -> Entry:
-    """Read an entry. Raises `MalformedPeerData`."""
+    """Decode a raftpb.Entry. Raises `MalformedPeerData` if the data is invalid."""
     try:
         kind, term, index, payload = parse_raft_entry(data)
     except DecodeError as error:
@@ -251,7 +251,7 @@ def _decode_any(data: bytes) -> Message:
 
 
 def _decoded_snapshot(snapshot: raftpb.Snapshot | None, kind: int) -> Snapshot | None:
-    """None for the empty one that every message carries, unless it is what the message is about."""
+    """Convert a decoded snapshot. An empty snapshot becomes None, except in a MsgSnap."""
     if snapshot is None:
         return Snapshot() if kind == _SNAPSHOT else None
     metadata = snapshot.metadata or raftpb.SnapshotMetadata()

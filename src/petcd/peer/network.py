@@ -1,28 +1,31 @@
-"""All peers of a member: the production form of `server.network.Network`.
+"""A member's connections to all of its peers: the production `server.network.Network`.
 
 ```
   runtime -- send, add, ... --> PeerNetwork --> Peer, one each --> sockets
   runtime <-- events ------------- Context <--- Peer, PortHandler <------ sockets
 ```
 
-Putting it together, inside a running loop:
+Set it up inside a running event loop:
 
     network = PeerNetwork(Identity(member_id, cluster_id, advertised_peer_urls), events, log,
                           executor, dial_timeout_s=1 + election_timeout_s)
-    handler = PortHandler(network, snap_directory)  # what the peer port serves (`port_handler`)
+    handler = PortHandler(network, snap_directory)  # serves the peer port (`port_handler`)
     listener = Listener(Router(), handler.handle, peer_limits())
     listener.open_sink = handler.open_sink
-    network.flush_writes = listener.flush            # messages leave in the turn they are sent in
-    network.on_removed = ...                         # a peer said that we are none any more
+    network.flush_writes = listener.flush            # flush messages in the same loop iteration
+    network.on_removed = ...                         # a peer reports that this member was removed
     ...
     await network.stop()                             # before the listener is closed
 
-Everything runs on the loop's thread; only files are read and written on the executor. `send` never
-waits: it encodes, and one write per open stream carries all messages of one call. A message to an
-unknown member is ignored. `remotes` are members that introduced themselves before this one has
-applied the change that added them (or has any log at all): messages reach them as single requests.
+Everything runs on the event loop's thread, except file I/O, which runs on the executor. `send`
+never blocks: it encodes the messages and issues one write per open stream. A message to an unknown
+member is ignored.
 
-TLS: give `tls` for the side that dials, and the listener its own context.
+A "remote" is a member that contacted this member before this member applied the configuration
+change that added it, or before this member has any Raft log. Messages to a remote are sent as
+individual POST requests.
+
+For TLS, pass `tls` for outgoing connections and give the listener its own TLS context.
 """
 
 from __future__ import annotations
@@ -53,13 +56,13 @@ from petcd.transport.http1.client import HttpClient, Unreachable, address_of
 from petcd.transport.tls.contexts import ClientTls
 
 TICKS_PER_TIMEOUT = 10
-"""How often silent streams are looked at."""
+"""How many times per read timeout the streams are checked for inactivity."""
 REMOTES_MAX = 64
-"""Strangers of our own cluster whose URLs are kept; etcd has no bound."""
+"""The maximum number of remotes whose URLs are stored. etcd has no limit."""
 
 
 class PeerNetwork:
-    """Connections to the other members; `server.network` describes the methods."""
+    """The connections to the other members. Implements `server.network.Network`."""
 
     def __init__(
         self,
@@ -79,9 +82,9 @@ class PeerNetwork:
         self.client = HttpClient(dial_timeout_s, tls)
         self.counters = NetworkCounters(identity.member_id)
         self.flush_writes: Callable[[], None] | None = None
-        """Called at the end of `send`: the listener's flush."""
+        """Called at the end of `send` to flush the listener's writes."""
         self.on_removed: Callable[[], None] = lambda: None
-        """Called, perhaps often, when a peer says that this member was removed."""
+        """Called, possibly many times, when a peer reports that this member was removed."""
         self.context = Context(
             identity,
             self._loop,
@@ -101,7 +104,7 @@ class PeerNetwork:
     # -- messages ----------------------------------------------------------------------------------
 
     def send(self, messages: Sequence[Message]) -> None:
-        """Send raft messages, but no snapshots."""
+        """Send Raft messages. Snapshots must use `send_snapshot` instead."""
         touched: dict[int, Peer] = {}
         for message in messages:
             to = message.to
@@ -117,7 +120,10 @@ class PeerNetwork:
             self.flush_writes()
 
     def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
-        """Stream the first bytes of a file behind its message; see `snapshot_sender.Body`."""
+        """Send a snapshot message, followed by the first `size_bytes` of the file `snapshot`.
+
+        `snapshot` is a `snapshot_sender.Body`.
+        """
         peer = self._peers.get(message.to)
         if peer is None:
             self._loop.call_soon(self.context.events.snapshot_sent, message.to, False)
@@ -127,7 +133,7 @@ class PeerNetwork:
     # -- members -----------------------------------------------------------------------------------
 
     def add(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """From now on this member is a peer; one that is already gets the URLs."""
+        """Add a peer and connect to it. If the peer exists already, update its URLs."""
         if self._stopped or member_id == self.context.identity.member_id:
             return
         if member_id in self._peers:
@@ -146,21 +152,21 @@ class PeerNetwork:
         self._tell("added remote peer", member_id, peer_urls)
 
     def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """A peer is reached under other URLs."""
+        """Change the URLs of a peer."""
         peer = self._peers.get(member_id)
         if peer is not None:
             peer.update(peer_urls)
             self._tell("updated remote peer", member_id, peer_urls)
 
     def remove(self, member_id: int) -> None:
-        """This member is no peer any more."""
+        """Remove a peer and close its connections."""
         peer = self._peers.pop(member_id, None)
         if peer is not None:
             peer.stop()
             self._tell("removed remote peer", member_id, ())
 
     def add_remote(self, member_id: int, peer_urls: Sequence[str]) -> None:
-        """A member of our cluster that is no peer yet said where it is."""
+        """Record the URLs announced by a member of this cluster that is not yet a peer."""
         known = member_id in self._peers or member_id in self._remotes
         if known or self._stopped or member_id == self.context.identity.member_id:
             return
@@ -172,30 +178,30 @@ class PeerNetwork:
         self._tell("added new remote peer", member_id, peer_urls)
 
     def peer(self, member_id: int) -> Peer | None:
-        """The peer with this id."""
+        """Return the peer with this ID, or None."""
         return self._peers.get(member_id)
 
     def active_since_s(self, member_id: int) -> float | None:
-        """Since when (loop time) the peer is connected; None when it is not."""
+        """Return the loop time at which the peer became active, or None if it is inactive."""
         peer = self._peers.get(member_id)
         return None if peer is None else peer.status.since
 
     def hears(self, member_id: int, url: str) -> bool:
-        """Whether a stream from this peer is open that was dialled at this URL."""
+        """Return whether a stream from this peer is open at this URL."""
         peer = self._peers.get(member_id)
         return peer is not None and peer.hears(url)
 
     # -- statistics, as the v2 API shows them ------------------------------------------------------
 
     def append_numbers(self) -> dict[str, object]:
-        """Appends of this member: numbers and rates."""
+        """Return this member's append counts and rates."""
         return self.counters.append_numbers(self._loop.time())
 
     def follower_numbers(self) -> dict[str, object]:
-        """Appends to each peer: latencies and counts."""
+        """Return the append latencies and counts of each peer."""
         return self.counters.follower_numbers()
 
-    # -- time and the end --------------------------------------------------------------------------
+    # -- timers and shutdown -----------------------------------------------------------------------
 
     async def stop(self) -> None:
         """Close every connection to and from the peers."""
@@ -206,7 +212,7 @@ class PeerNetwork:
         for remote in self._remotes.values():
             remote.stop()
         if self.flush_writes is not None:
-            self.flush_writes()  # the ends of our streams: peers need not wonder
+            self.flush_writes()  # end the streams cleanly, so that peers see no error
         self._peers.clear()
         self._remotes.clear()
         await self.client.close()

@@ -1,13 +1,13 @@
-"""One remote member: everything that goes to it and comes from it.
+"""All connections to and from one remote member.
 
 ```
              MsgApp -> append stream ---.
   send  ->   others -> message stream --+-> flush: one write per stream
              neither is open -> pipeline
-  two StreamReaders dial the peer's streams; a SnapshotSender and a Prober stand beside
 ```
 
-An append goes by the message stream when only that one is open, as in etcd.
+Two StreamReaders dial the peer's streams. Each peer also has a SnapshotSender and a Prober. As in
+etcd, a MsgApp uses the message stream if the append stream is not open.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _APP = MessageType.APP
 
 
 class Peer:
-    """One remote member. `stop` once."""
+    """One remote member. Call `stop` exactly once."""
 
     def __init__(
         self,
@@ -72,7 +72,7 @@ class Peer:
             reader.start()
 
     def stop(self) -> None:
-        """Close everything."""
+        """Close all connections and stop probing."""
         for reader in self._readers:
             reader.stop()
         self._appends.detach()
@@ -83,29 +83,29 @@ class Peer:
         self.counters.known = self.counters.active = False
 
     def update(self, urls: Sequence[str]) -> None:
-        """The peer is reached under other URLs; what is open stays open."""
+        """Change the peer's URLs. Open connections stay open."""
         self.picker.update(urls)
 
     def attach(self, kind: StreamKind, respond: HttpResponder) -> None:
-        """The peer has dialled one of our streams."""
+        """Attach the response of a stream that the peer has opened to this member."""
         (self._appends if kind is APPEND else self._messages).attach(respond)
 
     @property
     def streaming(self) -> bool:
-        """Whether the peer has opened both of our streams."""
+        """Whether the peer has opened both streams from this member."""
         return self._appends.working and self._messages.working
 
     def hears(self, url: str) -> bool:
-        """Whether a stream that was dialled at this URL is open."""
+        """Return whether a stream from the peer is open at this URL."""
         return any(reader.reading and reader.url == url.rstrip("/") for reader in self._readers)
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes on both streams that the sockets have not taken."""
+        """The number of bytes on both streams that are waiting to be sent."""
         return self._appends.queued_bytes + self._messages.queued_bytes
 
     def send(self, message: Message) -> None:
-        """Take a message; what does not fit is dropped and the peer reported unreachable."""
+        """Queue a message. If the buffer is full, drop it and report the peer as unreachable."""
         if message.type == _APP and self._appends.working:
             taken = self._appends.send(message)
         elif self._messages.working:
@@ -116,16 +116,16 @@ class Peer:
             self._drop(message)
 
     def send_snapshot(self, message: Message, body: Body, size_bytes: int) -> None:
-        """Send a snapshot; the events tell how it went."""
+        """Start sending a snapshot. The result is reported to `PeerEvents.snapshot_sent`."""
         self._snapshots.send(message, body, size_bytes)
 
     def flush(self) -> None:
-        """Write what was taken."""
+        """Write the queued messages to both streams."""
         self._appends.flush()
         self._messages.flush()
 
     def tick(self, now: float) -> None:
-        """Keep silent streams alive, cut dead ones."""
+        """Send heartbeats on idle outgoing streams and close timed-out incoming streams."""
         self._appends.tick(now)
         self._messages.tick(now)
         for reader in self._readers:
@@ -139,5 +139,5 @@ class Peer:
             remote_peer_id=self.status.id,
             remote_peer_active=self.status.active,
         )
-        # Not now: the caller is in the middle of a turn.
+        # Defer the callback, because the caller is in the middle of a Raft cycle.
         self._context.clock.call_soon(self._context.events.unreachable, self.member_id)

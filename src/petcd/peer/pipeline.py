@@ -1,7 +1,7 @@
-"""Messages as single requests, for a peer that has not opened its streams (yet).
+"""Sends Raft messages as individual POST requests to a peer that has no open stream.
 
-At most `IN_FLIGHT_MAX` requests at a time and `QUEUED_MAX` messages waiting, as in etcd; more are
-dropped.
+As in etcd, at most `IN_FLIGHT_MAX` requests are in flight and at most `QUEUED_MAX` messages are
+queued. Further messages are dropped.
 """
 
 from __future__ import annotations
@@ -21,12 +21,12 @@ from petcd.transport.http1.response import ExchangeFailed
 IN_FLIGHT_MAX = 4
 QUEUED_MAX = 64
 POST_TIMEOUT_S = 5.0
-"""For one message, the dial included. etcd waits for ever."""
+"""The timeout for one message, including the dial. etcd has no timeout."""
 _PROTOBUF: Header = (b"content-type", b"application/protobuf")
 
 
 class Pipeline:
-    """Single requests to one peer."""
+    """Sends messages to one peer, with one request per message."""
 
     def __init__(
         self, context: Context, peer_id: int, picker: UrlPicker, status: PeerStatus
@@ -41,7 +41,7 @@ class Pipeline:
         self._workers: set[asyncio.Task[None]] = set()
 
     def send(self, message: Message) -> bool:
-        """Send a message when its turn comes; False when too many wait."""
+        """Queue a message for sending. Return False if the queue is full."""
         if len(self._queue) >= QUEUED_MAX:
             return False
         self._queue.append(message)
@@ -52,7 +52,7 @@ class Pipeline:
         return True
 
     def stop(self) -> None:
-        """Drop what waits and cut what is under way."""
+        """Drop the queued messages and cancel the requests in flight."""
         self._queue.clear()
         for worker in self._workers:
             worker.cancel()

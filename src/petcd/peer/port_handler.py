@@ -1,19 +1,23 @@
-"""What the peer port serves.
+"""The HTTP endpoints of the peer port.
 
-    GET  /raft/stream/msgapp/<from>   } a stream of our messages to that member; stays open
+    GET  /raft/stream/msgapp/<from>   } a long-lived stream of messages to member <from>
     GET  /raft/stream/message/<from>  }
     POST /raft                        one message; 204
     POST /raft/snapshot               a snapshot message and its file; 204
     GET  /raft/probing                {"OK":true,"Now":"..."}
     others                            `routes`
 
-Who asks for a stream or brings a message must be of our cluster and of a fitting version (412),
-not removed (410 for a stream, 403 for a message); who asks for a stream must be known (404) and
-mean us (412). Statuses, texts and the order of the checks are etcd's. All other requests may leave
-out their cluster, as etcd's and older members' do; one that names another is refused (412).
+A member that opens a stream or posts a message must belong to this cluster and have a compatible
+version (otherwise 412). It must not have been removed (410 for a stream, 403 for a message). A
+member that opens a stream must also be a known peer (404) and address this member (412). The status
+codes, the messages and the order of the checks match etcd.
 
-Other rooms' paths (members, leases, hashes) are entries of `routes`: path -> handler; a path that
-ends with `/` serves everything below it. Source: etcd's rafthttp/http.go and etcdhttp/peer.go.
+All other requests may omit the cluster ID, as etcd members and older petcd members do. A request
+with a different cluster ID is rejected with 412.
+
+Other packages register their paths (members, leases, hashes) in `routes`, which maps a path to its
+handler. A path that ends with `/` matches everything under it. Source: etcd's rafthttp/http.go and
+etcdhttp/peer.go.
 """
 
 from __future__ import annotations
@@ -39,7 +43,7 @@ from petcd.transport.http import BodySink, Header, HttpHandler, HttpRequest, Htt
 from petcd.transport.options import TransportLimits
 
 SNAPSHOTS_MAX = 4
-"""Snapshots that are received at the same time; a leader sends one to each member."""
+"""The maximum number of concurrent incoming snapshots. A leader sends one at a time per member."""
 _JSON: Header = (b"content-type", b"application/json")
 _TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 _RAFT = "/raft"
@@ -47,8 +51,10 @@ _STREAMS = "/raft/stream/"
 
 
 def peer_limits(timeouts: Timeouts = DEFAULT_TIMEOUTS) -> TransportLimits:
-    """Bounds of a listener for peers. Who is idle, or takes nothing, is cut; only messages of raft
-    are long."""
+    """Return the limits of the peer listener.
+
+    Idle and stalled connections are closed. Only Raft messages may have large bodies.
+    """
     return TransportLimits(
         long_body_target=_RAFT,
         max_long_body_bytes=MESSAGE_BYTES_MAX,
@@ -57,7 +63,7 @@ def peer_limits(timeouts: Timeouts = DEFAULT_TIMEOUTS) -> TransportLimits:
 
 
 class PortHandler:
-    """Answers the requests of other members."""
+    """Handles the HTTP requests of other members."""
 
     def __init__(
         self,
@@ -82,7 +88,7 @@ class PortHandler:
         }
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Answer one request."""
+        """Dispatch a request to the handler with the longest matching path."""
         path = path_of(request)
         handler = self.routes.get(path)
         if handler is None:
@@ -99,7 +105,7 @@ class PortHandler:
             handler(request, respond)
 
     def open_sink(self, request: HttpRequest, respond: HttpResponder) -> BodySink | None:
-        """Takes the bodies of snapshots in pieces; for `Listener.open_sink`."""
+        """Return a body sink for a snapshot request, or None. For `Listener.open_sink`."""
         if request.method != "POST" or path_of(request) != "/raft/snapshot":
             return None
         sink = SnapshotSink(
@@ -126,7 +132,7 @@ class PortHandler:
     # -- checks ------------------------------------------------------------------------------------
 
     def _incompatible(self, request: HttpRequest) -> str | None:
-        """Why the sender and we cannot work together, None when we can."""
+        """Return the reason why the sender is incompatible with this member, or None."""
         try:
             self._context.identity.check(request)
         except (IncompatibleVersion, ClusterIdMismatch) as error:
@@ -143,7 +149,7 @@ class PortHandler:
         return None
 
     def _meet(self, request: HttpRequest) -> None:
-        """Remember where the sender is, should it be no peer yet."""
+        """Record the sender's peer URLs if it is not yet a peer."""
         sender = sender_of(request)
         if sender is not None and not self._context.events.is_removed(sender[0]):
             self._network.add_remote(*sender)
@@ -216,17 +222,17 @@ class PortHandler:
 
 
 def _is_of_raft(path: str) -> bool:
-    """Whether the handler of this path has its own checks, in etcd's order."""
+    """Return whether this path's handler checks the cluster ID itself, in etcd's order."""
     return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
 
 
 def path_of(request: HttpRequest) -> str:
-    """The decoded path of a request, without its query."""
+    """Return the percent-decoded path of a request, without the query string."""
     return unquote(request.target.partition("?")[0])
 
 
 def members_handler(cluster_id: int, members: Callable[[], Iterable[MemberInfo]]) -> HttpHandler:
-    """Serves `/members`: who is in the cluster, as JSON in the order of their peer URLs."""
+    """Return the handler of `/members`, which lists the members as JSON, sorted by peer URLs."""
     headers = [(b"x-etcd-cluster-id", format_id(cluster_id).encode()), _JSON]
 
     def handle(request: HttpRequest, respond: HttpResponder) -> None:

@@ -1,6 +1,7 @@
-"""Round trips and clocks: a peer is asked for its time every four seconds, as etcd does.
+"""Measures round-trip time and clock drift by probing a peer every four seconds, as etcd does.
 
-A clock that is more than a second off is worth a warning: leases are counted by the leader's.
+A drift of more than one second is logged as a warning, because the leader's clock decides when
+leases expire.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from petcd.transport.http1.response import ExchangeFailed
 
 SKEW_MAX_S = 1.0
 SMOOTHING = 0.125
-"""Weight of the newest round trip in the average, as TCP's."""
+"""The weight of the newest sample in the smoothed round-trip time, as in TCP."""
 _FRACTION = re.compile(r"(\.\d{1,6})\d*")
 
 
@@ -29,7 +30,7 @@ class Prober:
     def __init__(
         self, context: Context, peer_id: int, picker: UrlPicker, wall: Callable[[], float]
     ) -> None:
-        """`wall` is the Unix time in seconds."""
+        """`wall` returns the Unix time in seconds."""
         self._context = context
         self._members = ClusterMembers(context.client, context.identity.cluster_id)
         self._peer_id = format_id(peer_id)
@@ -37,13 +38,13 @@ class Prober:
         self._wall = wall
         self._counters = context.counters.of(peer_id)
         self.round_trip_s = 0.0
-        """The average; 0 before the first probe."""
+        """The smoothed round-trip time, or 0 before the first probe."""
         self.skew_s = 0.0
-        """How far the peer's clock is ahead of ours."""
+        """How far the peer's clock is ahead of the local clock."""
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def stop(self) -> None:
-        """No more probes."""
+        """Stop probing."""
         self._task.cancel()
 
     async def _run(self) -> None:
@@ -52,7 +53,7 @@ class Prober:
             await self.probe()
 
     async def probe(self) -> None:
-        """Ask once."""
+        """Send one probe and record the result."""
         url = self._picker.pick()
         try:
             answer = await self._members.ask(
@@ -85,9 +86,10 @@ class Prober:
 
 
 def parse_probe(status: int, body: bytes) -> float:
-    """The peer's Unix time in its answer. Raises ValueError when it does not say that it is well.
+    """Return the peer's Unix time from a probe response.
 
-    Go writes nanoseconds and either `Z` or an offset.
+    Raises ValueError if the response is malformed or does not report the peer as healthy. Go writes
+    the time with nanoseconds and with either `Z` or a UTC offset.
     """
     answer = json.loads(body) if status == 200 else None
     if not isinstance(answer, dict) or answer.get("OK") is not True:

@@ -1,17 +1,19 @@
-"""Questions to members before, or beside, the network of peers: who they are, what they run.
+"""Non-Raft requests to other members: the member list, versions and hashes.
 
-Used by a member that joins a running cluster and by the leader that decides the cluster's version.
-Each URL is asked in turn until one answers. Source: etcd's cluster_util.go.
+These requests do not need a running `PeerNetwork`. A joining member uses them, and so does the
+leader when it decides the cluster version. A member's URLs are tried in order until one responds.
+Source: etcd's cluster_util.go.
 
-At a member's URL another cluster may answer: an old one that still runs, or a new one on its hosts.
-So a question names our cluster, and an answer of another one is none. Members of etcd, and petcd's
-before they checked this, answer any question, and name their cluster in some answers only:
+A different cluster may be listening at a member's URL: an old cluster that still runs, or a new one
+on the same hosts. Each request therefore carries this cluster's ID, and a response with another ID
+is discarded. etcd members and older petcd members ignore the ID in these requests, and include
+their own ID only in some responses:
 
-| asked for | their answer | so |
+| request | cluster ID in their response | handling |
 | --- | --- | --- |
-| hash | names it | an answer that does not is none |
-| lease, promotion | promotions of etcd only | see `server.peer_port` |
-| version, time | does not | it is taken: it harms nobody's data |
+| hash | yes | a response without the ID is discarded |
+| lease, promotion | only in etcd's promotions | see `server.peer_port` |
+| version, time | no | accepted, because it cannot damage data |
 """
 
 from __future__ import annotations
@@ -33,15 +35,15 @@ from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 
 MEMBERS_TIMEOUT_S = 10.0
-"""For each URL, as in etcd."""
+"""The timeout per URL, as in etcd."""
 VERSION_TIMEOUT_S = 5.0
-"""For each URL. etcd has none of its own here."""
+"""The timeout per URL. etcd has no separate timeout for this request."""
 
 _Answer = TypeVar("_Answer")
 
 
 class ClusterUnknown(PeerError):
-    """None of the URLs told who is in the cluster."""
+    """None of the URLs returned a member list."""
 
     def __init__(self, distrust: TlsFailed | None = None) -> None:
         text = "could not retrieve cluster information from the given URLs"
@@ -58,7 +60,7 @@ class RemoteCluster:
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """What a member runs, and the version that its cluster agreed on (`not_decided` before)."""
+    """A member's server version and cluster version, which is `not_decided` until agreed."""
 
     server: str
     cluster: str
@@ -66,7 +68,7 @@ class Versions:
 
 @dataclass(frozen=True, slots=True)
 class PeerHash:
-    """A member's HashKV at the revision that it was asked for; `revision` is its newest."""
+    """A member's HashKV result at the requested revision. `revision` is its current revision."""
 
     revision: int
     hash: int
@@ -76,7 +78,7 @@ class PeerHash:
 async def get_cluster_from_remote_peers(
     client: HttpClient, urls: Iterable[str], timeout_s: float = MEMBERS_TIMEOUT_S
 ) -> RemoteCluster:
-    """The cluster that the first answering peer URL describes. Raises `ClusterUnknown`."""
+    """Return the cluster described by the first URL that responds. Raises `ClusterUnknown`."""
     distrust: TlsFailed | None = None
     for url in urls:
         try:
@@ -93,7 +95,7 @@ async def get_cluster_from_remote_peers(
 
 
 class ClusterMembers:
-    """Questions to the members of our cluster."""
+    """Sends requests to the members of this cluster, and checks the cluster ID of responses."""
 
     def __init__(self, client: HttpClient, cluster_id: int) -> None:
         self._client = client
@@ -110,9 +112,11 @@ class ClusterMembers:
         body: bytes = b"",
         timeout_s: float,
     ) -> Response:
-        """The answer at one URL; one that names no cluster may still come from another.
+        """Send a request to one URL and return the response.
 
-        Raises `ClusterIdMismatch` when it does, and like `HttpClient.fetch`.
+        Raises `ClusterIdMismatch` if the response identifies another cluster, and the errors of
+        `HttpClient.fetch`. A response without a cluster ID is returned, although it may come from
+        another cluster.
         """
         named = [self._named, *headers]
         answer = await self._client.fetch(url, method, target, named, body, timeout_s)
@@ -125,23 +129,25 @@ class ClusterMembers:
     async def versions(
         self, members: Iterable[MemberInfo], timeout_s: float = VERSION_TIMEOUT_S
     ) -> dict[int, Versions | None]:
-        """What each member runs, None for those that did not say. All are asked at once."""
+        """Query all members' versions concurrently. A member that does not respond maps to None."""
         return await self._ask_all(members, "/version", b"", timeout_s, parse_versions)
 
     async def hashes(
         self, members: Iterable[MemberInfo], revision: int, timeout_s: float
     ) -> dict[int, PeerHash | None]:
-        """HashKV of each member at a revision, None for those that have none or did not say."""
+        """Query all members' HashKV at a revision. A member that returns no hash maps to None."""
         body = json.dumps({"revision": revision}).encode()
         return await self._ask_all(members, "/members/hashkv", body, timeout_s, parse_hash)
 
     async def hashes_beside(
         self, members: Iterable[MemberInfo], own: PeerHash, timeout_s: float
     ) -> dict[int, PeerHash | None]:
-        """HashKV of each member at the revision of `own`, since the same compaction if possible.
+        """Query all members' HashKV at the revision of `own`, with its compact revision if
+        possible.
 
-        A member that compacted at just this revision answers with the hash of that compaction,
-        which begins at the one before. As long as nothing was written since, its newest hash tells.
+        A member that compacted at exactly this revision returns the hash stored by that compaction,
+        which starts at the previous compaction. If nothing was written since, that member's hash at
+        its current revision is comparable and is used instead.
         """
         asked = {member.id: member for member in members}
         said = await self.hashes(asked.values(), own.revision, timeout_s)
@@ -180,7 +186,7 @@ class ClusterMembers:
 
 
 def parse_members(answer: Response) -> RemoteCluster | None:
-    """The cluster behind an answer of `/members`; None when it is no such answer, or is empty."""
+    """Parse a `/members` response. Return None if it is malformed or lists no members."""
     text = (answer.header(b"x-etcd-cluster-id") or b"").decode("latin-1")
     cluster_id = parse_member_id(text)
     try:
@@ -194,7 +200,7 @@ def parse_members(answer: Response) -> RemoteCluster | None:
 
 
 def parse_versions(answer: Response) -> Versions | None:
-    """The versions in an answer of `/version`; None when it is no such answer."""
+    """Parse a `/version` response. Return None if it is malformed."""
     try:
         fields = json.loads(answer.body)
     except (ValueError, RecursionError):
@@ -208,8 +214,7 @@ def parse_versions(answer: Response) -> Versions | None:
 
 
 def parse_hash(answer: Response) -> PeerHash | None:
-    """The hash in an answer of `/members/hashkv`; None when it is no such answer, or does not say
-    of which cluster it is."""
+    """Parse a `/members/hashkv` response. Return None if it is malformed or has no cluster ID."""
     if answer.header(CLUSTER_ID) is None:
         return None
     try:

@@ -1,7 +1,7 @@
-"""A database snapshot to a peer: its raft message and the file behind it, as one request.
+"""Uploads a database snapshot to a peer: the Raft message and then the file, in one request.
 
-The file is read in pieces on the executor and sent as fast as the peer takes them, over a
-connection of its own; raft's messages do not wait for it.
+The file is read in chunks on the executor and sent as fast as the peer accepts it. The upload uses
+its own connection, so it does not delay other Raft messages.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from petcd.transport.http import Header
 
 PIECE_BYTES = 256 << 10
 STALL_MAX_S = 30.0
-"""A peer that takes nothing for so long has failed."""
+"""The upload fails if the peer accepts no data for this long."""
 ANSWER_MAX_S = 300.0
-"""The peer syncs the whole file to its disk before it answers. etcd waits for ever."""
+"""The response timeout, which allows the peer to fsync the whole file. etcd has no timeout."""
 _OCTETS: Header = (b"content-type", b"application/octet-stream")
 
 
 class Reader(Protocol):
-    """An open file. `read` runs on the executor, also while `close` is called."""
+    """An open file. `read` runs on the executor and may run concurrently with `close`."""
 
     def read(self, size: int, /) -> bytes: ...
 
@@ -37,7 +37,7 @@ class Reader(Protocol):
 
 
 class Body(Protocol):
-    """A file to be sent: a path, or what opens like one and is made while it is read."""
+    """The file to send: a path, or an object with `open` that generates its content on demand."""
 
     def open(self, mode: Literal["rb"], /) -> Reader: ...
 
@@ -63,13 +63,16 @@ class SnapshotSender:
         self._tasks: set[asyncio.Task[None]] = set()
 
     def send(self, message: Message, body: Body, size_bytes: int) -> None:
-        """Send the message and the first `size_bytes` of the file; the events tell how it went."""
+        """Start sending the message and the first `size_bytes` of the file.
+
+        The result is reported to `PeerEvents.snapshot_sent`.
+        """
         task = asyncio.get_running_loop().create_task(self._send(message, body, size_bytes))
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
 
     def stop(self) -> None:
-        """Cut what is under way."""
+        """Cancel the uploads in progress."""
         for task in self._tasks:
             task.cancel()
 
@@ -81,7 +84,7 @@ class SnapshotSender:
         counters.in_flight += 1
         try:
             await self._post(url, frame(message), body, size_bytes)
-        except Exception as error:  # whatever it was: nothing else is sent until we tell
+        except Exception as error:  # Raft pauses replication until any failure is reported
             self._failed(url, message, size_bytes, error)
         else:
             self._status.activate()
@@ -126,7 +129,7 @@ class SnapshotSender:
             file.close()
 
     def _failed(self, url: str, message: Message, size_bytes: int, error: Exception) -> None:
-        if not isinstance(error, PeerRefused):  # who answers is connected
+        if not isinstance(error, PeerRefused):  # a peer that responds is reachable
             self._picker.unreachable(url)
             self._status.deactivate("post", "sendMsgSnap", error)
         self._counters.sent_failures += 1

@@ -1,14 +1,14 @@
-"""A database snapshot from a peer: the raft message at the head of the body, the file behind it.
+"""Receives a database snapshot from a peer. The request body is the Raft message, then the file.
 
 ```
   head ------> saving --------------> committed: events.snapshot_received(message, path), 204
   (message)    (incoming_file)
 ```
 
-The body goes to the file in pieces on the executor; what waits for the disk is bounded, and the
-sender held back. A snapshot that does not arrive whole leaves nothing behind. One that the disk has
-no room for is refused before it comes; members of etcd do not announce how much will come, and are
-refused when the room comes to an end. Answers are etcd's.
+The body is written to the file in chunks on the executor. The amount of buffered data is bounded,
+and backpressure slows the sender. An incomplete snapshot leaves no file. A snapshot that does not
+fit on the disk is rejected before it is transferred. etcd members do not announce the size, so
+their snapshots are rejected when free space runs low. The responses match etcd's.
 """
 
 from __future__ import annotations
@@ -30,11 +30,11 @@ from petcd.raft.types import Message, MessageType
 from petcd.transport.http import Header, HttpResponder
 
 WAITING_BYTES_MAX = 4 << 20
-"""Bytes in memory that the disk has not taken."""
+"""The maximum number of buffered bytes that are not yet written to disk."""
 
 
 class SnapshotSink:
-    """Takes one snapshot; a `transport.http.BodySink`."""
+    """Receives one snapshot. Implements `transport.http.BodySink`."""
 
     def __init__(
         self,
@@ -47,8 +47,8 @@ class SnapshotSink:
         announced_bytes: int,
         on_end: Callable[[], None],
     ) -> None:
-        """`headers` go with every answer; `announced_bytes` of body will come, 0 when that was not
-        said; `on_end` is called once when it is over."""
+        """`headers` are added to every response. `announced_bytes` is the Content-Length, or 0 if
+        unknown. `on_end` is called once, when the transfer succeeds or fails."""
         self._context = context
         self._directory = directory
         self._executor = executor
@@ -71,11 +71,11 @@ class SnapshotSink:
 
     @property
     def full(self) -> bool:
-        """Whether enough waits for the disk."""
+        """Whether the buffer is full, so that the transport should pause reading."""
         return self._waiting_bytes >= WAITING_BYTES_MAX
 
     def write(self, piece: bytes) -> None:
-        """See `BodySink`."""
+        """Accept the next chunk of the request body."""
         if self._message is None:
             self._head += piece
             self._take_head()
@@ -83,7 +83,7 @@ class SnapshotSink:
             self._keep(piece)
 
     def end(self) -> None:
-        """See `BodySink`."""
+        """Handle the end of the request body."""
         if self._message is None:
             self.refuse(400, "failed to decode raft message (unexpected EOF)")
             return
@@ -173,7 +173,7 @@ class SnapshotSink:
         self._respond.send(204, self._headers, b"")
 
     async def _save(self, index: int) -> tuple[Path, int]:
-        """The file's path once it is there for good, and its size. Raises OSError."""
+        """Write the file durably, and return its path and size. Raises OSError."""
         loop = asyncio.get_running_loop()
         file = IncomingFile(self._directory)
         size = 0
@@ -192,21 +192,21 @@ class SnapshotSink:
                 self.more_wanted()
             name = f"{index:016x}.snap.db"
             path = await loop.run_in_executor(self._executor, file.commit, name)
-        except BaseException:  # also when the sender is lost while the disk syncs all of it
+        except BaseException:  # includes a disconnect during the final fsync
             self._executor.submit(file.discard)
             raise
         self._context.counters.snapshot_syncs.observe(file.sync_s)
         return path, size
 
-    # -- the end -----------------------------------------------------------------------------------
+    # -- completion --------------------------------------------------------------------------------
 
     def refuse(self, status: int, text: str) -> None:
-        """Answer that it is not taken."""
+        """Reject the snapshot with an error response."""
         self._finish()
         send_error(self._respond, status, text, self._headers)
 
     def _lost(self) -> None:
-        """The sender is gone."""
+        """Abort the transfer because the sender disconnected."""
         if self._task is not None:
             self._task.cancel()
         self._finish()

@@ -1,4 +1,4 @@
-"""The two kinds of streams and their names: in paths, in log lines, as codecs."""
+"""The two stream types, with their URL paths, log names and codecs."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from petcd.peer.streams import AppendReader, AppendWriter, MessageReader, Messag
 
 @dataclass(frozen=True, slots=True)
 class StreamKind:
-    """One kind: where it is served, what it is called, and its codecs."""
+    """A stream type: its URL path, its name in log messages, and its encoder and decoder."""
 
     path: str
     name: str

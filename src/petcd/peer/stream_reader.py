@@ -1,11 +1,11 @@
-"""A stream from a peer: dialled, read, and dialled again when it ends, for as long as it is wanted.
+"""Reads a stream from a peer, and reconnects whenever it closes, until stopped.
 
 ```
-  dialling --200--> reading --end, error, silence--> waiting --0.1 s after the last dial--> dialling
-      '-----refused, no answer-------------------------^
+  dialing --200--> reading --end, error, timeout--> waiting --0.1 s after the last dial--> dialing
+      '-----rejected, no response---------------------^
 ```
 
-The receiver dials and the sender writes into the answer, as in etcd's rafthttp.
+As in etcd's rafthttp, the receiver dials and the sender writes messages into the response body.
 """
 
 from __future__ import annotations
@@ -20,13 +20,13 @@ from petcd.transport.http1.client import Stream, Unreachable
 from petcd.transport.http1.response import ResponseHeaders
 
 DIAL_EVERY_S = 0.1
-"""Two dials of a stream are so far apart, as in etcd."""
+"""The minimum interval between two dials of a stream, as in etcd."""
 REFUSAL_BYTES_MAX = 1024
-"""So much of a refusal's text is read."""
+"""The maximum number of bytes retained from the body of an error response."""
 
 
 class StreamReader:
-    """One stream from one peer. `start` once, `stop` once; `tick` now and then."""
+    """One stream from one peer. Call `start` and `stop` once each, and `tick` periodically."""
 
     def __init__(
         self,
@@ -65,27 +65,27 @@ class StreamReader:
         return self._stream is not None and self._is_open
 
     def start(self) -> None:
-        """Dial now."""
+        """Dial the peer immediately."""
         self._timer = None
         self._begin(self._picker.pick())
         self._stream = self._context.client.open(self.url, self._target, self._headers, self)
 
     def stop(self) -> None:
-        """End it for good."""
+        """Close the stream and stop reconnecting."""
         self._stopped = True
         if self._timer is not None:
             self._timer.cancel()
         self._close()
 
     def tick(self, now: float) -> None:
-        """Cut a stream, or a dial, that has brought nothing for too long."""
+        """Fail a stream or dial that has received nothing within the read timeout."""
         if self._stream is not None and now - self._heard_at > self._context.timeouts.read_s:
             self.failed(Unreachable("i/o timeout"))
 
-    # -- the answer --------------------------------------------------------------------------------
+    # -- the response ------------------------------------------------------------------------------
 
     def head(self, head: ResponseHeaders) -> None:
-        """See `ResponseSink`."""
+        """Handle the response headers. Status 200 opens the stream."""
         self._heard_at = self._context.clock.time()
         self._head = head
         self._is_open = head.status == 200
@@ -94,7 +94,7 @@ class StreamReader:
             self._tell("established TCP streaming connection with remote peer")
 
     def body(self, data: bytes) -> None:
-        """See `ResponseSink`."""
+        """Decode and deliver the messages in a body chunk, or collect an error response's text."""
         if not self._is_open:
             self._refusal = (self._refusal + data)[:REFUSAL_BYTES_MAX]
             return
@@ -113,7 +113,10 @@ class StreamReader:
             received(message)
 
     def end(self) -> None:
-        """See `ResponseSink`. The end of an open stream is no failure: the next dial will tell."""
+        """Handle the end of the response.
+
+        The end of an open stream does not mark the peer inactive; the next dial decides that.
+        """
         if self._is_open:
             self._tell("lost TCP streaming connection with remote peer")
             self._close()
@@ -124,7 +127,7 @@ class StreamReader:
             self.failed(refusal(self._head, self._refusal, cluster_id, STREAM_OF_REMOVED))
 
     def failed(self, error: Exception) -> None:
-        """See `ResponseSink`."""
+        """Handle a failed dial or read: mark the peer inactive and schedule a reconnect."""
         was_open = self._is_open
         self._close()
         self._status.deactivate("read" if was_open else "dial", self._kind.name, error)
@@ -148,7 +151,7 @@ class StreamReader:
             due = self._dialled_at + DIAL_EVERY_S
             self._timer = clock.call_later(max(due - clock.time(), 0.0), self.start)
 
-    # -- for operators -----------------------------------------------------------------------------
+    # -- logging -----------------------------------------------------------------------------------
 
     def _tell(self, what: str, error: Exception | None = None) -> None:
         fields: dict[str, object] = {} if error is None else {"error": str(error)}
@@ -162,7 +165,7 @@ class StreamReader:
         )
 
     def _warn_of(self, error: Exception) -> None:
-        """A peer that is there and says no is worth a line; one that is down was told already."""
+        """Log a rejection by the peer. Connection failures are already logged by `PeerStatus`."""
         if isinstance(error, MemberRemoved):
             if self._context.removal_is_logged:
                 return

@@ -1,7 +1,7 @@
-"""A stream to a peer: messages into the answer that the peer asked for.
+"""Writes Raft messages into the response body of a stream that a peer has opened.
 
-What is given to `send` is encoded at once and leaves with `flush`, all of it in one write. What
-the peer does not take fast enough is dropped: at most `STREAM_BYTES_MAX` wait.
+`send` encodes a message immediately, and `flush` sends all pending messages in one write. If the
+peer reads too slowly and more than `STREAM_BYTES_MAX` bytes are queued, new messages are dropped.
 """
 
 from __future__ import annotations
@@ -16,11 +16,11 @@ from petcd.transport.http import HttpResponder
 
 _APP = MessageType.APP
 STREAM_BYTES_MAX = 16 << 20
-"""Bytes that wait for one peer's socket on one stream. etcd: 4096 messages of whatever size."""
+"""The limit of queued bytes per stream. etcd queues 4096 messages of any size."""
 
 
 class StreamWriter:
-    """One stream to one peer; it works while a connection is attached."""
+    """One stream to one peer. It can send only while a connection is attached."""
 
     def __init__(
         self, context: Context, peer_id: int, kind: StreamKind, status: PeerStatus
@@ -44,12 +44,12 @@ class StreamWriter:
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that the socket has not taken."""
+        """The number of bytes that are waiting to be sent."""
         waiting = 0 if self._respond is None else self._respond.queued_bytes
         return waiting + self._pending_bytes
 
     def attach(self, respond: HttpResponder) -> None:
-        """The peer has dialled; its older connection, if any, is ended."""
+        """Attach the peer's new connection, and end its previous connection if there is one."""
         self.detach()
         self._respond = respond
         self._encoder = self._kind.writer()
@@ -59,7 +59,7 @@ class StreamWriter:
         self._tell("established TCP streaming connection with remote peer")
 
     def detach(self) -> None:
-        """End the stream properly."""
+        """End the stream cleanly and drop the pending messages."""
         respond, self._respond = self._respond, None
         if respond is not None:
             self._drop_pending()
@@ -67,7 +67,7 @@ class StreamWriter:
             respond.end()
 
     def send(self, message: Message) -> bool:
-        """Take a message for the next `flush`; False when too much waits already."""
+        """Queue a message for the next `flush`. Return False if the buffer is full."""
         assert self._respond is not None
         if self.queued_bytes > STREAM_BYTES_MAX:
             return False
@@ -79,7 +79,7 @@ class StreamWriter:
         return True
 
     def flush(self) -> None:
-        """Write what was taken."""
+        """Send the pending messages in one write."""
         respond = self._respond
         if respond is None or not self._pending:
             return
@@ -95,7 +95,7 @@ class StreamWriter:
             self._context.counters.sent_appends.add(now, appends, len(data))
 
     def tick(self, now: float) -> None:
-        """Keep a silent stream alive."""
+        """Send a link heartbeat if the stream is idle."""
         silent_s = now - self._wrote_at
         if self._respond is not None and silent_s >= self._context.timeouts.heartbeat_s:
             self._pending.append(self._encoder.heartbeat)

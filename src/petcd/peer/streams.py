@@ -1,4 +1,4 @@
-"""The two stream formats between members.
+"""Encoders and decoders of the two peer stream formats.
 
 ```
   message   8 bytes length, message; repeated
@@ -8,17 +8,16 @@
             2  message: 8 bytes length, message
 ```
 
-All lengths are big endian. The append stream (etcd: msgapp v2) leaves out what both ends know:
-while a leader replicates, each message goes on behind the one before, in the same term. Both ends
-keep that (term, index): kind 2 sets it, each entry of kind 1 moves the index on. On the message
-stream the link heartbeat is a MsgHeartbeat from nobody to nobody.
+All lengths are big endian. The append stream (msgapp v2 in etcd) omits what both ends already know:
+during steady replication, each message continues where the previous one ended, in the same term.
+Both ends track that (term, index). Kind 2 sets it, and each entry of kind 1 advances the index. On
+the message stream, the link heartbeat is a MsgHeartbeat whose sender and receiver are 0.
 
-The readers are fed bytes as they come, in pieces of any size, and give whole messages. Raises
-`MalformedPeerData` for anything else, also for entries that do not follow one another; after that a
-reader is of no more use. What is announced longer than `MESSAGE_BYTES_MAX` is refused before
-anything is kept.
+The readers accept chunks of any size and return complete messages. They raise `MalformedPeerData`
+for invalid data, including non-consecutive entries, and cannot be used after that. A length above
+`MESSAGE_BYTES_MAX` is rejected before the data is buffered.
 
-Does not do: sockets, time, queues. Source: etcd's rafthttp package, msg_codec.go and
+This module has no sockets, timers or queues. Source: etcd's rafthttp package, msg_codec.go and
 msgappv2_codec.go.
 """
 
@@ -32,7 +31,7 @@ from petcd.raft.types import Entry, Message, MessageType
 from petcd.wire.hot import raft_entry
 
 MESSAGE_BYTES_MAX: Final = 512 << 20
-"""The longest message that is read, as in etcd."""
+"""The maximum size of a received message, as in etcd."""
 
 _HEARTBEAT_MESSAGE: Final = encode_message(Message(MessageType.HEARTBEAT))
 _HEARTBEAT: Final = 0
@@ -42,7 +41,7 @@ _APP: Final = MessageType.APP
 
 
 def frame(message: Message) -> bytes:
-    """A message with its length before it: the message stream, and a snapshot's head."""
+    """Encode a length-prefixed message, for the message stream or the start of a snapshot."""
     body = encode_message(message)
     return len(body).to_bytes(8, "big") + body
 
@@ -55,7 +54,7 @@ class MessageWriter:
     heartbeat = len(_HEARTBEAT_MESSAGE).to_bytes(8, "big") + _HEARTBEAT_MESSAGE
 
     def encode(self, message: Message) -> bytes:
-        """The bytes of one message on the stream."""
+        """Encode one message for the stream."""
         return frame(message)
 
 
@@ -71,7 +70,7 @@ class AppendWriter:
         self._index = 0
 
     def encode(self, message: Message) -> bytes:
-        """The bytes of one MsgApp on the stream. Every message must be written in its turn."""
+        """Encode one MsgApp. The encoder is stateful, so every result must be sent, in order."""
         term = message.term
         entries = message.entries
         if self._index != message.index or self._term != message.log_term or self._term != term:
@@ -89,7 +88,7 @@ class AppendWriter:
 
 
 class _Pieces:
-    """Bytes that came and are not read yet; joined only when enough is there."""
+    """Buffers incomplete input, and joins the chunks only when enough bytes have arrived."""
 
     __slots__ = ("_parts", "_size", "_wanted")
 
@@ -99,13 +98,13 @@ class _Pieces:
         self._wanted = 0
 
     def keep(self, rest: bytes, wanted: int) -> None:
-        """`rest` is the beginning of something that is `wanted` bytes long."""
+        """Buffer `rest`, the start of an item that is `wanted` bytes long."""
         self._wanted = wanted
         self._size = len(rest)
         self._parts = [rest] if rest else []
 
     def join(self, data: bytes) -> bytes | None:
-        """What was kept and `data`; None when it is still too short."""
+        """Return the buffered bytes plus `data`, or None if the item is still incomplete."""
         if not self._parts and len(data) >= self._wanted:
             return data
         self._parts.append(data)
@@ -116,7 +115,7 @@ class _Pieces:
 
 
 class MessageReader:
-    """Reads the message stream of one peer, without its link heartbeats."""
+    """Decodes the message stream of one peer and skips link heartbeats."""
 
     __slots__ = ("_limit", "_pieces", "_route")
 
@@ -126,7 +125,7 @@ class MessageReader:
         self._pieces = _Pieces()
 
     def feed(self, data: bytes) -> list[Message]:
-        """The messages that are complete now. Raises `MalformedPeerData`."""
+        """Consume a chunk and return the completed messages. Raises `MalformedPeerData`."""
         found: list[Message] = []
         whole = self._pieces.join(data)
         if whole is None:
@@ -152,11 +151,11 @@ class MessageReader:
 
 
 class AppendReader:
-    """Reads the append stream of one peer, without its link heartbeats.
+    """Decodes the append stream of one peer and skips link heartbeats.
 
-    `_term` and `_index` as in the writer. Between entries of a message of kind 1, `_entries` holds
-    those that came, `_left` counts those that are missing, and `_room` is how many bytes those may
-    have; else `_entries` is None.
+    `_term` and `_index` are where the last message ended. While a message of kind 1 is being
+    decoded, `_entries` holds the entries so far, `_left` counts the remaining entries, and `_room`
+    is the size limit for them in bytes. Otherwise `_entries` is None.
     """
 
     __slots__ = (
@@ -183,7 +182,7 @@ class AppendReader:
         self._entries: list[Entry] | None = None
 
     def feed(self, data: bytes) -> list[Message]:
-        """The messages that are complete now. Raises `MalformedPeerData`."""
+        """Consume a chunk and return the completed messages. Raises `MalformedPeerData`."""
         found: list[Message] = []
         whole = self._pieces.join(data)
         if whole is None:
@@ -203,7 +202,11 @@ class AppendReader:
     def _take_start(
         self, data: bytes, pos: int, size: int, found: list[Message]
     ) -> tuple[int, int]:
-        """The first bytes of a message. Here and below: (position behind it, bytes wanted)."""
+        """Decode the start of a message.
+
+        Like the other `_take` methods, return the new position and the number of bytes needed from
+        there to continue, which is 0 if the item was complete.
+        """
         kind = data[pos]
         if kind == _HEARTBEAT:
             return pos + 1, 0
