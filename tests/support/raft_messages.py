@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 
-from petcd.peer.messages import TRAVELLING
+from petcd.peer.messages import NETWORK_TYPES
 from petcd.raft.types import (
     ConfState,
     Entry,
@@ -15,7 +15,7 @@ from petcd.raft.types import (
 )
 from petcd.wire import raftpb
 
-KINDS = sorted(TRAVELLING)
+KINDS = sorted(NETWORK_TYPES)
 LOCAL_ID, REMOTE_ID = 0x8E9E05C52164694D, 0x1E3C5A7F
 
 

@@ -9,7 +9,7 @@
     POST /console/api/audit-log  returns the latest audit records
 
 Cross-origin requests are always rejected, regardless of `--cors`. The `Origin` header must name
-this server by one of its own host names (`json_gateway.pages`).
+this server by one of its own host names (`json_gateway.origin_policy`).
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ from petcd.console.audit_page import AUDIT_LOG
 from petcd.console.files import INDEX, PROTECTION, READ_ONLY_INDEX, files
 from petcd.console.lookups import CHILDREN, SEARCH
 from petcd.console.members import DEFRAGMENT, MEMBERS
-from petcd.json_gateway.answers import JSON, error_body, refuse
 from petcd.json_gateway.calls import JsonCall
-from petcd.json_gateway.pages import PageRefused, Pages
+from petcd.json_gateway.origin_policy import OriginError, OriginPolicy
+from petcd.json_gateway.responses import JSON, error_body, send_status
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.shapes import shape_of
 from petcd.transport.grpc_status import PERMISSION_DENIED
@@ -68,7 +68,7 @@ class ConsoleRoutes:
         router: Router,
         loop: AbstractEventLoop,
         message_bytes_max: int,
-        pages: Pages,
+        pages: OriginPolicy,
         *,
         is_read_only: bool = False,
     ) -> None:
@@ -92,14 +92,14 @@ class ConsoleRoutes:
         route = self._routes.get(path)
         try:
             self._pages.admit(request, ())
-        except PageRefused as refused:
+        except OriginError as refused:
             text = ELSEWHERE if refused.status == 403 else str(refused)
             respond.send(refused.status, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, text))
             return
         if route is None:
             _send_file(request, respond, path, self._index)
         elif request.method != "POST":
-            refuse(respond, 405, [*PROTECTION, (b"allow", b"POST")])
+            send_status(respond, 405, [*PROTECTION, (b"allow", b"POST")])
         else:
             if isinstance(respond, Http1Responder):
                 respond.is_endless = True  # the page aborts a search when the user keeps typing
@@ -112,9 +112,9 @@ def _send_file(request: HttpRequest, respond: HttpResponder, path: str, index: s
     if path == PREFIX:
         respond.send(308, [*PROTECTION, (b"location", _PAGE.encode())], b"")
     elif file is None:
-        refuse(respond, 404, PROTECTION)
+        send_status(respond, 404, PROTECTION)
     elif request.method not in ("GET", "HEAD"):
-        refuse(respond, 405, [*PROTECTION, (b"allow", b"GET, HEAD")])
+        send_status(respond, 405, [*PROTECTION, (b"allow", b"GET, HEAD")])
     elif request.header(b"if-none-match") == file.tag:
         respond.send(304, [*PROTECTION, *file.headers], b"")
     else:

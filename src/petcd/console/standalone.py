@@ -22,11 +22,11 @@ from petcd.console.files import PROTECTION
 from petcd.console.forwarding import forwarded, forwarded_lookups
 from petcd.console.read_only import reading_only
 from petcd.console.routes import PREFIX, ConsoleRoutes
-from petcd.json_gateway.answers import JSON, error_body, refuse
 from petcd.json_gateway.calls import json_bytes_max
 from petcd.json_gateway.endpoints import JsonGateway
-from petcd.json_gateway.pages import Pages, is_from_here
+from petcd.json_gateway.origin_policy import OriginPolicy, is_same_origin
 from petcd.json_gateway.plain_mode import PlainMode
+from petcd.json_gateway.responses import JSON, error_body, send_status
 from petcd.proxy.grpc_forwarding import GrpcForwarding
 from petcd.proxy.log import Log
 from petcd.proxy.member_connections import Dialling, MemberConnections
@@ -88,7 +88,7 @@ class Standalone:
         if self._is_read_only:
             router = reading_only(router)
         self._gateway = JsonGateway(router, loop, MESSAGE_BYTES_MAX)
-        pages = Pages(hosts=(self._host,))
+        pages = OriginPolicy(hosts=(self._host,))
         self._plain = PlainMode(self._gateway, router, pages)
         lookups = forwarded_lookups(forwarding, [self._forwarding_to([url]) for url in self._urls])
         if self._is_read_only:
@@ -117,12 +117,12 @@ class Standalone:
         """Handle one request. Static files are public; other requests need the access key."""
         path = urlsplit(request.target).path
         if not self._has_trusted_host(request):
-            refuse(respond, 421, PROTECTION)
+            send_status(respond, 421, PROTECTION)
         elif request.method == "GET" and path == "/":
             respond.send(307, [*PROTECTION, (b"location", PREFIX.encode() + b"/")], b"")
         elif request.method == "GET" and path.startswith(PREFIX):
             self._routes.handle(request, respond)
-        elif not is_from_here(request) or not self._has_key(request):
+        elif not is_same_origin(request) or not self._has_key(request):
             respond.send(403, [*PROTECTION, JSON], error_body(PERMISSION_DENIED, NO_KEY))
         elif path.startswith(PREFIX):
             self._routes.handle(request, respond)

@@ -7,8 +7,8 @@ from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from typing import Any, Final, Protocol
 
-from petcd.json_gateway.answers import ANSWER, JSON, error_body, http_status
-from petcd.json_gateway.reading import Unreadable, read_message
+from petcd.json_gateway.reading import InvalidMessage, read_message
+from petcd.json_gateway.responses import JSON, RESPONSE_HEADERS, error_body, http_status
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.writing import write_message, write_slices
 from petcd.slices import SLICE_BYTES
@@ -48,7 +48,7 @@ def json_bytes_max(message_bytes_max: int) -> int:
     return 2 * message_bytes_max
 
 
-class Asked:
+class GatewayCall:
     """Base class of unary and streaming gateway calls: the request, metrics and cancellation.
 
     `started` is the event loop's time in seconds. `context` is reserved for the handler.
@@ -128,7 +128,7 @@ class Responder(Protocol):
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None: ...
 
 
-class JsonCall(Asked):
+class JsonCall(GatewayCall):
     """A unary call with a JSON request and response. `more` lists extra response headers."""
 
     __slots__ = ("_more", "_respond", "_route")
@@ -153,13 +153,13 @@ class JsonCall(Asked):
         method = self.method
         try:
             message = read_message(self._route.request, body)
-        except Unreadable as fault:
-            self.fail(INVALID_ARGUMENT, str(fault))
+        except InvalidMessage as error:
+            self.fail(INVALID_ARGUMENT, str(error))
             return
         if len(message) > message_bytes_max:
-            refusal = prefix_rejection(0, len(message), message_bytes_max, False)
-            assert refusal is not None
-            self.fail(*refusal)
+            rejection = prefix_rejection(0, len(message), message_bytes_max, False)
+            assert rejection is not None
+            self.fail(*rejection)
             return
         method.msg_received += 1
         method.handler(self, message)
@@ -177,10 +177,12 @@ class JsonCall(Asked):
         self.count(OK)
         self._respond.on_close = None  # breaks a reference cycle
         if len(body) > SLICE_BYTES:
-            slices = write_slices(self._route.answer, body, 0, len(body))
-            send_slices(self._respond, 200, self._more + ANSWER, slices, loop=self._loop)
+            slices = write_slices(self._route.response, body, 0, len(body))
+            send_slices(self._respond, 200, self._more + RESPONSE_HEADERS, slices, loop=self._loop)
         else:
-            self._respond.send(200, self._more + ANSWER, write_message(self._route.answer, body))
+            self._respond.send(
+                200, self._more + RESPONSE_HEADERS, write_message(self._route.response, body)
+            )
 
     def reply_parts(self, parts: list[bytes]) -> None:
         """Send a response message that is given as a list of encoded parts."""

@@ -14,11 +14,11 @@ from asyncio import AbstractEventLoop
 from collections.abc import Sequence
 from typing import Final
 
-from petcd.json_gateway.answers import refuse
 from petcd.json_gateway.calls import JsonCall
 from petcd.json_gateway.reading import text_of
-from petcd.json_gateway.routes import OLD_PREFIX, PREFIX, TURNS, Route, routes_to
-from petcd.json_gateway.sockets import asks_for_socket, open_socket
+from petcd.json_gateway.responses import send_status
+from petcd.json_gateway.routes import BLOCKING_PATHS, OLD_PREFIX, PREFIX, Route, routes_to
+from petcd.json_gateway.sockets import open_socket, wants_web_socket
 from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.streams import HttpLines, JsonStream
 from petcd.transport.grpc_status import UNAVAILABLE
@@ -65,26 +65,26 @@ class JsonGateway:
             path = PREFIX + path[len(OLD_PREFIX) :]
         route = (self._plain_routes if is_plain else self._routes).get(path)
         if route is None:
-            refuse(respond, 404, headers)
+            send_status(respond, 404, headers)
         elif request.method != "POST":
             self._switch(request, respond, route, headers)
         elif route.method.kind == UNARY:
-            if path in TURNS and isinstance(respond, Http1Responder):
+            if path in BLOCKING_PATHS and isinstance(respond, Http1Responder):
                 respond.is_endless = True  # a disconnected client must not acquire the lock
             call = JsonCall(request, respond, route, more=headers, loop=self.loop)
             call.serve(request.body, self._message_bytes_max)
         else:
             lines = HttpLines(respond, headers)
             stream = JsonStream(request, respond, route, lines=lines, loop=self.loop)
-            self.note(stream)
+            self.track(stream)
             stream.receive(text_of(request.body), True)
 
     def _switch(
         self, request: HttpRequest, respond: HttpResponder, route: Route, more: list[Header]
     ) -> None:
         """Upgrade to a WebSocket if the request asks for one; otherwise respond with 405."""
-        if not (asks_for_socket(request) and isinstance(respond, Http1Responder)):
-            refuse(respond, 405, more)
+        if not (wants_web_socket(request) and isinstance(respond, Http1Responder)):
+            send_status(respond, 405, more)
             return
         stream = open_socket(
             request,
@@ -95,9 +95,9 @@ class JsonGateway:
             message_bytes_max=self._message_bytes_max,
         )
         if stream is not None:
-            self.note(stream)
+            self.track(stream)
 
-    def note(self, stream: StreamCall) -> None:
+    def track(self, stream: StreamCall) -> None:
         """Track a stream so that `close` can end it at shutdown."""
         if len(self._streams) >= self._streams_max:
             self._streams = {known for known in self._streams if not known.has_ended}

@@ -26,10 +26,10 @@ from collections.abc import Iterable
 from itertools import groupby
 from typing import Final
 
-from petcd.json_gateway.answers import Responder
 from petcd.json_gateway.calls import metadata_head
-from petcd.json_gateway.key_refusals import refusal, refuse_key
-from petcd.json_gateway.method_calls import Answer, Watch
+from petcd.json_gateway.key_errors import describe_error, error_response
+from petcd.json_gateway.method_calls import HttpResponse, Watch
+from petcd.json_gateway.responses import Responder
 from petcd.json_gateway.shapes import shape_of
 from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.writing import write_message
@@ -49,9 +49,9 @@ HEADERS: Final[list[Header]] = [
 ]
 RETRY: Final = b"retry: 1000\n\n"
 """Sets the reconnection delay to one second. Browsers default to three seconds or more."""
-QUIET_S: Final = 15.0
+KEEPALIVE_S: Final = 15.0
 """Interval between keepalive comments. Proxies close idle connections after a minute or less."""
-_LATER: Final = (429, 503, 504)
+_RETRYABLE: Final = (429, 503, 504)
 _COMMENT: Final = b":\n\n"
 _LEADER: Final = (b"hasleader", b"true")
 
@@ -96,76 +96,77 @@ class EventStream(StreamCall):
 
     def _write(self, bodies: list[bytes]) -> None:
         for body in bodies:
-            answer = WatchResponse.decode(body)
-            revision = 0 if answer.header is None else answer.header.revision
-            if answer.canceled:
-                self._canceled(answer)
-            elif answer.created:
+            response = WatchResponse.decode(body)
+            revision = 0 if response.header is None else response.header.revision
+            if response.canceled:
+                self._canceled(response)
+            elif response.created:
                 self._created(revision)
-            elif answer.events:
-                for changed, events in groupby(answer.events, _revision_of):
-                    self._say(b"id: %d\ndata: %b\n\n" % (changed, _data(changed, events)))
+            elif response.events:
+                for changed, events in groupby(response.events, _revision_of):
+                    self._send_text(b"id: %d\ndata: %b\n\n" % (changed, _data(changed, events)))
             else:
-                self._say(b"id: %d\n\n" % revision)
+                self._send_text(b"id: %d\n\n" % revision)
 
     def _created(self, revision: int) -> None:
         if self._has_missed:
             self._has_missed = False
-            told = revision, revision, self._compacted
-            self._say(
-                b'id: %d\nevent: reset\ndata: {"revision":"%d","compact_revision":"%d"}\n\n' % told
+            revisions = revision, revision, self._compacted
+            self._send_text(
+                b'id: %d\nevent: reset\ndata: {"revision":"%d","compact_revision":"%d"}\n\n'
+                % revisions
             )
         elif self._wanted.start_revision:
-            self._say(b"")  # the client chose the start revision, so it needs no ID
+            self._send_text(b"")  # the client chose the start revision, so it needs no ID
         else:
-            self._say(b"id: %d\n\n" % revision)
+            self._send_text(b"id: %d\n\n" % revision)
 
-    def _canceled(self, answer: WatchResponse) -> None:
-        if answer.compact_revision:
-            self._compacted = answer.compact_revision
+    def _canceled(self, response: WatchResponse) -> None:
+        if response.compact_revision:
+            self._compacted = response.compact_revision
             self._has_missed = True
             self._wanted.start_revision = 0
             self._create()
         else:  # the user lacks read permission, or has lost it
-            self.end(UNKNOWN, answer.cancel_reason)
+            self.end(UNKNOWN, response.cancel_reason)
 
     # -- output to the client ----------------------------------------------------------------------
 
-    def _say(self, text: bytes) -> None:
+    def _send_text(self, text: bytes) -> None:
         if not self._has_begun:
             self._has_begun = True
             self._respond.start(200, [*HEADERS, *self._more])
             self._respond.write(RETRY)
-            self._loop.call_later(QUIET_S, self._rest)
+            self._loop.call_later(KEEPALIVE_S, self._send_keepalive)
         self._respond.write(text)
 
-    def _rest(self) -> None:
+    def _send_keepalive(self) -> None:
         if not self.has_ended:
             self._respond.write(_COMMENT)
-            self._loop.call_later(QUIET_S, self._rest)
+            self._loop.call_later(KEEPALIVE_S, self._send_keepalive)
 
     def _close(self, code: int, text: str) -> None:
         if self._has_begun:
             self._respond.end()
             return
-        answer = refusal(*refuse_key(code, text, False))
-        if not refuse_stream(self.engine, self._respond, answer, self._more):
-            assert isinstance(answer.body, bytes)
-            self._respond.send(answer.status, [*answer.headers, *self._more], answer.body)
+        response = error_response(*describe_error(code, text, False))
+        if not send_retry(self.engine, self._respond, response, self._more):
+            assert isinstance(response.body, bytes)
+            self._respond.send(response.status, [*response.headers, *self._more], response.body)
 
 
-def refuse_stream(
-    request: HttpRequest, respond: Responder, answer: Answer, more: list[Header]
+def send_retry(
+    request: HttpRequest, respond: Responder, response: HttpResponse, more: list[Header]
 ) -> bool:
     """Make a browser retry after a temporary error. Return whether a response was sent.
 
     EventSource never reconnects after an error status, but it does after a stream ends. A temporary
     error is therefore sent as an empty event stream with status 200.
     """
-    is_later = answer.status in _LATER and TYPE in (request.header(b"accept") or b"")
-    if is_later:
+    is_retryable = response.status in _RETRYABLE and TYPE in (request.header(b"accept") or b"")
+    if is_retryable:
         respond.send(200, [*HEADERS, *more], RETRY)
-    return is_later
+    return is_retryable
 
 
 def _revision_of(event: Event) -> int:

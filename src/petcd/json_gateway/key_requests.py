@@ -33,7 +33,7 @@ _ETAG: Final = re.compile(rb'"?([1-9]\d{0,17})"?')
 ANY: Final = b"*"
 
 
-class Unusable(Exception):
+class KeyRequestError(Exception):
     """The request cannot be served. Carries the HTTP status and a message for the client."""
 
     def __init__(self, text: str, status: int = 400) -> None:
@@ -47,12 +47,12 @@ class KeyRequest:
     __slots__ = ("_options", "headers", "key", "method", "names_key", "value")
 
     def __init__(self, request: HttpRequest) -> None:
-        """Parse the method, key and query string. Raises `Unusable` if any of them is invalid."""
+        """Parse the method, key and query string. Raises `KeyRequestError` if invalid."""
         path, _, query = request.target.partition("?")
         self.method = request.method
         known = PARAMETERS.get(self.method)
         if known is None:
-            raise Unusable(f"{self.method} is not for keys: use GET, PUT or DELETE", 405)
+            raise KeyRequestError(f"{self.method} is not for keys: use GET, PUT or DELETE", 405)
         self.headers = request
         self.value = request.body
         self._options = _parameters(query)
@@ -60,33 +60,33 @@ class KeyRequest:
         self.names_key = named is not None
         rest = path[len(PATH) :]
         if named is not None and len(rest) > 1:
-            raise Unusable("the key stands in the path and in ?key=: use one of them")
+            raise KeyRequestError("the key stands in the path and in ?key=: use one of them")
         self.key = _unescaped(rest[1:]) if named is None else named
         for name in self._options:
             if name not in known:
                 listed = ", ".join(sorted({"key", *known}))
-                raise Unusable(f"{self.method} has no parameter {name!r}; it has {listed}")
+                raise KeyRequestError(f"{self.method} has no parameter {name!r}; it has {listed}")
 
-    def refuse(self, why: str, *names: str) -> None:
-        """Raise `Unusable` with the reason `why` if any of the named parameters is present."""
+    def reject_parameters(self, why: str, *names: str) -> None:
+        """Raise `KeyRequestError` with the reason `why` if any named parameter is present."""
         for name in names:
             if name in self._options:
-                raise Unusable(f"?{name} {why}")
+                raise KeyRequestError(f"?{name} {why}")
 
     def is_on(self, name: str) -> bool:
-        """Return a boolean parameter, which is true if given without a value. Raises `Unusable`."""
+        """Return a boolean parameter, true if it has no value. Raises `KeyRequestError`."""
         if name not in self._options:
             return False
         text = self._options[name].decode("latin-1").lower()
         if text not in _TRUTH:
-            raise Unusable(f"?{name} is true or false, not {text!r}")
+            raise KeyRequestError(f"?{name} is true or false, not {text!r}")
         return _TRUTH[text]
 
     def number(self, name: str, least: int = 1) -> int:
         """Return an integer parameter, or 0 if it is absent.
 
-        The prefix 0x selects hexadecimal. Raises `Unusable` if the value is not a 64-bit integer of
-        at least `least`.
+        The prefix 0x selects hexadecimal. Raises `KeyRequestError` if the value is not a 64-bit
+        integer of at least `least`.
         """
         if name not in self._options:
             return 0
@@ -96,7 +96,7 @@ class KeyRequest:
         except ValueError:
             found = -1
         if not least <= found < SIGN_64:
-            raise Unusable(f"?{name} is a whole number from {least} on, not {text!r}")
+            raise KeyRequestError(f"?{name} is a whole number from {least} on, not {text!r}")
         return found
 
     def text(self, name: str) -> bytes:
@@ -104,17 +104,17 @@ class KeyRequest:
         return self._options.get(name, b"")
 
     def wants_json(self) -> bool:
-        """Return whether the client wants JSON instead of the raw value. Raises `Unusable`."""
+        """Return whether the client wants JSON, not the raw value. Raises `KeyRequestError`."""
         accept = self.headers.header(b"accept") or b""
         return self.is_on("plain") or PLAIN_TYPE in accept or _JSON_TYPE in accept
 
     def last_event(self) -> int:
-        """Return the revision in Last-Event-ID, or 0 without that header. Raises `Unusable`."""
+        """Return the revision in Last-Event-ID, or 0 if absent. Raises `KeyRequestError`."""
         text = self.headers.header(b"last-event-id")
         if not text:
             return 0
         if not _REVISION.fullmatch(text):
-            raise Unusable("Last-Event-ID is the id of a message, which is a revision")
+            raise KeyRequestError("Last-Event-ID is the id of a message, which is a revision")
         return int(text)
 
     def has_seen(self, revision: int) -> bool:
@@ -130,7 +130,7 @@ class KeyRequest:
     def revision_in(self, name: bytes) -> int | None:
         """Return the revision in the If-Match or If-None-Match header of a write.
 
-        Return 0 for `*`, and None if the header is absent. Raises `Unusable` if it is malformed.
+        Return 0 for `*`, and None if the header is absent. Raises `KeyRequestError` if malformed.
         """
         text = self.headers.header(name)
         if text is None:
@@ -139,7 +139,7 @@ class KeyRequest:
             return 0
         found = _ETAG.fullmatch(text.strip())
         if found is None:
-            raise Unusable(f"{name.decode()} takes the ETag of one answer, or *")
+            raise KeyRequestError(f"{name.decode()} takes the ETag of one answer, or *")
         return int(found[1])
 
 
@@ -148,7 +148,7 @@ def _parameters(query: str) -> dict[str, bytes]:
     for part in query.split("&"):
         name, _, text = part.partition("=")
         if name in found:
-            raise Unusable(f"?{name} is there twice")
+            raise KeyRequestError(f"?{name} is there twice")
         if part:
             found[name] = _unescaped(text.replace("+", " "))
     return found
@@ -158,5 +158,7 @@ def _unescaped(text: str) -> bytes:
     if "%" not in text:
         return text.encode()
     if _BAD_ESCAPE.search(text):
-        raise Unusable("% begins the code of a byte, as %2F for a slash: write %25 for itself")
+        raise KeyRequestError(
+            "% begins the code of a byte, as %2F for a slash: write %25 for itself"
+        )
     return unquote_to_bytes(text)

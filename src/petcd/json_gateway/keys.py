@@ -16,13 +16,13 @@ from __future__ import annotations
 from collections.abc import Generator
 from typing import Final
 
-from petcd.json_gateway.answers import JSON
+from petcd.json_gateway.basic_auth import log_in
 from petcd.json_gateway.calls import Slices
-from petcd.json_gateway.key_refusals import SAFE, TEXT, UNSURE, refusal, refuse_key
-from petcd.json_gateway.key_requests import KeyRequest, Unusable
-from petcd.json_gateway.logging_in import log_in
-from petcd.json_gateway.method_calls import Answer, Refused, Wait, Waits, Watch
+from petcd.json_gateway.key_errors import INDETERMINATE, SAFE, TEXT, describe_error, error_response
+from petcd.json_gateway.key_requests import KeyRequest, KeyRequestError
+from petcd.json_gateway.method_calls import HttpResponse, MethodError, Wait, Waits, Watch
 from petcd.json_gateway.plain_text import write_plain
+from petcd.json_gateway.responses import JSON
 from petcd.json_gateway.shapes import Shape, shape_of
 from petcd.json_gateway.writing import write_message, write_slices
 from petcd.slices import SLICE_BYTES
@@ -59,16 +59,18 @@ _BYTES: Final[Header] = (b"content-type", b"application/octet-stream")
 _VARY: Final[Header] = (b"vary", b"accept")  # Accept selects the raw value or JSON
 
 
-def answer_key(request: KeyRequest) -> Waits:
+def serve_key(request: KeyRequest) -> Waits:
     """Serve a /v3/keys request: yield the gRPC calls it needs and return the result."""
     steps = {"PUT": _put, "DELETE": _delete}.get(request.method, _get)
     try:
         yield from log_in(request.headers)
         return (yield from steps(request))
-    except Unusable as fault:
-        return refusal(fault.status, str(fault))
-    except Refused as fault:
-        return refusal(*refuse_key(fault.code, fault.text, request.method in ("PUT", "DELETE")))
+    except KeyRequestError as error:
+        return error_response(error.status, str(error))
+    except MethodError as error:
+        return error_response(
+            *describe_error(error.code, error.text, request.method in ("PUT", "DELETE"))
+        )
 
 
 def _etag(revision: int) -> Header:
@@ -81,23 +83,25 @@ def _etag(revision: int) -> Header:
 def _get(request: KeyRequest) -> Waits:
     if request.is_on("watch"):
         return (yield from _watch(request))
-    request.refuse("is for changes: add ?watch", "prev_kv")
+    request.reject_parameters("is for changes: add ?watch", "prev_kv")
     if request.is_on("prefix"):
         return (yield from _list(request))
-    request.refuse("is for many keys: add ?prefix", "limit", "after", "keys_only")
+    request.reject_parameters("is for many keys: add ?prefix", "limit", "after", "keys_only")
     key = _one_key(request)
-    answer = yield RANGE, RangeRequest(key=key, revision=request.number("rev"))
-    pairs = read_range(answer)[1]
+    response = yield RANGE, RangeRequest(key=key, revision=request.number("rev"))
+    pairs = read_range(response)[1]
     if not pairs:
-        raise Unusable(f"there is no key {_shown(key)}; ?prefix lists those that begin so", 404)
+        raise KeyRequestError(
+            f"there is no key {_shown(key)}; ?prefix lists those that begin so", 404
+        )
     return _one_pair(request, pairs[0])
 
 
-def _one_pair(request: KeyRequest, pair: Pair) -> Answer:
+def _one_pair(request: KeyRequest, pair: Pair) -> HttpResponse:
     key, created, modified, version, value, lease = pair
     headers = [_etag(modified), _VARY, *SAFE]
     if request.has_seen(modified):
-        return Answer(304, headers, b"")
+        return HttpResponse(304, headers, b"")
     if request.wants_json():
         kv = KeyValue(
             key=key,
@@ -108,8 +112,8 @@ def _one_pair(request: KeyRequest, pair: Pair) -> Answer:
             lease=lease,
         )
         body = write_message(shape_of(KeyValue, True), kv.encode())
-        return Answer(200, [JSON, *headers], body + b"\n")
-    return Answer(200, [_type_of(value), *headers], value)
+        return HttpResponse(200, [JSON, *headers], body + b"\n")
+    return HttpResponse(200, [_type_of(value), *headers], value)
 
 
 def _type_of(value: bytes) -> Header:
@@ -129,19 +133,21 @@ def _list(request: KeyRequest) -> Waits:
         limit=request.number("limit"),
         keys_only=request.is_on("keys_only"),
     )
-    answer = yield RANGE, wanted
-    return Answer(200, [JSON, *SAFE], page(answer))
+    response = yield RANGE, wanted
+    return HttpResponse(200, [JSON, *SAFE], page(response))
 
 
 def _watch(request: KeyRequest) -> Waits:
-    request.refuse("is for keys as they are: leave out ?watch", "limit", "after", "keys_only")
+    request.reject_parameters(
+        "is for keys as they are: leave out ?watch", "limit", "after", "keys_only"
+    )
     prefix = request.is_on("prefix")
     key = request.key or b"\0" if prefix else _one_key(request)
     end = prefix_end(request.key) if prefix else b""
     last, start = request.last_event(), request.number("rev")
     if last:
-        answer = yield RANGE, RangeRequest(key=key, range_end=end, count_only=True)
-        start = last + 1 if last <= read_range(answer)[0] else 0
+        response = yield RANGE, RangeRequest(key=key, range_end=end, count_only=True)
+        start = last + 1 if last <= read_range(response)[0] else 0
     wanted = WatchCreateRequest(
         key=key,
         range_end=end,
@@ -163,13 +169,13 @@ def _without_header() -> Shape:
 _page: Final = _without_header()
 
 
-def page(answer: bytes) -> bytes | Slices:
+def page(response: bytes) -> bytes | Slices:
     """Convert a RangeResponse to JSON, with a `revision` field in place of the header."""
-    header = RangeResponse.decode(answer[: answer[1] + 2]).header if answer else None
+    header = RangeResponse.decode(response[: response[1] + 2]).header if response else None
     start = b'{"revision":"%d",' % (ResponseHeader() if header is None else header).revision
-    if len(answer) > SLICE_BYTES:
-        return _long_page(start, write_slices(_page, answer, 0, len(answer)))
-    return start + write_message(_page, answer)[1:] + b"\n"
+    if len(response) > SLICE_BYTES:
+        return _long_page(start, write_slices(_page, response, 0, len(response)))
+    return start + write_message(_page, response)[1:] + b"\n"
 
 
 def _long_page(start: bytes, slices: Slices) -> Slices:
@@ -182,7 +188,7 @@ def _long_page(start: bytes, slices: Slices) -> Slices:
 
 def _one_key(request: KeyRequest) -> bytes:
     if not request.key:
-        raise Unusable("name a key: /v3/keys/KEY, or ?key=KEY; ?prefix lists all of them")
+        raise KeyRequestError("name a key: /v3/keys/KEY, or ?key=KEY; ?prefix lists all of them")
     return request.key
 
 
@@ -194,9 +200,9 @@ def _condition(request: KeyRequest, key: bytes) -> Compare | None:
     """Return the comparison for a conditional write, or None for an unconditional write."""
     seen, unseen = request.revision_in(b"if-match"), request.revision_in(b"if-none-match")
     if seen is not None and unseen is not None:
-        raise Unusable("If-Match and If-None-Match exclude each other")
+        raise KeyRequestError("If-Match and If-None-Match exclude each other")
     if unseen:
-        raise Unusable("If-None-Match takes only * here: write if there is no such key")
+        raise KeyRequestError("If-None-Match takes only * here: write if there is no such key")
     if unseen == 0:
         return Compare(key=key, target=CompareTarget.CREATE, create_revision=0)
     if seen == 0:
@@ -205,7 +211,7 @@ def _condition(request: KeyRequest, key: bytes) -> Compare | None:
     return None if seen is None else Compare(key=key, target=CompareTarget.MOD, mod_revision=seen)
 
 
-def _if_it_holds(
+def _run_if(
     condition: Compare, operation: RequestOp
 ) -> Generator[Wait, bytes, tuple[int, Message]]:
     """Run `operation` in a transaction if `condition` holds; otherwise fail with status 412.
@@ -216,19 +222,19 @@ def _if_it_holds(
     txn = TxnRequest(
         compare=[condition], success=[operation], failure=[RequestOp(request_range=now)]
     )
-    answer = TxnResponse.decode((yield TXN, txn))
-    assert answer.header is not None
-    done = answer.responses[0]
-    if answer.succeeded:
-        response = done.response_put or done.response_delete_range
-        assert response is not None
-        return answer.header.revision, response
+    response = TxnResponse.decode((yield TXN, txn))
+    assert response.header is not None
+    done = response.responses[0]
+    if response.succeeded:
+        result = done.response_put or done.response_delete_range
+        assert result is not None
+        return response.header.revision, result
     assert done.response_range is not None
     kvs, shown = done.response_range.kvs, _shown(condition.key)
     if not kvs:
-        raise Unusable(f"there is no key {shown} now; If-None-Match: * makes it", 412)
+        raise KeyRequestError(f"there is no key {shown} now; If-None-Match: * makes it", 412)
     revision = kvs[0].mod_revision
-    raise Unusable(
+    raise KeyRequestError(
         f'{shown} is at revision {revision} now: read it, then write with If-Match: "{revision}"',
         412,
     )
@@ -239,7 +245,7 @@ def _put(request: KeyRequest) -> Waits:
     condition = _condition(request, key)
     lease, ttl_s = request.number("lease"), request.number("ttl")
     if lease and ttl_s:
-        raise Unusable("?ttl makes a lease of its own: use it or ?lease, not both")
+        raise KeyRequestError("?ttl makes a lease of its own: use it or ?lease, not both")
     if ttl_s:
         lease = LeaseGrantResponse.decode((yield GRANT, LeaseGrantRequest(TTL=ttl_s))).ID
     put = PutRequest(key=key, value=request.value, lease=lease)
@@ -247,41 +253,45 @@ def _put(request: KeyRequest) -> Waits:
         if condition is None:
             revision, _ = read_put((yield PUT, put))
         else:
-            revision, _ = yield from _if_it_holds(condition, RequestOp(request_put=put))
-    except (Refused, Unusable) as fault:
-        is_unsure = isinstance(fault, Refused) and fault.code in UNSURE
-        if ttl_s and not is_unsure:  # revoking would delete a key that may have been written
-            yield from _forget(lease)
+            revision, _ = yield from _run_if(condition, RequestOp(request_put=put))
+    except (MethodError, KeyRequestError) as error:
+        is_indeterminate = isinstance(error, MethodError) and error.code in INDETERMINATE
+        if ttl_s and not is_indeterminate:  # revoking would delete a key that may have been written
+            yield from _revoke_unused(lease)
         raise
-    told = b',"lease":"%d"' % lease if lease else b""
-    return Answer(200, [JSON, _etag(revision), *SAFE], b'{"revision":"%d"%b}\n' % (revision, told))
+    lease_field = b',"lease":"%d"' % lease if lease else b""
+    return HttpResponse(
+        200, [JSON, _etag(revision), *SAFE], b'{"revision":"%d"%b}\n' % (revision, lease_field)
+    )
 
 
-def _forget(lease: int) -> Generator[Wait, bytes, None]:
+def _revoke_unused(lease: int) -> Generator[Wait, bytes, None]:
     """Revoke an unused lease. Errors are ignored because the lease expires anyway."""
     try:
         yield REVOKE, LeaseRevokeRequest(ID=lease)
-    except Refused:
+    except MethodError:
         pass
 
 
 def _delete(request: KeyRequest) -> Waits:
     prefix = request.is_on("prefix")
     if prefix and not request.key and not request.names_key:
-        raise Unusable("this would delete every key: if you mean that, write /v3/keys?key=&prefix")
+        raise KeyRequestError(
+            "this would delete every key: if you mean that, write /v3/keys?key=&prefix"
+        )
     key = request.key or b"\0" if prefix else _one_key(request)
     wanted = DeleteRangeRequest(key=key, range_end=prefix_end(request.key) if prefix else b"")
     condition = _condition(request, key)
     if condition is not None and prefix:
-        raise Unusable("If-Match and If-None-Match are for one key, not for ?prefix")
+        raise KeyRequestError("If-Match and If-None-Match are for one key, not for ?prefix")
     if condition is not None:
         operation = RequestOp(request_delete_range=wanted)
-        revision, done = yield from _if_it_holds(condition, operation)
+        revision, done = yield from _run_if(condition, operation)
         assert isinstance(done, DeleteRangeResponse)
     else:
         done = DeleteRangeResponse.decode((yield DELETE, wanted))
         revision = 0 if done.header is None else done.header.revision
     if not (done.deleted or prefix):
-        raise Unusable(f"there is no key {_shown(key)}", 404)
+        raise KeyRequestError(f"there is no key {_shown(key)}", 404)
     body = b'{"revision":"%d","deleted":"%d"}\n' % (revision, done.deleted)
-    return Answer(200, [JSON, *SAFE], body)
+    return HttpResponse(200, [JSON, *SAFE], body)

@@ -15,7 +15,7 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable, Generator
 from typing import NamedTuple
 
-from petcd.json_gateway.calls import Asked, Slices
+from petcd.json_gateway.calls import GatewayCall, Slices
 from petcd.transport.grpc_status import OK, UNIMPLEMENTED
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.router import Method, Router
@@ -23,7 +23,7 @@ from petcd.wire.codec import Message
 from petcd.wire.watch import WatchCreateRequest
 
 
-class Answer(NamedTuple):
+class HttpResponse(NamedTuple):
     """The HTTP response to send to the client."""
 
     status: int
@@ -38,7 +38,7 @@ class Watch(NamedTuple):
     has_missed: bool = False
 
 
-class Refused(Exception):
+class MethodError(Exception):
     """A gRPC method failed. Carries the status code and message."""
 
     def __init__(self, code: int, text: str) -> None:
@@ -49,11 +49,11 @@ class Refused(Exception):
 
 Wait = tuple[bytes, Message]
 """A gRPC call to make: the method's path and the request message."""
-Waits = Generator[Wait, bytes, Answer | Watch]
-"""The steps of one HTTP request. A failed call raises `Refused` inside the generator."""
+Waits = Generator[Wait, bytes, HttpResponse | Watch]
+"""The steps of one HTTP request. A failed call raises `MethodError` inside the generator."""
 
 
-class _MethodCall(Asked):
+class _MethodCall(GatewayCall):
     """A unary call that passes its result to a callback.
 
     Implements the interface of `petcd.transport.http2.call.UnaryCall`.
@@ -66,7 +66,7 @@ class _MethodCall(Asked):
         request: HttpRequest,
         method: Method,
         loop: AbstractEventLoop,
-        done: Callable[[bytes | Refused], None],
+        done: Callable[[bytes | MethodError], None],
     ) -> None:
         super().__init__(request, method, loop)
         self._done = done
@@ -91,7 +91,7 @@ class _MethodCall(Asked):
         """Pass an error with this gRPC status code and message to the callback."""
         if not self.cancelled:
             self.count(code)
-            self._done(Refused(code, message))
+            self._done(MethodError(code, message))
 
     def finish(self, code: int = OK, message: str = "") -> None:
         """Complete the call with a status and no response message."""
@@ -103,7 +103,7 @@ class _MethodCall(Asked):
         self.cancel()
 
 
-class Conversation:
+class CallSequence:
     """Runs the steps of one HTTP request, and stops if the client disconnects."""
 
     __slots__ = ("_done", "_loop", "_request", "_respond", "_router", "_waits")
@@ -116,7 +116,7 @@ class Conversation:
         router: Router,
         loop: AbstractEventLoop,
         waits: Waits,
-        done: Callable[[Answer | Watch], None],
+        done: Callable[[HttpResponse | Watch], None],
     ) -> None:
         """`done` is called with the return value of the generator."""
         self._request = request
@@ -126,11 +126,11 @@ class Conversation:
         self._waits = waits
         self._done = done
 
-    def go_on(self, outcome: bytes | Refused | None = None) -> None:
+    def resume(self, outcome: bytes | MethodError | None = None) -> None:
         """Resume the generator with the result of the previous call, and make the next call."""
         self._respond.on_close = None
         try:
-            if isinstance(outcome, Refused):
+            if isinstance(outcome, MethodError):
                 path, message = self._waits.throw(outcome)
             elif outcome is None:
                 path, message = next(self._waits)
@@ -139,14 +139,14 @@ class Conversation:
         except StopIteration as end:
             self._done(end.value)
         else:
-            self._ask(path, message)
+            self._call(path, message)
 
-    def _ask(self, path: bytes, message: Message) -> None:
+    def _call(self, path: bytes, message: Message) -> None:
         method = self._router.find(path)
         if method is None:
-            self.go_on(Refused(UNIMPLEMENTED, f"there is no method {path.decode()} here"))
+            self.resume(MethodError(UNIMPLEMENTED, f"there is no method {path.decode()} here"))
             return
-        call = _MethodCall(self._request, method, self._loop, self.go_on)
+        call = _MethodCall(self._request, method, self._loop, self.resume)
         self._respond.on_close = call.cancel
         method.msg_received += 1
         method.handler(call, message.encode())

@@ -44,7 +44,7 @@ def describe_api(router: Router) -> bytes:
             route = served.get(PREFIX + path)
             if route is not None:
                 _add_schema(schemas, route.request)
-                _add_schema(schemas, route.answer)
+                _add_schema(schemas, route.response)
                 operation = _operation(path, service, entry, route.method.kind != UNARY)
                 paths[PREFIX + path] = {"post": operation}
     document = {
@@ -58,11 +58,11 @@ def describe_api(router: Router) -> bytes:
 
 
 def _operation(path: str, service: str, entry: Entry, is_stream: bool) -> Part:
-    name, request, answer = entry
-    schema, told = _reference(answer.__name__), "The answer."
+    name, request, response = entry
+    schema, description = _reference(response.__name__), "The answer."
     if is_stream:
         schema = {"type": "object", "properties": {"result": schema, "error": {"type": "object"}}}
-        told = "A line for each answer; the last one has the error, if there is one."
+        description = "A line for each answer; the last one has the error, if there is one."
     return {
         "operationId": path.replace("/", "_").replace("-", "_"),
         "tags": [service.rpartition(".")[2]],
@@ -71,7 +71,7 @@ def _operation(path: str, service: str, entry: Entry, is_stream: bool) -> Part:
         "parameters": [PLAIN],
         "requestBody": _content(_reference(request.__name__)),
         "responses": {
-            "200": {"description": told, **_content(schema)},
+            "200": {"description": description, **_content(schema)},
             "default": {"description": "It failed.", **_content(_reference("Error"))},
         },
     }

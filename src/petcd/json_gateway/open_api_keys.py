@@ -28,12 +28,12 @@ def _object(**properties: Part) -> Part:
     return {"type": "object", "properties": properties, "required": list(properties)}
 
 
-def _answer(about: str, kind: str, schema: Part) -> Part:
+def _response(about: str, kind: str, schema: Part) -> Part:
     return {"description": about, "content": {kind: {"schema": schema}}}
 
 
-def _refused(about: str) -> Part:
-    return _answer(about, "text/plain", _TEXT)
+def _error_response(about: str) -> Part:
+    return _response(about, "text/plain", _TEXT)
 
 
 PLAIN: Final = _parameter("plain", "Keys and values as text, and every field.", _FLAG)
@@ -72,7 +72,7 @@ _IF_NONE_MATCH: Final = _parameter(
 _ETAG: Final[Part] = {
     "headers": {"ETag": {"description": "The key's revision, in quotes.", "schema": _TEXT}}
 }
-_CHANGED: Final = _refused("The key has changed; the line says to which revision.")
+_CHANGED: Final = _error_response("The key has changed; the line says to which revision.")
 
 
 def _reference(name: str) -> Part:
@@ -105,9 +105,9 @@ _GET: Final[Part] = {
                 "text/event-stream": {"schema": _TEXT},
             },
         },
-        "404": _refused("There is no such key."),
-        "410": _refused("That revision is compacted."),
-        "default": _refused("It failed; the line says what to do."),
+        "404": _error_response("There is no such key."),
+        "410": _error_response("That revision is compacted."),
+        "default": _error_response("It failed; the line says what to do."),
     },
 }
 _PUT: Final[Part] = {
@@ -123,19 +123,19 @@ _PUT: Final[Part] = {
         "content": {"*/*": {"schema": {"type": "string", "format": "binary"}}},
     },
     "responses": {
-        "200": {**_answer("Written.", "application/json", _reference("Written")), **_ETAG},
+        "200": {**_response("Written.", "application/json", _reference("Written")), **_ETAG},
         "412": _CHANGED,
-        "default": _refused("It failed; the line says what to do."),
+        "default": _error_response("It failed; the line says what to do."),
     },
 }
 _DELETE: Final[Part] = {
     "summary": "Delete a key, or all that begin so",
     "parameters": [_PREFIX, _IF_MATCH],
     "responses": {
-        "200": _answer("Deleted.", "application/json", _reference("Deleted")),
-        "404": _refused("There is no such key."),
+        "200": _response("Deleted.", "application/json", _reference("Deleted")),
+        "404": _error_response("There is no such key."),
         "412": _CHANGED,
-        "default": _refused("It failed; the line says what to do."),
+        "default": _error_response("It failed; the line says what to do."),
     },
 }
 _KEY: Final = "The key. Slashes may stand as they are."

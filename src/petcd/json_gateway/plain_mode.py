@@ -7,7 +7,7 @@
 
 Plain mode works with any router of gRPC methods: a member's own router, or one that forwards calls
 to a cluster (`petcd.console.forwarding`). Cross-origin requests are accepted only from explicitly
-allowed origins (`pages`).
+allowed origins (`origin_policy`).
 """
 
 from __future__ import annotations
@@ -17,17 +17,23 @@ from functools import partial
 from typing import Final
 from urllib.parse import parse_qs
 
-from petcd.json_gateway.answers import JSON, Responder
 from petcd.json_gateway.calls import send_slices
 from petcd.json_gateway.endpoints import JsonGateway
-from petcd.json_gateway.event_streams import EventStream, refuse_stream
-from petcd.json_gateway.key_refusals import refusal
-from petcd.json_gateway.key_requests import PARAMETERS, PATH, PLAIN_TYPE, KeyRequest, Unusable
-from petcd.json_gateway.keys import answer_key
-from petcd.json_gateway.method_calls import Answer, Conversation, Watch
+from petcd.json_gateway.event_streams import EventStream, send_retry
+from petcd.json_gateway.key_errors import error_response
+from petcd.json_gateway.key_requests import (
+    PARAMETERS,
+    PATH,
+    PLAIN_TYPE,
+    KeyRequest,
+    KeyRequestError,
+)
+from petcd.json_gateway.keys import serve_key
+from petcd.json_gateway.method_calls import CallSequence, HttpResponse, Watch
 from petcd.json_gateway.open_api import PATH as OPEN_API
 from petcd.json_gateway.open_api import describe_api
-from petcd.json_gateway.pages import PageRefused, Pages
+from petcd.json_gateway.origin_policy import OriginError, OriginPolicy
+from petcd.json_gateway.responses import JSON, Responder
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.router import Router
 
@@ -40,10 +46,10 @@ _OFF: Final = ("false", "0")
 class PlainMode:
     """Handles all requests under /v3/. `router` must be the router that `gateway` uses."""
 
-    def __init__(self, gateway: JsonGateway, router: Router, pages: Pages) -> None:
+    def __init__(self, gateway: JsonGateway, router: Router, origin_policy: OriginPolicy) -> None:
         self._gateway = gateway
         self._router = router
-        self._pages = pages
+        self._origin_policy = origin_policy
         self._description = b""
 
     def paths(self) -> list[str]:
@@ -62,12 +68,12 @@ class PlainMode:
             return
         is_key = path == PATH or path.startswith(PATH + "/")
         try:
-            headers = self._pages.admit(request, more)
-        except PageRefused as refused:
-            _refuse(respond, refused.status, str(refused), [])
+            headers = self._origin_policy.admit(request, more)
+        except OriginError as error:
+            _send_error(respond, error.status, str(error), [])
             return
         if is_key:
-            self._answer_key(request, respond, headers)
+            self._serve_key(request, respond, headers)
         else:
             self._gateway.handle(request, respond, headers, is_plain=True)
 
@@ -75,43 +81,45 @@ class PlainMode:
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> None:
         if request.method not in ("GET", "HEAD"):
-            _refuse(respond, 405, "this is only to be read: use GET", [*more, (b"allow", b"GET")])
+            _send_error(
+                respond, 405, "this is only to be read: use GET", [*more, (b"allow", b"GET")]
+            )
             return
         if not self._description:
             self._description = describe_api(self._router)
         respond.send(200, [JSON, *more], self._description)
 
-    def _answer_key(self, request: HttpRequest, respond: HttpResponder, more: list[Header]) -> None:
+    def _serve_key(self, request: HttpRequest, respond: HttpResponder, more: list[Header]) -> None:
         try:
-            asked = KeyRequest(request)
-        except Unusable as fault:
-            allow = [_ALLOW] if fault.status == 405 else []
-            _refuse(respond, fault.status, str(fault), [*more, *allow])
+            key_request = KeyRequest(request)
+        except KeyRequestError as error:
+            allow = [_ALLOW] if error.status == 405 else []
+            _send_error(respond, error.status, str(error), [*more, *allow])
             return
-        Conversation(
+        CallSequence(
             request=request,
             respond=respond,
             router=self._router,
             loop=self._gateway.loop,
-            waits=answer_key(asked),
-            done=partial(self._answered, request, respond, more),
-        ).go_on()
+            waits=serve_key(key_request),
+            done=partial(self._send_result, request, respond, more),
+        ).resume()
 
-    def _answered(
+    def _send_result(
         self,
         request: HttpRequest,
         respond: HttpResponder,
         more: list[Header],
-        answer: Answer | Watch,
+        response: HttpResponse | Watch,
     ) -> None:
-        if isinstance(answer, Watch):
-            self._watch(request, respond, more, answer)
-        elif isinstance(answer.body, bytes):
-            if not refuse_stream(request, respond, answer, more):
-                respond.send(answer.status, [*answer.headers, *more], answer.body)
+        if isinstance(response, Watch):
+            self._watch(request, respond, more, response)
+        elif isinstance(response.body, bytes):
+            if not send_retry(request, respond, response, more):
+                respond.send(response.status, [*response.headers, *more], response.body)
         else:
-            headers = [*answer.headers, *more]
-            send_slices(respond, answer.status, headers, answer.body, loop=self._gateway.loop)
+            headers = [*response.headers, *more]
+            send_slices(respond, response.status, headers, response.body, loop=self._gateway.loop)
 
     def _watch(
         self, request: HttpRequest, respond: HttpResponder, more: list[Header], watch: Watch
@@ -121,7 +129,7 @@ class PlainMode:
         stream = EventStream(
             request, respond, method, watch=watch, more=more, loop=self._gateway.loop
         )
-        self._gateway.note(stream)
+        self._gateway.track(stream)
         stream.open()
 
 
@@ -135,7 +143,7 @@ def _is_plain(request: HttpRequest, target: str) -> bool:
     return parse_qs(query, keep_blank_values=True).get("plain", _OFF)[-1] not in _OFF
 
 
-def _refuse(respond: Responder, status: int, text: str, more: list[Header]) -> None:
-    answer = refusal(status, text)
-    assert isinstance(answer.body, bytes)
-    respond.send(status, [*answer.headers, *more], answer.body)
+def _send_error(respond: Responder, status: int, text: str, more: list[Header]) -> None:
+    response = error_response(status, text)
+    assert isinstance(response.body, bytes)
+    respond.send(status, [*response.headers, *more], response.body)

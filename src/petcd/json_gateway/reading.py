@@ -53,7 +53,7 @@ _NUMBERS: Final[dict[int, tuple[str, int, int]]] = {
 _DIGITS_MAX: Final = 18  # a number with this many digits always fits in 64 bits
 
 
-class Unreadable(ValueError):
+class InvalidMessage(ValueError):
     """The JSON is not a valid request message. The error text is for the client."""
 
 
@@ -66,14 +66,14 @@ class OddNumber:
         self.text = text
 
 
-def _refuse_constant(name: str) -> None:
+def _reject_constant(name: str) -> None:
     """Reject NaN and Infinity, which Python's JSON parser accepts by default."""
     raise ValueError(name)
 
 
-_usual: Final = json.JSONDecoder(parse_float=OddNumber, parse_constant=_refuse_constant)
+_usual: Final = json.JSONDecoder(parse_float=OddNumber, parse_constant=_reject_constant)
 _for_long_numbers: Final = json.JSONDecoder(
-    parse_float=OddNumber, parse_int=OddNumber, parse_constant=_refuse_constant
+    parse_float=OddNumber, parse_int=OddNumber, parse_constant=_reject_constant
 )
 
 
@@ -90,26 +90,26 @@ def skip_space(text: str, pos: int) -> int:
 
 
 def read_value(text: str, pos: int) -> tuple[Any, int]:
-    """Return the JSON value at `pos` and the position after it. Raises `Unreadable`."""
+    """Return the JSON value at `pos` and the position after it. Raises `InvalidMessage`."""
     try:
         return _usual.raw_decode(text, pos)
     except RecursionError:
-        raise Unreadable(_TOO_DEEP) from None
+        raise InvalidMessage(_TOO_DEEP) from None
     except ValueError:
-        fault = json_fault(text[pos:].encode("utf-8", _BROKEN))
-    if fault:
-        raise Unreadable(fault)
+        error = json_fault(text[pos:].encode("utf-8", _BROKEN))
+    if error:
+        raise InvalidMessage(error)
     try:
         return _for_long_numbers.raw_decode(text, pos)
     except RecursionError:
-        raise Unreadable(_TOO_DEEP) from None
+        raise InvalidMessage(_TOO_DEEP) from None
 
 
 def read_message(shape: Shape, body: bytes) -> bytes:
     """Encode the first JSON value of a request body as a protobuf message.
 
     An empty body yields an empty message, and data after the first value is ignored. Raises
-    `Unreadable` if the value is invalid.
+    `InvalidMessage` if the value is invalid.
     """
     text = text_of(body)
     start = 0 if text.startswith("{") else skip_space(text, 0)
@@ -119,13 +119,13 @@ def read_message(shape: Shape, body: bytes) -> bytes:
 
 
 def encode_value(shape: Shape, value: Any) -> bytes:
-    """Encode a value from `read_value` as a protobuf message. Raises `Unreadable`."""
+    """Encode a value from `read_value` as a protobuf message. Raises `InvalidMessage`."""
     try:
         return _encode_message(shape, value)
     except (NotBase64, NotPlain) as error:
-        raise Unreadable(str(error)) from None
+        raise InvalidMessage(str(error)) from None
     except RecursionError:
-        raise Unreadable(_TOO_DEEP) from None
+        raise InvalidMessage(_TOO_DEEP) from None
 
 
 def _encode_message(shape: Shape, value: Any) -> bytes:
@@ -234,7 +234,7 @@ def _integer(row: Row, value: Any) -> int:
             number = row.numbers.get(text)
             if number is None:
                 shown = quote(json.dumps(text, ensure_ascii=False))
-                raise Unreadable(f"unknown value {shown} for enum {row.enum_name}")
+                raise InvalidMessage(f"unknown value {shown} for enum {row.enum_name}")
             return number
         if len(text) <= _DIGITS_MAX and text.isdecimal() and text.isascii() and text[0] != "0":
             return int(text)
@@ -245,9 +245,9 @@ def _integer(row: Row, value: Any) -> int:
 
 def _value_in_string(text: str) -> Any:
     """Parse a quoted number. The string must contain exactly one JSON value."""
-    fault = whole_json_fault(text.encode("utf-8", "replace"))
-    if fault:
-        raise Unreadable(fault)
+    error = whole_json_fault(text.encode("utf-8", "replace"))
+    if error:
+        raise InvalidMessage(error)
     return read_value(text, skip_space(text, 0))[0]
 
 
@@ -258,13 +258,15 @@ def _in_range(value: Any, name: str, low: int, high: int) -> int:
         number: int = value
         if low <= number <= high:
             return number
-        raise Unreadable(f"json: cannot unmarshal number {number} into Go value of type {name}")
+        raise InvalidMessage(f"json: cannot unmarshal number {number} into Go value of type {name}")
     if isinstance(value, OddNumber):
-        raise Unreadable(f"json: cannot unmarshal number {value.text} into Go value of type {name}")
+        raise InvalidMessage(
+            f"json: cannot unmarshal number {value.text} into Go value of type {name}"
+        )
     raise _mismatch(value, name)
 
 
-def _mismatch(value: Any, name: str) -> Unreadable:
+def _mismatch(value: Any, name: str) -> InvalidMessage:
     """Return Go's error for a JSON value that does not match the Go type `name`."""
     kind = "number"
     if value is True or value is False:
@@ -275,4 +277,4 @@ def _mismatch(value: Any, name: str) -> Unreadable:
         kind = "array"
     elif type(value) is dict:
         kind = "object"
-    return Unreadable(f"json: cannot unmarshal {kind} into Go value of type {name}")
+    return InvalidMessage(f"json: cannot unmarshal {kind} into Go value of type {name}")

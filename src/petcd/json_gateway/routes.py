@@ -127,7 +127,7 @@ TABLE: Final[dict[str, dict[str, Entry]]] = {
 }
 
 # These paths block until the caller acquires the lock or wins the election, possibly forever.
-TURNS: Final = frozenset((PREFIX + "lock/lock", PREFIX + "election/campaign"))
+BLOCKING_PATHS: Final = frozenset((PREFIX + "lock/lock", PREFIX + "election/campaign"))
 
 
 class Route(NamedTuple):
@@ -135,16 +135,16 @@ class Route(NamedTuple):
 
     method: Method
     request: Shape
-    answer: Shape
+    response: Shape
 
 
 def routes_to(router: Router, is_plain: bool) -> dict[str, Route]:
     """Return the routes for a router's methods, by path. With `is_plain`, bytes are text."""
     routes: dict[str, Route] = {}
     for service, paths in TABLE.items():
-        for path, (name, request, answer) in paths.items():
+        for path, (name, request, response) in paths.items():
             method = router.find(f"/{service}/{name}".encode())
             if method is not None:
-                shapes = shape_of(request, is_plain), shape_of(answer, is_plain)
+                shapes = shape_of(request, is_plain), shape_of(response, is_plain)
                 routes[PREFIX + path] = Route(method, *shapes)
     return routes

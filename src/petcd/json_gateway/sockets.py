@@ -16,10 +16,10 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
-from petcd.json_gateway.answers import error_body, error_line, refuse
 from petcd.json_gateway.calls import JsonCall, json_bytes_max
-from petcd.json_gateway.pages import is_from_here
+from petcd.json_gateway.origin_policy import is_same_origin
 from petcd.json_gateway.reading import text_of
+from petcd.json_gateway.responses import error_body, error_line, send_status
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.streams import JsonStream
 from petcd.transport.http import Header, HttpRequest
@@ -42,7 +42,7 @@ _VERSION: Final = b"13"
 _BEARER: Final = b"Bearer"
 
 
-def asks_for_socket(request: HttpRequest) -> bool:
+def wants_web_socket(request: HttpRequest) -> bool:
     """Return whether a request asks for an upgrade to WebSocket."""
     return (request.header(b"upgrade") or b"").lower() == b"websocket"
 
@@ -62,10 +62,10 @@ def open_socket(
     """
     key = request.header(b"sec-websocket-key")
     if request.method != "GET" or not key or request.header(b"sec-websocket-version") != _VERSION:
-        refuse(respond, 400, more)
+        send_status(respond, 400, more)
         return None
-    if not more and not is_from_here(request):
-        refuse(respond, 403, more)
+    if not more and not is_same_origin(request):
+        send_status(respond, 403, more)
         return None
     headers = [
         (b"upgrade", b"websocket"),
@@ -91,7 +91,7 @@ class _Socket:
     """One WebSocket connection. Implements `Lines`, and is the responder of a unary call."""
 
     __slots__ = (
-        "_has_asked",
+        "_has_request",
         "_loop",
         "_message_bytes_max",
         "_reader",
@@ -116,7 +116,7 @@ class _Socket:
         self._loop = loop
         self._message_bytes_max = message_bytes_max
         self._reader = WebSocketReader(json_bytes_max(message_bytes_max))
-        self._has_asked = False
+        self._has_request = False
         self.stream: JsonStream | None = None
         if route.method.kind != UNARY:
             self.stream = JsonStream(request, respond, route, lines=self, loop=loop)
@@ -128,30 +128,30 @@ class _Socket:
         try:
             messages = self._reader.feed(data)
         except WebSocketError as error:
-            self._leave(error.status, str(error))
+            self._abort(error.status, str(error))
             return
         for opcode, payload in messages:
             if self._respond.closed:
                 return
             if opcode == CLOSE:
-                self._leave(NORMAL)
+                self._abort(NORMAL)
             elif opcode == PING:
                 self._respond.write(frame(PONG, payload))
             elif opcode != PONG:
-                self._ask(payload)
+                self._handle_message(payload)
 
-    def _ask(self, payload: bytes) -> None:
+    def _handle_message(self, payload: bytes) -> None:
         stream = self.stream
         if stream is not None:
             stream.receive(text_of(payload), False)
             if not stream.takes_more:
                 self._respond.take_more(False)
-        elif not self._has_asked:
-            self._has_asked = True
+        elif not self._has_request:
+            self._has_request = True
             call = JsonCall(self._request, self, self._route, more=[], loop=self._loop)
             call.serve(payload, self._message_bytes_max)
 
-    def _leave(self, status: int, why: str = "") -> None:
+    def _abort(self, status: int, why: str = "") -> None:
         """Close the socket and cancel the call after a close frame or a protocol violation."""
         on_close = self._respond.on_close
         self._close(status, why)
@@ -177,12 +177,12 @@ class _Socket:
         self.write([error_line(code, text)])
         self._close(NORMAL)
 
-    def refuse(self, code: int, text: str) -> None:
+    def reject(self, code: int, text: str) -> None:
         """Report a malformed first request and close the WebSocket."""
         self.write([error_body(code, text)])
         self._close(NORMAL)
 
-    def read_on(self) -> None:
+    def resume_reading(self) -> None:
         """Resume reading from the connection."""
         self._respond.take_more(True)
 

@@ -9,14 +9,14 @@ from asyncio import AbstractEventLoop
 from collections.abc import Callable
 from typing import Any
 
-from petcd.json_gateway.calls import Asked
+from petcd.json_gateway.calls import GatewayCall
 from petcd.transport.grpc_status import OK
 from petcd.transport.hpack import Field
 from petcd.transport.http import HttpRequest, HttpResponder
 from petcd.transport.router import Method
 
 
-class StreamCall(Asked):
+class StreamCall(GatewayCall):
     """Base class of streaming calls. Subclasses implement the response format."""
 
     __slots__ = (

@@ -12,8 +12,8 @@ from __future__ import annotations
 from asyncio import AbstractEventLoop
 from typing import Final, Protocol
 
-from petcd.json_gateway.answers import ANSWER, JSON, error_body, error_line, http_status
-from petcd.json_gateway.reading import Unreadable, encode_value, read_value, skip_space
+from petcd.json_gateway.reading import InvalidMessage, encode_value, read_value, skip_space
+from petcd.json_gateway.responses import JSON, RESPONSE_HEADERS, error_body, error_line, http_status
 from petcd.json_gateway.routes import Route
 from petcd.json_gateway.stream_calls import StreamCall
 from petcd.json_gateway.writing import write_message
@@ -22,7 +22,7 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import SERVER_STREAM
 
-REQUESTS_A_TURN: Final = 100
+REQUESTS_PER_ITERATION: Final = 100
 
 
 class Lines(Protocol):
@@ -40,11 +40,11 @@ class Lines(Protocol):
         """End the response with an error line."""
         ...
 
-    def refuse(self, code: int, text: str) -> None:
+    def reject(self, code: int, text: str) -> None:
         """Reject the call because its first request is malformed."""
         ...
 
-    def read_on(self) -> None:
+    def resume_reading(self) -> None:
         """Resume reading, because the handler accepts requests again."""
         ...
 
@@ -59,14 +59,14 @@ class HttpLines:
         self._more = more
         self._has_begun = False
 
-    def _begin(self, answer: int, headers: list[Header]) -> None:
+    def _begin(self, status: int, headers: list[Header]) -> None:
         if not self._has_begun:
             self._has_begun = True
-            self._respond.start(answer, [*self._more, *headers])
+            self._respond.start(status, [*self._more, *headers])
 
     def write(self, lines: list[bytes]) -> None:
         """Send the lines, preceded by the response headers on first use."""
-        self._begin(200, ANSWER)
+        self._begin(200, RESPONSE_HEADERS)
         self._respond.write(b"\n".join([*lines, b""]))
 
     def end(self) -> None:
@@ -80,11 +80,11 @@ class HttpLines:
         self._respond.write(error_line(code, text))
         self._respond.end()
 
-    def refuse(self, code: int, text: str) -> None:
+    def reject(self, code: int, text: str) -> None:
         """Send a unary error response for a malformed first request."""
         self._respond.send(http_status(code), [*self._more, JSON], error_body(code, text))
 
-    def read_on(self) -> None:
+    def resume_reading(self) -> None:
         """Do nothing: the whole request body has already been read."""
 
 
@@ -142,7 +142,7 @@ class JsonStream(StreamCall):
         super().resume_reading()
         self._feed()
         if self.takes_more:
-            self._lines.read_on()
+            self._lines.resume_reading()
 
     @property
     def takes_more(self) -> bool:
@@ -152,7 +152,7 @@ class JsonStream(StreamCall):
     def _feed(self) -> None:
         """Deliver buffered requests until the handler pauses, and half-close at the end of input.
 
-        Yields to the event loop after every `REQUESTS_A_TURN` requests.
+        Yields to the event loop after every `REQUESTS_PER_ITERATION` requests.
         """
         if self._is_feeding:
             return
@@ -163,8 +163,8 @@ class JsonStream(StreamCall):
             if message is not None:
                 self._take(message)
                 count += 1
-                if count == REQUESTS_A_TURN:
-                    self._loop.call_later(0.0, self._feed_on)
+                if count == REQUESTS_PER_ITERATION:
+                    self._loop.call_later(0.0, self._resume_feed)
                     return
             elif self._is_last:
                 self._has_all = True
@@ -173,11 +173,11 @@ class JsonStream(StreamCall):
                 break
         self._is_feeding = False
 
-    def _feed_on(self) -> None:
+    def _resume_feed(self) -> None:
         self._is_feeding = False
         self._feed()
         if self.takes_more:
-            self._lines.read_on()
+            self._lines.resume_reading()
 
     def _next(self) -> bytes | None:
         """Return the next encoded request, or None if there is none.
@@ -192,16 +192,16 @@ class JsonStream(StreamCall):
         try:
             value, self._pos = read_value(self._text, start)
             return encode_value(self._route.request, value)
-        except Unreadable as fault:
+        except InvalidMessage as error:
             self._text, self._pos, self._is_last = "", 0, True
             if not self._has_opened:
-                self._refuse(INVALID_ARGUMENT if self._is_single else UNKNOWN, str(fault))
+                self._reject(INVALID_ARGUMENT if self._is_single else UNKNOWN, str(error))
             return None
 
-    def _refuse(self, code: int, text: str) -> None:
+    def _reject(self, code: int, text: str) -> None:
         self._is_over = True
         self.count(code)
-        self._lines.refuse(code, text)
+        self._lines.reject(code, text)
 
     @property
     def _is_single(self) -> bool:
@@ -238,7 +238,7 @@ class JsonStream(StreamCall):
     # -- responses ---------------------------------------------------------------------------------
 
     def _write(self, bodies: list[bytes]) -> None:
-        shape = self._route.answer
+        shape = self._route.response
         self._lines.write([b'{"result":%b}' % write_message(shape, body) for body in bodies])
 
     def _close(self, code: int, text: str) -> None:

@@ -13,7 +13,7 @@ class MalformedPeerData(PeerError):
     """A peer sent data that violates the protocol. The connection must be closed."""
 
 
-class PeerRefused(PeerError):
+class PeerRejected(PeerError):
     """A peer responded with an error status. `text` is the start of the response body."""
 
     def __init__(self, status: int, text: str) -> None:

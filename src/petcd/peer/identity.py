@@ -26,7 +26,7 @@ CLUSTER_ID = b"x-etcd-cluster-id"
 """The header that carries the cluster ID in requests and responses."""
 MIN_CLUSTER_VERSION = "3.0.0"
 """The oldest cluster version that this member supports. etcd 3.5 reports the same value."""
-_UNSAID_VERSION = b"2.0.0"
+_DEFAULT_VERSION = b"2.0.0"
 _VERSION = re.compile(rb"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 
 
@@ -70,9 +70,9 @@ class Identity:
             raise ClusterIdMismatch
 
 
-def names_other_cluster(said: Headers, cluster_id: int) -> bool:
+def names_other_cluster(headers: Headers, cluster_id: int) -> bool:
     """Return whether the headers carry a different cluster ID. A missing ID is not a mismatch."""
-    return said.header(CLUSTER_ID) not in (None, format_id(cluster_id).encode())
+    return headers.header(CLUSTER_ID) not in (None, format_id(cluster_id).encode())
 
 
 def sender_of(other: Headers) -> tuple[int, list[str]] | None:
@@ -97,5 +97,5 @@ def _major_minor(version: bytes | None) -> tuple[int, int]:
     A missing version means 2.0, because etcd before 2.1 did not send one. An unparsable version is
     also treated as too old.
     """
-    match = _VERSION.fullmatch(version or _UNSAID_VERSION)
+    match = _VERSION.fullmatch(version or _DEFAULT_VERSION)
     return (int(match[1]), int(match[2])) if match is not None else (0, 0)

@@ -40,7 +40,7 @@ class IncomingFile:
 
     def expect(self, size_bytes: int) -> None:
         """Check that a file of this size and its copy fit on the disk. Raises OSError if not."""
-        self._check_room(COPIES_ON_DISK * size_bytes)
+        self._check_free_space(COPIES_ON_DISK * size_bytes)
 
     def write(self, data: bytes) -> None:
         """Append data, creating the file on the first call.
@@ -50,9 +50,9 @@ class IncomingFile:
         with self._lock:
             self._open().write(data)
             self._size += len(data)
-        self._check_room((COPIES_ON_DISK - 1) * self._size)
+        self._check_free_space((COPIES_ON_DISK - 1) * self._size)
 
-    def _check_room(self, size_bytes: int) -> None:
+    def _check_free_space(self, size_bytes: int) -> None:
         if self._disk_space is None:
             self._disk_space = DiskSpace(str(self._directory))
         self._disk_space.demand(size_bytes)

@@ -35,7 +35,7 @@ from petcd.wire import raftpb
 from petcd.wire.hot import parse_raft_entry, raft_entry
 from petcd.wire.varint import DecodeError, read_varint, uvarint
 
-TRAVELLING: Final = frozenset(
+NETWORK_TYPES: Final = frozenset(
     (
         MessageType.PROP,
         MessageType.APP,
@@ -157,7 +157,7 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
             message = None
     if message is None:
         message = _decode_any(data)
-    if message.type not in TRAVELLING:
+    if message.type not in NETWORK_TYPES:
         raise MalformedPeerData(f"a message of type {message.type} from outside")
     return message
 

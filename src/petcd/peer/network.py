@@ -122,7 +122,7 @@ class PeerNetwork:
     def send_snapshot(self, message: Message, snapshot: Any, size_bytes: int) -> None:
         """Send a snapshot message, followed by the first `size_bytes` of the file `snapshot`.
 
-        `snapshot` is a `snapshot_sender.Body`.
+        `snapshot` is a `snapshot_upload.Body`.
         """
         peer = self._peers.get(message.to)
         if peer is None:
@@ -149,21 +149,21 @@ class PeerNetwork:
             executor=self.executor,
             wall=self._wall,
         )
-        self._tell("added remote peer", member_id, peer_urls)
+        self._log("added remote peer", member_id, peer_urls)
 
     def update(self, member_id: int, peer_urls: Sequence[str]) -> None:
         """Change the URLs of a peer."""
         peer = self._peers.get(member_id)
         if peer is not None:
             peer.update(peer_urls)
-            self._tell("updated remote peer", member_id, peer_urls)
+            self._log("updated remote peer", member_id, peer_urls)
 
     def remove(self, member_id: int) -> None:
         """Remove a peer and close its connections."""
         peer = self._peers.pop(member_id, None)
         if peer is not None:
             peer.stop()
-            self._tell("removed remote peer", member_id, ())
+            self._log("removed remote peer", member_id, ())
 
     def add_remote(self, member_id: int, peer_urls: Sequence[str]) -> None:
         """Record the URLs announced by a member of this cluster that is not yet a peer."""
@@ -175,7 +175,7 @@ class PeerNetwork:
         status = PeerStatus(self.context, member_id)
         picker = UrlPicker(peer_urls)
         self._remotes[member_id] = Pipeline(self.context, member_id, picker, status)
-        self._tell("added new remote peer", member_id, peer_urls)
+        self._log("added new remote peer", member_id, peer_urls)
 
     def peer(self, member_id: int) -> Peer | None:
         """Return the peer with this ID, or None."""
@@ -186,10 +186,10 @@ class PeerNetwork:
         peer = self._peers.get(member_id)
         return None if peer is None else peer.status.since
 
-    def hears(self, member_id: int, url: str) -> bool:
+    def is_streaming_from(self, member_id: int, url: str) -> bool:
         """Return whether a stream from this peer is open at this URL."""
         peer = self._peers.get(member_id)
-        return peer is not None and peer.hears(url)
+        return peer is not None and peer.is_streaming_from(url)
 
     # -- statistics, as the v2 API shows them ------------------------------------------------------
 
@@ -223,7 +223,7 @@ class PeerNetwork:
         for peer in list(self._peers.values()):
             peer.tick(now)
 
-    def _tell(self, what: str, member_id: int, urls: Sequence[str]) -> None:
+    def _log(self, what: str, member_id: int, urls: Sequence[str]) -> None:
         self.context.log.info(
             what,
             local_member_id=format_id(self.context.identity.member_id),

@@ -6,7 +6,7 @@
              neither is open -> pipeline
 ```
 
-Two StreamReaders dial the peer's streams. Each peer also has a SnapshotSender and a Prober. As in
+Two StreamReaders dial the peer's streams. Each peer also has a SnapshotUploader and a Prober. As in
 etcd, a MsgApp uses the message stream if the append stream is not open.
 """
 
@@ -18,7 +18,7 @@ from concurrent.futures import Executor
 from petcd.peer.context import Context, PeerStatus
 from petcd.peer.pipeline import Pipeline
 from petcd.peer.prober import Prober
-from petcd.peer.snapshot_sender import Body, SnapshotSender
+from petcd.peer.snapshot_upload import Body, SnapshotUploader
 from petcd.peer.stream_kind import APPEND, MESSAGE, StreamKind
 from petcd.peer.stream_reader import StreamReader
 from petcd.peer.stream_writer import StreamWriter
@@ -50,7 +50,7 @@ class Peer:
         self._appends = StreamWriter(context, member_id, APPEND, self.status)
         self._messages = StreamWriter(context, member_id, MESSAGE, self.status)
         self._pipeline = Pipeline(context, member_id, self.picker, self.status)
-        self._snapshots = SnapshotSender(
+        self._snapshots = SnapshotUploader(
             context=context,
             peer_id=member_id,
             picker=self.picker,
@@ -95,7 +95,7 @@ class Peer:
         """Whether the peer has opened both streams from this member."""
         return self._appends.working and self._messages.working
 
-    def hears(self, url: str) -> bool:
+    def is_streaming_from(self, url: str) -> bool:
         """Return whether a stream from the peer is open at this URL."""
         return any(reader.reading and reader.url == url.rstrip("/") for reader in self._readers)
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 
-from petcd.peer.answers import MESSAGE_OF_REMOVED, refusal
 from petcd.peer.context import Context, PeerStatus
 from petcd.peer.errors import MemberRemoved
 from petcd.peer.messages import encode_message
+from petcd.peer.responses import MESSAGE_OF_REMOVED, response_error
 from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message, MessageType
 from petcd.transport.http import Header
@@ -65,12 +65,12 @@ class Pipeline:
         url = self._picker.pick()
         body = encode_message(message)
         try:
-            answer = await self._context.client.fetch(
+            response = await self._context.client.fetch(
                 url, "POST", "/raft", self._headers, body, POST_TIMEOUT_S
             )
-            if answer.status != 204:
+            if response.status != 204:
                 cluster_id = self._context.identity.cluster_id
-                raise refusal(answer, answer.body, cluster_id, MESSAGE_OF_REMOVED)
+                raise response_error(response, response.body, cluster_id, MESSAGE_OF_REMOVED)
         except (ExchangeFailed, OSError) as error:
             if message.type == MessageType.APP:
                 self._counters.follower.fail += 1
@@ -79,7 +79,7 @@ class Pipeline:
             self._status.activate()
             self._counters.sent_bytes += len(body)
             if message.type == MessageType.APP:
-                self._counters.follower.succeeded(1, answer.duration_s)
+                self._counters.follower.succeeded(1, response.duration_s)
 
     def _failed(self, url: str, error: Exception) -> None:
         self._picker.unreachable(url)

@@ -99,7 +99,7 @@ class PortHandler:
         identity = self._context.identity
         if handler is None:
             send_not_found(respond)
-        elif not _is_of_raft(path) and names_other_cluster(request, identity.cluster_id):
+        elif not _is_raft_path(path) and names_other_cluster(request, identity.cluster_id):
             send_error(respond, 412, str(ClusterIdMismatch()), [self._cluster])
         else:
             handler(request, respond)
@@ -119,11 +119,11 @@ class PortHandler:
         )
         self._snapshots += 1
         if (why := self._incompatible(request)) is not None:
-            sink.refuse(412, why)
+            sink.reject(412, why)
         elif self._snapshots > SNAPSHOTS_MAX:
-            sink.refuse(503, "too many snapshots at a time")
+            sink.reject(503, "too many snapshots at a time")
         else:
-            self._meet(request)
+            self._record_sender(request)
         return sink
 
     def _snapshot_ended(self) -> None:
@@ -148,7 +148,7 @@ class PortHandler:
             return str(error)
         return None
 
-    def _meet(self, request: HttpRequest) -> None:
+    def _record_sender(self, request: HttpRequest) -> None:
         """Record the sender's peer URLs if it is not yet a peer."""
         sender = sender_of(request)
         if sender is not None and not self._context.events.is_removed(sender[0]):
@@ -165,7 +165,7 @@ class PortHandler:
         if why is not None:
             send_error(respond, 412, why, headers)
             return
-        self._meet(request)
+        self._record_sender(request)
         try:
             message = decode_message(request.body)
         except MalformedPeerData as error:
@@ -205,7 +205,7 @@ class PortHandler:
             )
             send_error(respond, 410, "removed member", headers)
         elif (peer := self._network.peer(sender)) is None:
-            self._meet(request)
+            self._record_sender(request)
             self._context.log.warn(
                 "failed to find remote peer in cluster", remote_peer_id_from=format_id(sender)
             )
@@ -221,7 +221,7 @@ class PortHandler:
         respond.send(200, [_TEXT], b'{"OK":true,"Now":"%s"}\n' % now.encode())
 
 
-def _is_of_raft(path: str) -> bool:
+def _is_raft_path(path: str) -> bool:
     """Return whether this path's handler checks the cluster ID itself, in etcd's order."""
     return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
 

@@ -56,10 +56,10 @@ class Prober:
         """Send one probe and record the result."""
         url = self._picker.pick()
         try:
-            answer = await self._members.ask(
+            response = await self._members.fetch(
                 url, "/raft/probing", timeout_s=self._context.timeouts.probe_s
             )
-            their_unix_s = parse_probe(answer.status, answer.body)
+            their_unix_s = parse_probe(response.status, response.body)
         except (ExchangeFailed, OSError, ValueError, RecursionError) as error:
             self._context.log.warn(
                 "prober detected unhealthy status",
@@ -69,9 +69,9 @@ class Prober:
                 error=str(error),
             )
             return
-        self._note(answer.duration_s, their_unix_s)
+        self._record(response.duration_s, their_unix_s)
 
-    def _note(self, round_trip_s: float, their_unix_s: float) -> None:
+    def _record(self, round_trip_s: float, their_unix_s: float) -> None:
         weight = SMOOTHING if self.round_trip_s else 1.0
         self.round_trip_s += weight * (round_trip_s - self.round_trip_s)
         self._counters.round_trips.observe(round_trip_s)
@@ -91,10 +91,10 @@ def parse_probe(status: int, body: bytes) -> float:
     Raises ValueError if the response is malformed or does not report the peer as healthy. Go writes
     the time with nanoseconds and with either `Z` or a UTC offset.
     """
-    answer = json.loads(body) if status == 200 else None
-    if not isinstance(answer, dict) or answer.get("OK") is not True:
+    response = json.loads(body) if status == 200 else None
+    if not isinstance(response, dict) or response.get("OK") is not True:
         raise ValueError(f"unhealthy: status {status}")
-    now = answer.get("Now")
+    now = response.get("Now")
     if not isinstance(now, str):
         raise ValueError("no time")
     return datetime.fromisoformat(_FRACTION.sub(r"\1", now, count=1)).timestamp()

@@ -39,15 +39,15 @@ MEMBERS_TIMEOUT_S = 10.0
 VERSION_TIMEOUT_S = 5.0
 """The timeout per URL. etcd has no separate timeout for this request."""
 
-_Answer = TypeVar("_Answer")
+_Result = TypeVar("_Result")
 
 
 class ClusterUnknown(PeerError):
     """None of the URLs returned a member list."""
 
-    def __init__(self, distrust: TlsFailed | None = None) -> None:
+    def __init__(self, tls_error: TlsFailed | None = None) -> None:
         text = "could not retrieve cluster information from the given URLs"
-        super().__init__(text if distrust is None else f"{text}: {distrust}")
+        super().__init__(text if tls_error is None else f"{text}: {tls_error}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,19 +79,19 @@ async def get_cluster_from_remote_peers(
     client: HttpClient, urls: Iterable[str], timeout_s: float = MEMBERS_TIMEOUT_S
 ) -> RemoteCluster:
     """Return the cluster described by the first URL that responds. Raises `ClusterUnknown`."""
-    distrust: TlsFailed | None = None
+    tls_error: TlsFailed | None = None
     for url in urls:
         try:
-            answer = await client.fetch(url, "GET", "/members", timeout_s=timeout_s)
+            response = await client.fetch(url, "GET", "/members", timeout_s=timeout_s)
         except TlsFailed as error:
-            distrust = error
+            tls_error = error
         except (ExchangeFailed, OSError):
             pass
         else:
-            found = parse_members(answer) if answer.status == 200 else None
+            found = parse_members(response) if response.status == 200 else None
             if found is not None:
                 return found
-    raise ClusterUnknown(distrust)
+    raise ClusterUnknown(tls_error)
 
 
 class ClusterMembers:
@@ -102,7 +102,7 @@ class ClusterMembers:
         self._cluster_id = cluster_id
         self._named: Header = (CLUSTER_ID, format_id(cluster_id).encode())
 
-    async def ask(
+    async def fetch(
         self,
         url: str,
         target: str,
@@ -119,27 +119,27 @@ class ClusterMembers:
         another cluster.
         """
         named = [self._named, *headers]
-        answer = await self._client.fetch(url, method, target, named, body, timeout_s)
+        response = await self._client.fetch(url, method, target, named, body, timeout_s)
         mismatch = ClusterIdMismatch()
-        is_refused = answer.status == 412 and answer.body.strip() == str(mismatch).encode()
-        if is_refused or names_other_cluster(answer, self._cluster_id):
+        is_rejected = response.status == 412 and response.body.strip() == str(mismatch).encode()
+        if is_rejected or names_other_cluster(response, self._cluster_id):
             raise mismatch
-        return answer
+        return response
 
     async def versions(
         self, members: Iterable[MemberInfo], timeout_s: float = VERSION_TIMEOUT_S
     ) -> dict[int, Versions | None]:
         """Query all members' versions concurrently. A member that does not respond maps to None."""
-        return await self._ask_all(members, "/version", b"", timeout_s, parse_versions)
+        return await self._fetch_all(members, "/version", b"", timeout_s, parse_versions)
 
     async def hashes(
         self, members: Iterable[MemberInfo], revision: int, timeout_s: float
     ) -> dict[int, PeerHash | None]:
         """Query all members' HashKV at a revision. A member that returns no hash maps to None."""
         body = json.dumps({"revision": revision}).encode()
-        return await self._ask_all(members, "/members/hashkv", body, timeout_s, parse_hash)
+        return await self._fetch_all(members, "/members/hashkv", body, timeout_s, parse_hash)
 
-    async def hashes_beside(
+    async def comparable_hashes(
         self, members: Iterable[MemberInfo], own: PeerHash, timeout_s: float
     ) -> dict[int, PeerHash | None]:
         """Query all members' HashKV at the revision of `own`, with its compact revision if
@@ -149,48 +149,48 @@ class ClusterMembers:
         which starts at the previous compaction. If nothing was written since, that member's hash at
         its current revision is comparable and is used instead.
         """
-        asked = {member.id: member for member in members}
-        said = await self.hashes(asked.values(), own.revision, timeout_s)
+        by_id = {member.id: member for member in members}
+        results = await self.hashes(by_id.values(), own.revision, timeout_s)
         others = [
-            asked[member_id]
-            for member_id, answer in said.items()
-            if answer is not None and answer.compact_revision != own.compact_revision
+            by_id[member_id]
+            for member_id, response in results.items()
+            if response is not None and response.compact_revision != own.compact_revision
         ]
         if others:
             newest = await self.hashes(others, 0, timeout_s)
-            for member_id, answer in newest.items():
-                if answer is not None and answer.revision == own.revision:
-                    said[member_id] = answer
-        return said
+            for member_id, response in newest.items():
+                if response is not None and response.revision == own.revision:
+                    results[member_id] = response
+        return results
 
-    async def _ask_all(
+    async def _fetch_all(
         self,
         members: Iterable[MemberInfo],
         target: str,
         body: bytes,
         timeout_s: float,
-        parse: Callable[[Response], _Answer | None],
-    ) -> dict[int, _Answer | None]:
-        async def ask_one(urls: Sequence[str]) -> _Answer | None:
+        parse: Callable[[Response], _Result | None],
+    ) -> dict[int, _Result | None]:
+        async def fetch_one(urls: Sequence[str]) -> _Result | None:
             for url in urls:
                 with suppress(ExchangeFailed, OSError):
-                    answer = await self.ask(url, target, body=body, timeout_s=timeout_s)
-                    found = parse(answer) if answer.status == 200 else None
+                    response = await self.fetch(url, target, body=body, timeout_s=timeout_s)
+                    found = parse(response) if response.status == 200 else None
                     if found is not None:
                         return found
             return None
 
         listed = list(members)
-        found = await asyncio.gather(*[ask_one(member.peer_urls) for member in listed])
+        found = await asyncio.gather(*[fetch_one(member.peer_urls) for member in listed])
         return {member.id: each for member, each in zip(listed, found, strict=True)}
 
 
-def parse_members(answer: Response) -> RemoteCluster | None:
+def parse_members(response: Response) -> RemoteCluster | None:
     """Parse a `/members` response. Return None if it is malformed or lists no members."""
-    text = (answer.header(b"x-etcd-cluster-id") or b"").decode("latin-1")
+    text = (response.header(b"x-etcd-cluster-id") or b"").decode("latin-1")
     cluster_id = parse_member_id(text)
     try:
-        listed = json.loads(answer.body)
+        listed = json.loads(response.body)
         members = tuple(MemberInfo.from_json(json.dumps(fields).encode()) for fields in listed)
     except (ValueError, TypeError, RecursionError):
         return None
@@ -199,10 +199,10 @@ def parse_members(answer: Response) -> RemoteCluster | None:
     return RemoteCluster(cluster_id, members)
 
 
-def parse_versions(answer: Response) -> Versions | None:
+def parse_versions(response: Response) -> Versions | None:
     """Parse a `/version` response. Return None if it is malformed."""
     try:
-        fields = json.loads(answer.body)
+        fields = json.loads(response.body)
     except (ValueError, RecursionError):
         return None
     if not isinstance(fields, dict):
@@ -213,12 +213,12 @@ def parse_versions(answer: Response) -> Versions | None:
     return Versions(server, cluster)
 
 
-def parse_hash(answer: Response) -> PeerHash | None:
+def parse_hash(response: Response) -> PeerHash | None:
     """Parse a `/members/hashkv` response. Return None if it is malformed or has no cluster ID."""
-    if answer.header(CLUSTER_ID) is None:
+    if response.header(CLUSTER_ID) is None:
         return None
     try:
-        fields = json.loads(answer.body)
+        fields = json.loads(response.body)
     except ValueError:
         return None
     header = fields.get("header") if isinstance(fields, dict) else None

@@ -59,7 +59,7 @@ class SnapshotSink:
         self.more_wanted: Callable[[], None] = lambda: None
         self._head = bytearray()
         self._message: Message | None = None
-        self._pieces: list[bytes] = []
+        self._chunks: list[bytes] = []
         self._waiting_bytes = 0
         self._complete = False
         self._wake = asyncio.Event()
@@ -74,25 +74,25 @@ class SnapshotSink:
         """Whether the buffer is full, so that the transport should pause reading."""
         return self._waiting_bytes >= WAITING_BYTES_MAX
 
-    def write(self, piece: bytes) -> None:
+    def write(self, chunk: bytes) -> None:
         """Accept the next chunk of the request body."""
         if self._message is None:
-            self._head += piece
+            self._head += chunk
             self._take_head()
         else:
-            self._keep(piece)
+            self._keep(chunk)
 
     def end(self) -> None:
         """Handle the end of the request body."""
         if self._message is None:
-            self.refuse(400, "failed to decode raft message (unexpected EOF)")
+            self.reject(400, "failed to decode raft message (unexpected EOF)")
             return
         self._complete = True
         self._wake.set()
 
-    def _keep(self, piece: bytes) -> None:
-        self._pieces.append(piece)
-        self._waiting_bytes += len(piece)
+    def _keep(self, chunk: bytes) -> None:
+        self._chunks.append(chunk)
+        self._waiting_bytes += len(chunk)
         self._wake.set()
 
     def _take_head(self) -> None:
@@ -101,7 +101,7 @@ class SnapshotSink:
             return
         length = int.from_bytes(head[:8], "big")
         if length > MESSAGE_BYTES_MAX:
-            self.refuse(400, "failed to decode raft message (rafthttp: error limit exceeded)")
+            self.reject(400, "failed to decode raft message (rafthttp: error limit exceeded)")
             return
         end = 8 + length
         if len(head) < end:
@@ -109,14 +109,14 @@ class SnapshotSink:
         try:
             message = decode_message(bytes(head[8:end]))
         except MalformedPeerData as error:
-            self.refuse(400, f"failed to decode raft message ({error})")
+            self.reject(400, f"failed to decode raft message ({error})")
             return
         if message.type != MessageType.SNAP:
-            self.refuse(400, "wrong raft message type")
+            self.reject(400, "wrong raft message type")
         elif self._context.events.is_removed(message.from_):
-            self.refuse(403, "cannot process message from removed member")
+            self.reject(403, "cannot process message from removed member")
         elif message.to != self._context.identity.member_id:
-            self.refuse(412, "to field mismatch")
+            self.reject(412, "to field mismatch")
         else:
             self._message = message
             rest = bytes(head[end:])
@@ -150,7 +150,7 @@ class SnapshotSink:
                 incoming_snapshot_index=index,
                 error=str(error),
             )
-            self.refuse(500, f"failed to save KV snapshot ({error.strerror or error})")
+            self.reject(500, f"failed to save KV snapshot ({error.strerror or error})")
             return
         finally:
             counters.snapshot_receives.in_flight -= 1
@@ -179,13 +179,13 @@ class SnapshotSink:
         size = 0
         try:
             await loop.run_in_executor(self._executor, file.expect, self._announced_bytes)
-            while self._pieces or not self._complete:
-                if not self._pieces:
+            while self._chunks or not self._complete:
+                if not self._chunks:
                     self._wake.clear()
                     await self._wake.wait()
                     continue
-                data = b"".join(self._pieces)
-                self._pieces.clear()
+                data = b"".join(self._chunks)
+                self._chunks.clear()
                 await loop.run_in_executor(self._executor, file.write, data)
                 size += len(data)
                 self._waiting_bytes -= len(data)
@@ -200,7 +200,7 @@ class SnapshotSink:
 
     # -- completion --------------------------------------------------------------------------------
 
-    def refuse(self, status: int, text: str) -> None:
+    def reject(self, status: int, text: str) -> None:
         """Reject the snapshot with an error response."""
         self._finish()
         send_error(self._respond, status, text, self._headers)

@@ -11,9 +11,9 @@ As in etcd's rafthttp, the receiver dials and the sender writes messages into th
 from __future__ import annotations
 
 from petcd.cluster import format_id
-from petcd.peer.answers import STREAM_OF_REMOVED, refusal
 from petcd.peer.context import Context, PeerStatus, Timer
 from petcd.peer.errors import MalformedPeerData, MemberRemoved, PeerError
+from petcd.peer.responses import STREAM_OF_REMOVED, response_error
 from petcd.peer.stream_kind import APPEND, StreamKind
 from petcd.peer.url_picker import UrlPicker
 from petcd.transport.http1.client import Stream, Unreachable
@@ -21,7 +21,7 @@ from petcd.transport.http1.response import ResponseHeaders
 
 DIAL_EVERY_S = 0.1
 """The minimum interval between two dials of a stream, as in etcd."""
-REFUSAL_BYTES_MAX = 1024
+ERROR_BODY_BYTES_MAX = 1024
 """The maximum number of bytes retained from the body of an error response."""
 
 
@@ -55,8 +55,8 @@ class StreamReader:
         self.url = url
         self._head: ResponseHeaders | None = None
         self._is_open = False
-        self._refusal = b""
-        self._heard_at = self._dialled_at = self._context.clock.time()
+        self._error_body = b""
+        self._received_at = self._dialed_at = self._context.clock.time()
         self._decoder = self._kind.reader(identity.member_id, self._peer_id)
 
     @property
@@ -79,26 +79,26 @@ class StreamReader:
 
     def tick(self, now: float) -> None:
         """Fail a stream or dial that has received nothing within the read timeout."""
-        if self._stream is not None and now - self._heard_at > self._context.timeouts.read_s:
+        if self._stream is not None and now - self._received_at > self._context.timeouts.read_s:
             self.failed(Unreachable("i/o timeout"))
 
     # -- the response ------------------------------------------------------------------------------
 
     def head(self, head: ResponseHeaders) -> None:
         """Handle the response headers. Status 200 opens the stream."""
-        self._heard_at = self._context.clock.time()
+        self._received_at = self._context.clock.time()
         self._head = head
         self._is_open = head.status == 200
         if self._is_open:
             self._status.activate()
-            self._tell("established TCP streaming connection with remote peer")
+            self._log("established TCP streaming connection with remote peer")
 
     def body(self, data: bytes) -> None:
         """Decode and deliver the messages in a body chunk, or collect an error response's text."""
         if not self._is_open:
-            self._refusal = (self._refusal + data)[:REFUSAL_BYTES_MAX]
+            self._error_body = (self._error_body + data)[:ERROR_BODY_BYTES_MAX]
             return
-        self._heard_at = self._context.clock.time()
+        self._received_at = self._context.clock.time()
         self._counters.received_bytes += len(data)
         try:
             messages = self._decoder.feed(data)
@@ -107,7 +107,7 @@ class StreamReader:
             self.failed(error)
             return
         if messages and self._kind is APPEND:
-            self._context.counters.received_appends.add(self._heard_at, len(messages), len(data))
+            self._context.counters.received_appends.add(self._received_at, len(messages), len(data))
         received = self._context.received
         for message in messages:
             received(message)
@@ -118,13 +118,13 @@ class StreamReader:
         The end of an open stream does not mark the peer inactive; the next dial decides that.
         """
         if self._is_open:
-            self._tell("lost TCP streaming connection with remote peer")
+            self._log("lost TCP streaming connection with remote peer")
             self._close()
-            self._again()
+            self._schedule_dial()
         else:
             assert self._head is not None, "an answer without a head"
             cluster_id = self._context.identity.cluster_id
-            self.failed(refusal(self._head, self._refusal, cluster_id, STREAM_OF_REMOVED))
+            self.failed(response_error(self._head, self._error_body, cluster_id, STREAM_OF_REMOVED))
 
     def failed(self, error: Exception) -> None:
         """Handle a failed dial or read: mark the peer inactive and schedule a reconnect."""
@@ -132,11 +132,11 @@ class StreamReader:
         self._close()
         self._status.deactivate("read" if was_open else "dial", self._kind.name, error)
         if was_open:
-            self._tell("lost TCP streaming connection with remote peer", error)
+            self._log("lost TCP streaming connection with remote peer", error)
         else:
             self._picker.unreachable(self.url)
             self._warn_of(error)
-        self._again()
+        self._schedule_dial()
         if isinstance(error, MemberRemoved):
             self._context.removed()
 
@@ -145,15 +145,15 @@ class StreamReader:
             self._stream.close()
             self._stream = None
 
-    def _again(self) -> None:
+    def _schedule_dial(self) -> None:
         if not self._stopped:
             clock = self._context.clock
-            due = self._dialled_at + DIAL_EVERY_S
+            due = self._dialed_at + DIAL_EVERY_S
             self._timer = clock.call_later(max(due - clock.time(), 0.0), self.start)
 
     # -- logging -----------------------------------------------------------------------------------
 
-    def _tell(self, what: str, error: Exception | None = None) -> None:
+    def _log(self, what: str, error: Exception | None = None) -> None:
         fields: dict[str, object] = {} if error is None else {"error": str(error)}
         write = self._context.log.info if what.startswith("established") else self._context.log.warn
         write(

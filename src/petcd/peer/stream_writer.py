@@ -56,7 +56,7 @@ class StreamWriter:
         self._wrote_at = self._context.clock.time()
         respond.on_close = lambda: self._lost(respond)
         self._status.activate()
-        self._tell("established TCP streaming connection with remote peer")
+        self._log("established TCP streaming connection with remote peer")
 
     def detach(self) -> None:
         """End the stream cleanly and drop the pending messages."""
@@ -113,10 +113,10 @@ class StreamWriter:
         self._drop_pending()
         self._counters.sent_failures += 1
         self._status.deactivate("write", self._kind.name, "connection lost")
-        self._tell("lost TCP streaming connection with remote peer")
+        self._log("lost TCP streaming connection with remote peer")
         self._context.events.unreachable(self._peer_id)
 
-    def _tell(self, what: str) -> None:
+    def _log(self, what: str) -> None:
         write = self._context.log.info if what.startswith("established") else self._context.log.warn
         write(
             what,

@@ -87,7 +87,7 @@ class AppendWriter:
         return b"".join(parts)
 
 
-class _Pieces:
+class _ChunkBuffer:
     """Buffers incomplete input, and joins the chunks only when enough bytes have arrived."""
 
     __slots__ = ("_parts", "_size", "_wanted")
@@ -117,17 +117,17 @@ class _Pieces:
 class MessageReader:
     """Decodes the message stream of one peer and skips link heartbeats."""
 
-    __slots__ = ("_limit", "_pieces", "_route")
+    __slots__ = ("_chunks", "_limit", "_route")
 
     def __init__(self, local_id: int, remote_id: int, limit: int = MESSAGE_BYTES_MAX) -> None:
         self._route = Route(local_id, remote_id)
         self._limit = limit
-        self._pieces = _Pieces()
+        self._chunks = _ChunkBuffer()
 
     def feed(self, data: bytes) -> list[Message]:
         """Consume a chunk and return the completed messages. Raises `MalformedPeerData`."""
         found: list[Message] = []
-        whole = self._pieces.join(data)
+        whole = self._chunks.join(data)
         if whole is None:
             return found
         pos, size = 0, len(whole)
@@ -146,7 +146,7 @@ class MessageReader:
                 if message.from_ or message.to or message.type != MessageType.HEARTBEAT:
                     found.append(message)
             pos = end
-        self._pieces.keep(whole[pos:], wanted)
+        self._chunks.keep(whole[pos:], wanted)
         return found
 
 
@@ -154,18 +154,18 @@ class AppendReader:
     """Decodes the append stream of one peer and skips link heartbeats.
 
     `_term` and `_index` are where the last message ended. While a message of kind 1 is being
-    decoded, `_entries` holds the entries so far, `_left` counts the remaining entries, and `_room`
-    is the size limit for them in bytes. Otherwise `_entries` is None.
+    decoded, `_entries` holds the entries so far, `_left` counts the remaining entries, and
+    `_bytes_left` is the size limit for them in bytes. Otherwise `_entries` is None.
     """
 
     __slots__ = (
+        "_bytes_left",
+        "_chunks",
         "_entries",
         "_from",
         "_index",
         "_left",
         "_limit",
-        "_pieces",
-        "_room",
         "_route",
         "_term",
     )
@@ -173,18 +173,18 @@ class AppendReader:
     def __init__(self, local_id: int, remote_id: int, limit: int = MESSAGE_BYTES_MAX) -> None:
         self._route = Route(local_id, remote_id)
         self._limit = limit
-        self._pieces = _Pieces()
+        self._chunks = _ChunkBuffer()
         self._term = 0
         self._index = 0
         self._from = 0
         self._left = 0
-        self._room = 0
+        self._bytes_left = 0
         self._entries: list[Entry] | None = None
 
     def feed(self, data: bytes) -> list[Message]:
         """Consume a chunk and return the completed messages. Raises `MalformedPeerData`."""
         found: list[Message] = []
-        whole = self._pieces.join(data)
+        whole = self._chunks.join(data)
         if whole is None:
             return found
         pos, size = 0, len(whole)
@@ -196,7 +196,7 @@ class AppendReader:
                 pos, wanted = self._take_entry(whole, pos, size)
             else:
                 pos, wanted = self._take_commit(whole, pos, size, found)
-        self._pieces.keep(whole[pos:], wanted)
+        self._chunks.keep(whole[pos:], wanted)
         return found
 
     def _take_start(
@@ -221,7 +221,7 @@ class AppendReader:
         if kind == _ENTRIES:
             self._entries = []
             self._left = length
-            self._room = self._limit
+            self._bytes_left = self._limit
             self._from = self._index
             return pos, 0
         end = pos + length
@@ -237,7 +237,7 @@ class AppendReader:
         if size - pos < 8:
             return pos, 8
         length = int.from_bytes(data[pos : pos + 8], "big")
-        if length > self._room:
+        if length > self._bytes_left:
             raise MalformedPeerData(f"an entry of {length} bytes")
         end = pos + 8 + length
         if end > size:
@@ -249,7 +249,7 @@ class AppendReader:
         assert self._entries is not None
         self._entries.append(entry)
         self._left -= 1
-        self._room -= 8 + length
+        self._bytes_left -= 8 + length
         return end, 0
 
     def _take_commit(

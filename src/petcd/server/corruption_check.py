@@ -178,7 +178,7 @@ class CorruptionCheck:
         own_id, own = self._host.member.id, await self._hash()
         voters = [one for one in self._host.member.membership.members() if not one.is_learner]
         others = [one for one in voters if one.id != own_id]
-        said = await self._members.hashes_beside(others, own, HASH_TIMEOUT_S)
+        said = await self._members.comparable_hashes(others, own, HASH_TIMEOUT_S)
         return agrees_with_majority(own, said, is_voter=len(others) < len(voters))
 
     def start(self, interval_s: float) -> None:
@@ -220,7 +220,7 @@ class CorruptionCheck:
         return [other for other in member.membership.members() if other.id != member.id]
 
     async def _ask(self, own: PeerHash) -> dict[int, PeerHash | None]:
-        return await self._members.hashes_beside(self._others(), own, self._timeout_s)
+        return await self._members.comparable_hashes(self._others(), own, self._timeout_s)
 
     async def _hash(self) -> PeerHash:
         """Hash the local history up to the current revision. Raises StorageError or MvccError."""

@@ -198,7 +198,7 @@ class PeerPort:
         headers = [_PROTOBUF] if body else []
         for url in member.peer_urls if member is not None else ():
             try:
-                answer = await self._members.ask(
+                answer = await self._members.fetch(
                     url, target, method="POST", headers=headers, body=body, timeout_s=timeout_s
                 )
             except (ExchangeFailed, OSError) as error:
@@ -206,7 +206,9 @@ class PeerPort:
                     "request to a peer failed", url=url, target=target, error=str(error)
                 )
                 continue
-            if answer.header(CLUSTER_ID) is not None or self.network.hears(member_id, url):
+            if answer.header(CLUSTER_ID) is not None or self.network.is_streaming_from(
+                member_id, url
+            ):
                 return answer
             self._log.debug(
                 "ignored a response that may be from another cluster", url=url, target=target

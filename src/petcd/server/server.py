@@ -41,7 +41,7 @@ from petcd.console.members import OtherMembers
 from petcd.console.routes import ConsoleRoutes
 from petcd.json_gateway.calls import json_bytes_max
 from petcd.json_gateway.endpoints import JsonGateway
-from petcd.json_gateway.pages import Pages
+from petcd.json_gateway.origin_policy import OriginPolicy
 from petcd.json_gateway.plain_mode import PlainMode
 from petcd.member.errors import Stopped
 from petcd.server.audit import AuditLog
@@ -298,7 +298,7 @@ class Server:
             loop = asyncio.get_running_loop()
             self._gateway = JsonGateway(router, loop, limits.max_message_bytes)
             if config.console:
-                pages = Pages(hosts=config.pages.hosts)
+                pages = OriginPolicy(hosts=config.pages.hosts)
                 console = ConsoleRoutes(
                     self._lookups(engine), loop, limits.max_message_bytes, pages
                 )
@@ -347,7 +347,7 @@ class Server:
         if self._gateway is None:
             return None
         known = self.config.pages
-        pages = Pages(origins=known.origins, hosts=known.hosts)
+        pages = OriginPolicy(origins=known.origins, hosts=known.hosts)
         return PlainMode(self._gateway, router, pages)
 
     def _log_refused_connections(self, count: int) -> None:

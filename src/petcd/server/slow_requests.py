@@ -21,7 +21,7 @@ from typing import Final
 from petcd.api.errors import status_of
 from petcd.cluster import format_id
 from petcd.go_text.units import MICROSECOND, format_duration
-from petcd.json_gateway.calls import Asked
+from petcd.json_gateway.calls import GatewayCall
 from petcd.raft.types import Entry, EntryType
 from petcd.server.audit.calls import AuditedCall
 from petcd.server.log import LogLines
@@ -140,7 +140,7 @@ class SlowRequests:
             call = call.call
         if isinstance(call, TracedCall):  # the audit wrapper is outside the tracing wrapper
             call = call.call
-        if not isinstance(call, (Call, Asked)) or now_s - call.started <= self.call_s:
+        if not isinstance(call, (Call, GatewayCall)) or now_s - call.started <= self.call_s:
             return
         took_s, remote, method = now_s - call.started, call.peer, call.method.path.decode()
 

@@ -2,10 +2,10 @@
 
 import pytest
 
-from petcd.json_gateway.key_refusals import refuse_key
+from petcd.json_gateway.key_errors import describe_error
 from petcd.json_gateway.key_requests import KeyRequest
-from petcd.json_gateway.keys import GRANT, PUT, RANGE, REVOKE, answer_key
-from petcd.json_gateway.method_calls import Answer, Refused
+from petcd.json_gateway.keys import GRANT, PUT, RANGE, REVOKE, serve_key
+from petcd.json_gateway.method_calls import HttpResponse, MethodError
 from petcd.transport.grpc_status import DEADLINE_EXCEEDED, NOT_FOUND, UNAVAILABLE, UNKNOWN
 from petcd.transport.http import HttpRequest
 from petcd.wire.header import ResponseHeader
@@ -15,12 +15,12 @@ from petcd.wire.lease import LeaseGrantResponse
 
 def ask(method: str, target: str, **headers: str):
     fields = [(name.replace("_", "-").encode(), text.encode()) for name, text in headers.items()]
-    return answer_key(KeyRequest(HttpRequest(method, target, fields, b"1", "peer")))
+    return serve_key(KeyRequest(HttpRequest(method, target, fields, b"1", "peer")))
 
 
-def end_of(steps, outcome: bytes | Refused) -> Answer:
+def end_of(steps, outcome: bytes | MethodError) -> HttpResponse:
     with pytest.raises(StopIteration) as end:
-        steps.throw(outcome) if isinstance(outcome, Refused) else steps.send(outcome)
+        steps.throw(outcome) if isinstance(outcome, MethodError) else steps.send(outcome)
     return end.value.value
 
 
@@ -29,14 +29,14 @@ def test_a_key_that_may_have_been_written_keeps_its_lease(code: int) -> None:
     steps = ask("PUT", "/v3/keys/a?ttl=600")
     assert next(steps)[0] == GRANT
     assert steps.send(LeaseGrantResponse(ID=7).encode())[0] == PUT
-    assert end_of(steps, Refused(code, "the connection broke")).status >= 500
+    assert end_of(steps, MethodError(code, "the connection broke")).status >= 500
 
 
 def test_a_lease_goes_when_its_key_was_certainly_not_written() -> None:
     steps = ask("PUT", "/v3/keys/a?ttl=600")
     next(steps)
     steps.send(LeaseGrantResponse(ID=7).encode())
-    path, request = steps.throw(Refused(NOT_FOUND, "no"))
+    path, request = steps.throw(MethodError(NOT_FOUND, "no"))
     assert (path, request.ID) == (REVOKE, 7)
     assert end_of(steps, b"").status == 404
 
@@ -57,7 +57,7 @@ def test_a_value_that_a_cache_has_is_not_sent_again(seen: str, status: int) -> N
 
 def test_etcds_reason_for_the_end_of_a_watch_is_understood() -> None:
     reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied"
-    assert refuse_key(UNKNOWN, reason, False) == refuse_key(
+    assert describe_error(UNKNOWN, reason, False) == describe_error(
         0, "etcdserver: permission denied", False
     )
-    assert refuse_key(UNKNOWN, reason, False)[0] == 403
+    assert describe_error(UNKNOWN, reason, False)[0] == 403

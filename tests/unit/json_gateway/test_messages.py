@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from petcd.json_gateway import writing
-from petcd.json_gateway.reading import Unreadable, read_message
+from petcd.json_gateway.reading import InvalidMessage, read_message
 from petcd.json_gateway.routes import TABLE
 from petcd.json_gateway.shapes import Shape, lower_camel, shape_of
 from petcd.json_gateway.writing import write_message
@@ -82,13 +82,13 @@ INTO = "Go value of type"
     ],
 )
 def test_what_is_no_request_is_refused_in_the_words_of_go(text: str, fault: str) -> None:
-    with pytest.raises(Unreadable) as refusal:
+    with pytest.raises(InvalidMessage) as refusal:
         read(RangeRequest, text)
     assert fault in str(refusal.value)
 
 
 def test_of_two_faults_the_one_of_the_first_field_is_named() -> None:
-    with pytest.raises(Unreadable, match="int64"):
+    with pytest.raises(InvalidMessage, match="int64"):
         read(RangeRequest, '{"serializable":1,"limit":true}')
 
 
@@ -187,5 +187,5 @@ def test_every_message_is_what_protobuf_makes_of_it(twin: Any, name: str) -> Non
 def test_any_body_is_read_or_refused(body: bytes) -> None:
     try:
         RangeRequest.decode(read_message(shape_of(RangeRequest), body))
-    except Unreadable:
+    except InvalidMessage:
         pass

@@ -6,7 +6,7 @@ import random
 import pytest
 
 from petcd.json_gateway.plain_text import NotPlain, read_plain, write_plain
-from petcd.json_gateway.reading import Unreadable, read_message
+from petcd.json_gateway.reading import InvalidMessage, read_message
 from petcd.json_gateway.shapes import shape_of
 from petcd.json_gateway.writing import write_message
 from petcd.wire.header import ResponseHeader
@@ -52,7 +52,7 @@ def test_a_request_is_read_by_the_same_rule() -> None:
     wanted = PutRequest(key="größe".encode(), value=b"\xff\0", lease=5)
     assert PutRequest.decode(read_message(shape, body)) == wanted
     for odd in (b'{"key":"\xff"}', b'{"value":{"base64":"?"}}', b'{"value":[1,2]}'):
-        with pytest.raises(Unreadable):
+        with pytest.raises(InvalidMessage):
             read_message(shape, odd)
 
 

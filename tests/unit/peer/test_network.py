@@ -90,15 +90,15 @@ def test_a_peer_is_active_while_it_answers(tmp_path: Path) -> None:
         await connect(a, b)
         assert a.network.active_since_s(B) is not None
         async with asyncio.timeout(20):
-            while not a.network.hears(B, b.url + "/"):
+            while not a.network.is_streaming_from(B, b.url + "/"):
                 await asyncio.sleep(0)
-        assert not a.network.hears(B, a.url)
+        assert not a.network.is_streaming_from(B, a.url)
         await b.stop()
         a.news.unreachables.clear()
         async with asyncio.timeout(20):
             while a.network.active_since_s(B) is not None:
                 await asyncio.sleep(0)
-        assert not a.network.hears(B, b.url)
+        assert not a.network.is_streaming_from(B, b.url)
         a.network.send([resp(1)])
         await a.news.until(lambda: B in a.news.unreachables)
         assert a.network.counters.of(B).disconnected == 1

@@ -118,5 +118,5 @@ def test_members_that_compacted_at_their_newest_revision_can_be_compared() -> No
     peers.answer = answer
     members = [MemberInfo(1, ("http://a",)), MemberInfo(2, ("http://b",))]
     own = PeerHash(9, 7, 9)
-    found = asyncio.run(ClusterMembers(peers, 0xCDF8).hashes_beside(members, own, 1.0))
+    found = asyncio.run(ClusterMembers(peers, 0xCDF8).comparable_hashes(members, own, 1.0))
     assert found == {1: own, 2: PeerHash(10, 5, 0)}

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from petcd.json_gateway.streams import REQUESTS_A_TURN, JsonStream
+from petcd.json_gateway.streams import REQUESTS_PER_ITERATION, JsonStream
 from petcd.slices import SLICE_BYTES
 from petcd.transport.http1.web_socket import CLOSE, PING, PONG, TEXT
 from tests.unit.server.conftest import Running
@@ -162,10 +162,10 @@ def test_others_have_their_turn_between_many_requests_of_a_stream(start, connect
     client, socket = connect(running), connect(running)
     ask(client, "/v3/lease/grant", ID="7", TTL=600)
     turns = []
-    feed_on = JsonStream._feed_on
+    feed_on = JsonStream._resume_feed
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(JsonStream, "_feed_on", lambda self: turns.append(1) or feed_on(self))
-        many = 3 * REQUESTS_A_TURN
+        patch.setattr(JsonStream, "_resume_feed", lambda self: turns.append(1) or feed_on(self))
+        many = 3 * REQUESTS_PER_ITERATION
         assert client.ask("/v3/lease/keepalive", '{"ID":"7"}' * many) == 200
         assert len(list(iter(client.line, None))) == many
         assert len(turns) == 3

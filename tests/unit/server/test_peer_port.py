@@ -47,7 +47,7 @@ def test_a_lease_is_gone_only_when_our_own_leader_says_so(tmp_path, headers, hea
         port._members = ClusterMembers(client, 9)
         membership = {2: MemberInfo(2, ("http://127.0.0.1:1",))}
         port._engine = SimpleNamespace(member=SimpleNamespace(membership=membership))
-        port.network.hears = lambda member_id, url: hears
+        port.network.is_streaming_from = lambda member_id, url: hears
         port.ask(2, "/leases", b"x", 5.0, lambda *answer: told.append(answer[0]))
         await asyncio.gather(*port._tasks)
         await port.stop()

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from petcd.json_gateway.calls import Asked
+from petcd.json_gateway.calls import GatewayCall
 from petcd.member.errors import TimedOut
 from petcd.raft.kinds import EntryType
 from petcd.raft.types import Entry
@@ -131,7 +131,7 @@ def test_a_slow_write_is_told_of_with_who_asked_and_since_when(rig):
 def test_so_is_one_that_came_as_json_or_as_the_path_of_a_key(rig):
     request = HttpRequest("PUT", "/v3/keys/k", [], b"v", "127.0.0.1:50001")
     clock = SimpleNamespace(time=lambda: 10.1)
-    rig.slow_requests.answered(10.5, Asked(request, call(0).method, clock), [put_entry(9)])
+    rig.slow_requests.answered(10.5, GatewayCall(request, call(0).method, clock), [put_entry(9)])
     ((message, fields),) = rig.lines
     assert (message, fields["remote"]) == ("request stats", "127.0.0.1:50001")
 

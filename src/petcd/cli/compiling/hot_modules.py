@@ -39,7 +39,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "peer": ("messages", "streams"),
     "go_text": ("json_strings",),
     "json_gateway": (
-        "answers", "base64", "calls", "endpoints", "event_streams", "method_calls", "reading",
+        "base64", "calls", "endpoints", "event_streams", "method_calls", "reading", "responses",
         "shapes", "stream_calls", "streams", "writing",
     ),
     "member": ("apply", "member", "meta", "put_runs", "quota"),

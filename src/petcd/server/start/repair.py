@@ -252,7 +252,7 @@ async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> 
         first, *others = others
         newest = (await peers.hashes([first], 0, HASH_TIMEOUT_S))[first.id]
         if newest is not None:
-            hashes = await peers.hashes_beside(others, newest, HASH_TIMEOUT_S)
+            hashes = await peers.comparable_hashes(others, newest, HASH_TIMEOUT_S)
             agreeing = [
                 first,
                 *(member for member in others if _is_same(newest, hashes[member.id])),

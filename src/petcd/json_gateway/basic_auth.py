@@ -12,29 +12,29 @@ from binascii import a2b_base64
 from collections.abc import Generator
 from typing import Final
 
-from petcd.json_gateway.method_calls import Refused, Wait
+from petcd.json_gateway.method_calls import MethodError, Wait
 from petcd.transport.http import HttpRequest
 from petcd.wire.auth import AuthenticateRequest, AuthenticateResponse
 
 AUTHENTICATE: Final = b"/etcdserverpb.Auth/Authenticate"
 _FIELD: Final = b"authorization"
 _BASIC: Final = b"basic "
-_NO_USERS: Final = "etcdserver: authentication is not enabled"
+_AUTH_DISABLED: Final = "etcdserver: authentication is not enabled"
 
 
 def log_in(request: HttpRequest) -> Generator[Wait, bytes, None]:
-    """Replace Basic credentials in the request with a token. Raises `Refused` if login fails."""
+    """Replace Basic credentials in the request with a token. Raises `MethodError` on failure."""
     given = request.header(_FIELD) or b""
     if given[: len(_BASIC)].lower() != _BASIC:
         return
     headers = [field for field in request.headers if field[0] != _FIELD]
     try:
-        answer = yield AUTHENTICATE, _credentials(given[len(_BASIC) :])
-    except Refused as refused:
-        if refused.text != _NO_USERS:
+        response = yield AUTHENTICATE, _credentials(given[len(_BASIC) :])
+    except MethodError as error:
+        if error.text != _AUTH_DISABLED:
             raise
     else:
-        headers.append((_FIELD, AuthenticateResponse.decode(answer).token.encode()))
+        headers.append((_FIELD, AuthenticateResponse.decode(response).token.encode()))
     request.headers = headers
 
 

@@ -8,8 +8,8 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from petcd.json_gateway.answers import http_status
-from petcd.json_gateway.method_calls import Answer
+from petcd.json_gateway.method_calls import HttpResponse
+from petcd.json_gateway.responses import http_status
 from petcd.transport.grpc_status import (
     CANCELLED,
     DEADLINE_EXCEEDED,
@@ -29,7 +29,7 @@ SAFE: Final[list[Header]] = [
 
 _LOG_IN: Final = "log in, with curl -u NAME:PASSWORD or a token of /v3/auth/authenticate"
 _TOO_LONG: Final = (413, "the value is too long: see --max-request-bytes")
-_WAYS_OUT: Final[dict[str, tuple[int, str]]] = {
+_KNOWN_ERRORS: Final[dict[str, tuple[int, str]]] = {
     "user name is empty": (401, f"this cluster has users: {_LOG_IN}"),
     "invalid auth token": (401, f"the token is invalid or has expired: {_LOG_IN}"),
     "authentication failed, invalid user ID or password": (401, "wrong name or password"),
@@ -48,25 +48,25 @@ _WAYS_OUT: Final[dict[str, tuple[int, str]]] = {
     ),
     "too many requests": (429, "too many requests: try again in a moment"),
 }
-UNSURE: Final = frozenset((CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE))
+INDETERMINATE: Final = frozenset((CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE))
 """Status codes after which a write may have been applied. Interrupted calls also return these."""
 # The "rpc error" prefix appears in the cancel reasons of etcd's watches.
 _PREFIX: Final = re.compile(r"(rpc error: code = \w+ desc = )?(etcdserver: )?")
-_MAYBE: Final = "; the write may have happened: look before you repeat it"
+_MAYBE_APPLIED: Final = "; the write may have happened: look before you repeat it"
 
 
-def refusal(status: int, text: str) -> Answer:
+def error_response(status: int, text: str) -> HttpResponse:
     """Return a plain-text error response of one line."""
-    return Answer(status, [TEXT, *SAFE], text.encode("utf-8", "replace") + b"\n")
+    return HttpResponse(status, [TEXT, *SAFE], text.encode("utf-8", "replace") + b"\n")
 
 
-def refuse_key(code: int, text: str, is_write: bool) -> tuple[int, str]:
+def describe_error(code: int, text: str, is_write: bool) -> tuple[int, str]:
     """Return the HTTP status and error line for a gRPC status code and message."""
-    told = _PREFIX.sub("", text, count=1)
-    known = _WAYS_OUT.get(told)
+    message = _PREFIX.sub("", text, count=1)
+    known = _KNOWN_ERRORS.get(message)
     if known is not None:
         return known
-    if "larger than max" in told:  # gRPC's message size limit is slightly above etcd's
+    if "larger than max" in message:  # gRPC's message size limit is slightly above etcd's
         return _TOO_LONG
-    is_open = is_write and code in UNSURE
-    return http_status(code), told + _MAYBE if is_open else told
+    may_be_applied = is_write and code in INDETERMINATE
+    return http_status(code), message + _MAYBE_APPLIED if may_be_applied else message

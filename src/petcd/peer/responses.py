@@ -10,7 +10,7 @@ from petcd.peer.errors import (
     IncompatibleVersion,
     MemberRemoved,
     PeerError,
-    PeerRefused,
+    PeerRejected,
 )
 from petcd.peer.identity import CLUSTER_ID
 
@@ -18,7 +18,7 @@ STREAM_OF_REMOVED = 410
 MESSAGE_OF_REMOVED = 403
 
 
-class Answer(Protocol):
+class ResponseStatus(Protocol):
     """The status and headers of a response."""
 
     @property
@@ -27,7 +27,9 @@ class Answer(Protocol):
     def header(self, name: bytes) -> bytes | None: ...
 
 
-def refusal(answer: Answer, body: bytes, cluster_id: int, removed_status: int) -> PeerError:
+def response_error(
+    response: ResponseStatus, body: bytes, cluster_id: int, removed_status: int
+) -> PeerError:
     """Return the error that an unexpected response represents.
 
     `removed_status` is the status that a peer sends to a removed member: `STREAM_OF_REMOVED` for a
@@ -35,12 +37,12 @@ def refusal(answer: Answer, body: bytes, cluster_id: int, removed_status: int) -
     carries this cluster's ID. A proxy between the members may send the same status, but without the
     ID.
     """
-    status = answer.status
+    status = response.status
     text = body[:200].decode("utf-8", "replace").rstrip("\n")
-    if status == removed_status and answer.header(CLUSTER_ID) == format_id(cluster_id).encode():
+    if status == removed_status and response.header(CLUSTER_ID) == format_id(cluster_id).encode():
         return MemberRemoved()
     if status == 412:
         for known in (IncompatibleVersion(), ClusterIdMismatch()):
             if text == str(known):
                 return known
-    return PeerRefused(status, text)
+    return PeerRejected(status, text)

@@ -31,7 +31,7 @@ _OTHER_SITES: Final = (b"cross-site", b"same-site")
 _MORE: Final[list[Header]] = [(b"access-control-expose-headers", b"etag"), (b"vary", b"origin")]
 
 
-class PageRefused(Exception):
+class OriginError(Exception):
     """The request's origin or host is not allowed. Carries the HTTP status and a message."""
 
     def __init__(self, status: int, text: str) -> None:
@@ -39,7 +39,7 @@ class PageRefused(Exception):
         self.status = status
 
 
-class Pages:
+class OriginPolicy:
     """The origin and host policy of plain mode.
 
     `origins` lists the explicitly allowed origins, and `hosts` lists additional names of this
@@ -51,14 +51,14 @@ class Pages:
         self._hosts = frozenset(host.lower() for host in hosts)
 
     def admit(self, request: HttpRequest, more: Sequence[Header]) -> list[Header]:
-        """Check a request and return the response headers. Raises `PageRefused` if it is denied.
+        """Check a request and return the response headers. Raises `OriginError` if it is denied.
 
         The result is based on `more`, but keeps the CORS headers only for allowed cross-origin
         requests.
         """
         host = (request.header(b"host") or b"").decode("latin-1")
         if host and not self._is_ours(host):
-            raise PageRefused(
+            raise OriginError(
                 421, f"host {host!r} may be a stranger's: use an address, or see --host-whitelist"
             )
         if ANY in self._origins:
@@ -66,7 +66,7 @@ class Pages:
         own = [field for field in more if not field[0].startswith(b"access-control-")]
         origin = request.header(b"origin")
         if origin is not None:
-            if is_from_here(request):
+            if is_same_origin(request):
                 return own
             if origin.decode("latin-1") in self._origins:
                 return [*more, *_MORE]
@@ -75,14 +75,14 @@ class Pages:
             or request.header(b"sec-fetch-mode") == b"navigate"  # the page cannot read the response
         ):
             return own
-        raise PageRefused(403, "pages of other sites may not use this: name theirs with --cors")
+        raise OriginError(403, "pages of other sites may not use this: name theirs with --cors")
 
     def _is_ours(self, host: str) -> bool:
         name = _PORT.sub("", host.lower())
         return bool(_OWN_HOST.fullmatch(name)) or name in self._hosts or ANY in self._hosts
 
 
-def is_from_here(request: HttpRequest) -> bool:
+def is_same_origin(request: HttpRequest) -> bool:
     """Return whether a request is same-origin or has no Origin header."""
     origin, host = request.header(b"origin"), request.header(b"host")
     try:

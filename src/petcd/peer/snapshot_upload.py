@@ -12,18 +12,18 @@ from concurrent.futures import Executor
 from typing import Literal, Protocol
 
 from petcd.cluster import format_id
-from petcd.peer.answers import MESSAGE_OF_REMOVED, refusal
 from petcd.peer.context import Context, PeerStatus
-from petcd.peer.errors import MemberRemoved, PeerError, PeerRefused
+from petcd.peer.errors import MemberRemoved, PeerError, PeerRejected
+from petcd.peer.responses import MESSAGE_OF_REMOVED, response_error
 from petcd.peer.streams import frame
 from petcd.peer.url_picker import UrlPicker
 from petcd.raft.types import Message
 from petcd.transport.http import Header
 
-PIECE_BYTES = 256 << 10
+CHUNK_BYTES = 256 << 10
 STALL_MAX_S = 30.0
 """The upload fails if the peer accepts no data for this long."""
-ANSWER_MAX_S = 300.0
+RESPONSE_TIMEOUT_S = 300.0
 """The response timeout, which allows the peer to fsync the whole file. etcd has no timeout."""
 _OCTETS: Header = (b"content-type", b"application/octet-stream")
 
@@ -42,7 +42,7 @@ class Body(Protocol):
     def open(self, mode: Literal["rb"], /) -> Reader: ...
 
 
-class SnapshotSender:
+class SnapshotUploader:
     """Sends snapshots to one peer."""
 
     def __init__(
@@ -80,7 +80,7 @@ class SnapshotSender:
         counters, clock = self._counters.snapshot_sends, self._context.clock
         began = clock.time()
         url = self._picker.pick()
-        self._tell("sending database snapshot", message, size_bytes)
+        self._log("sending database snapshot", message, size_bytes)
         counters.in_flight += 1
         try:
             await self._post(url, frame(message), body, size_bytes)
@@ -91,26 +91,26 @@ class SnapshotSender:
             self._counters.sent_bytes += size_bytes
             counters.successes += 1
             counters.seconds.observe(clock.time() - began)
-            self._tell("sent database snapshot", message, size_bytes)
+            self._log("sent database snapshot", message, size_bytes)
             self._context.events.snapshot_sent(self._peer_id, True)
         finally:
             counters.in_flight -= 1
 
     async def _post(self, url: str, head: bytes, body: Body, size_bytes: int) -> None:
-        answer = await self._context.client.post(
+        response = await self._context.client.post(
             url,
             "/raft/snapshot",
             [*self._context.identity.headers(), _OCTETS],
             len(head) + size_bytes,
-            self._pieces(head, body, size_bytes),
+            self._chunks(head, body, size_bytes),
             STALL_MAX_S,
-            ANSWER_MAX_S,
+            RESPONSE_TIMEOUT_S,
         )
-        if answer.status != 204:
+        if response.status != 204:
             cluster_id = self._context.identity.cluster_id
-            raise refusal(answer, answer.body, cluster_id, MESSAGE_OF_REMOVED)
+            raise response_error(response, response.body, cluster_id, MESSAGE_OF_REMOVED)
 
-    async def _pieces(
+    async def _chunks(
         self, head: bytes, body: Body, size_bytes: int
     ) -> AsyncGenerator[bytes, None]:
         loop = asyncio.get_running_loop()
@@ -119,28 +119,28 @@ class SnapshotSender:
             yield head
             left = size_bytes
             while left:
-                wanted = min(left, PIECE_BYTES)
-                piece = await loop.run_in_executor(self._executor, file.read, wanted)
-                if not piece:
+                wanted = min(left, CHUNK_BYTES)
+                chunk = await loop.run_in_executor(self._executor, file.read, wanted)
+                if not chunk:
                     raise PeerError(f"{body} is {left} bytes shorter than announced")
-                left -= len(piece)
-                yield piece
+                left -= len(chunk)
+                yield chunk
         finally:
             file.close()
 
     def _failed(self, url: str, message: Message, size_bytes: int, error: Exception) -> None:
-        if not isinstance(error, PeerRefused):  # a peer that responds is reachable
+        if not isinstance(error, PeerRejected):  # a peer that responds is reachable
             self._picker.unreachable(url)
             self._status.deactivate("post", "sendMsgSnap", error)
         self._counters.sent_failures += 1
         self._counters.snapshot_sends.failures += 1
-        self._tell("failed to send database snapshot", message, size_bytes, error=str(error))
+        self._log("failed to send database snapshot", message, size_bytes, error=str(error))
         self._context.events.unreachable(self._peer_id)
         self._context.events.snapshot_sent(self._peer_id, False)
         if isinstance(error, MemberRemoved):
             self._context.removed()
 
-    def _tell(self, what: str, message: Message, size_bytes: int, **fields: object) -> None:
+    def _log(self, what: str, message: Message, size_bytes: int, **fields: object) -> None:
         assert message.snapshot is not None
         write = self._context.log.warn if fields else self._context.log.info
         write(

@@ -14,7 +14,7 @@ from petcd.transport.http import Header
 from petcd.transport.http1.responder import REASONS
 
 JSON: Final[Header] = (b"content-type", b"application/json")
-ANSWER: Final[list[Header]] = [JSON, (b"grpc-metadata-content-type", b"application/grpc")]
+RESPONSE_HEADERS: Final[list[Header]] = [JSON, (b"grpc-metadata-content-type", b"application/grpc")]
 _TEXT: Final[list[Header]] = [
     (b"content-type", b"text/plain; charset=utf-8"),
     (b"x-content-type-options", b"nosniff"),
@@ -56,15 +56,15 @@ def error_body(code: int, text: str) -> bytes:
 
 def error_line(code: int, text: str) -> bytes:
     """Return the last line of a failed stream."""
-    answer = http_status(code)
+    http_code = http_status(code)
     return b'{"error":{"grpc_code":%d,"http_code":%d,"message":%b,"http_status":"%b"}}' % (
         code,
-        answer,
+        http_code,
         quote_json(text.encode("utf-8", "replace")),
-        REASONS[answer],
+        REASONS[http_code],
     )
 
 
-def refuse(respond: Responder, answer: int, more: list[Header]) -> None:
+def send_status(respond: Responder, http_code: int, more: list[Header]) -> None:
     """Send an error response whose body is the reason phrase of the HTTP status."""
-    respond.send(answer, [*more, *_TEXT], REASONS[answer] + b"\n")
+    respond.send(http_code, [*more, *_TEXT], REASONS[http_code] + b"\n")
