@@ -30,7 +30,7 @@ SITE = ROOT / "site"  # the output of mkdocs
 
 def run(arguments: list[str]) -> int:
     ensure("runtime")
-    env = activated(PETCD_DOOR=COMMAND_PREFIX)
+    env = activated(PETCD_COMMAND_PREFIX=COMMAND_PREFIX)
     if builds.has_compiled_petcd():
         env["PYTHONPATH"] = str(COMPILED)
     exec_command([str(PYTHON), "-m", "petcd.cli.etcd", *arguments], env)
@@ -40,7 +40,7 @@ def execute(arguments: list[str]) -> int:
     if not arguments:
         raise DevError("exec needs a command, for example: ./dev exec etcdctl get foo")
     ensure("runtime")
-    exec_command(arguments, activated(PETCD_DOOR=COMMAND_PREFIX))
+    exec_command(arguments, activated(PETCD_COMMAND_PREFIX=COMMAND_PREFIX))
 
 
 def lint(arguments: list[str]) -> int:

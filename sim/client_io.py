@@ -162,7 +162,7 @@ class SimIo(Io):
         """Seconds of this process."""
         return self.process.time()
 
-    def chance(self) -> float:
+    def random(self) -> float:
         """From the seed."""
         return self._random.random()
 
@@ -197,7 +197,7 @@ class Link:
         self.io = io
         self.connection = connection
         self.endpoint = endpoint
-        self.era = 0
+        self.generation = 0
         self.engine = self
         self.streams: list[SimStream] = []
         connection.on_broken = self._broken

@@ -37,7 +37,7 @@ from petcd.server.loop_and_clocks import Environment
 from petcd.server.passwords import PasswordHashing
 from petcd.server.start.bootstrap import UNREADABLE
 from petcd.server.start.opening import DataUnusable, Opened, Opening, wal_start
-from petcd.storage.errors import BackendDamaged, StorageError, StorageFailed, WalError
+from petcd.storage.errors import BackendCorrupt, StorageError, StorageFailed, WalError
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.snapshot_store import settle_memory
 from petcd.storage.wal import Wal
@@ -214,7 +214,7 @@ class Run:
         try:
             return opening.reopen(wal, replay, start, backend, lambda identity: slot.founders)
         except UNREADABLE as error:
-            raise BackendDamaged("backend", f"{type(error).__name__}: {error}") from error
+            raise BackendCorrupt("backend", f"{type(error).__name__}: {error}") from error
 
     def _examine(self, opened: Opened, port: Port) -> None:
         """Harm that was done to the disk is told now, or does not matter."""
@@ -392,7 +392,7 @@ class Slot:
 
         One that finds its WAL damaged is given up: it may have forgotten a vote.
         """
-        if self.disk.is_harmed and isinstance(error, WalError | BackendDamaged | DataUnusable):
+        if self.disk.is_harmed and isinstance(error, WalError | BackendCorrupt | DataUnusable):
             self.is_lost = True
         elif not self.disk.failed:
             self.deaths.append(f"{type(error).__name__}: {error}")

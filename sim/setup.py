@@ -31,7 +31,7 @@ LEFT_OUT = {"__init__", "__main__", "campaign", "campaign_log", "museum", "optio
 def modules() -> list[str]:
     """Paths of the modules to compile."""
     rooms = (*HOT.items(), *BESIDES.items())
-    members = [f"petcd/{room}/{name}.py" for room, names in rooms for name in names]
+    members = [f"petcd/{package}/{name}.py" for package, names in rooms for name in names]
     paths = sorted([*Path("sim").glob("*.py"), *Path("sim/check").glob("*.py")])
     return members + [str(path) for path in paths if path.stem not in LEFT_OUT]
 

@@ -27,12 +27,12 @@ _frame_is_sound = wal_segment.frame_is_sound
 def _log_cut_at_the_damage() -> list[Patch]:
     """Whatever cannot be read is the tail of a write that did not get through."""
 
-    def damage_at(
+    def corruption_at(
         data: bytes, end: int, content: int, fault: str, *, is_unpadded: bool = False
     ) -> str:
         return ""
 
-    return [Patch(wal_reader, "damage_at", damage_at)]
+    return [Patch(wal_reader, "corruption_at", corruption_at)]
 
 
 def _lost_sector_taken_for_a_torn_write() -> list[Patch]:
@@ -41,7 +41,7 @@ def _lost_sector_taken_for_a_torn_write() -> list[Patch]:
     def synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
         return 0
 
-    return [Patch(wal_tail, "_synced_behind", synced_behind)]
+    return [Patch(wal_tail, "_proof_of_sync", synced_behind)]
 
 
 def _damaged_log_begun_anew() -> list[Patch]:

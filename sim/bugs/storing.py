@@ -129,7 +129,7 @@ def _log_purged_before_the_backend_is_synced() -> list[Patch]:
 _POWER = {"kinds": "power-cut,power-cut-of-all,crash-in-a-disk-call", "interval_s": 1.0}
 _FORGOTTEN = (
     "what was synced is forgotten",
-    "WalDamaged",
+    "WalCorrupt",
     "WalSnapshotNotFound",
     "DataUnusable",
     "exited on its own",
@@ -180,7 +180,7 @@ EXHIBITS = (
         "torn tail accepted",
         "etcd-io/etcd#14098",
         "What a power cut left of an unsynced write counts as an entry.",
-        ("logs do not match", "a log out of order", "WalDamaged", "forgotten"),
+        ("logs do not match", "a log out of order", "WalCorrupt", "forgotten"),
         _torn_tail_accepted,
         options=_POWER,
     ),

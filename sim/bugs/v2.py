@@ -35,9 +35,9 @@ def _ended_a_little_early() -> list[Patch]:
 def _old_time_ends_the_new_node() -> list[Patch]:
     """A node that was written again still goes when the first one was to go."""
 
-    def end_lost_leases(self: V2View) -> None:
+    def revoke_orphaned_leases(self: V2View) -> None:
         """Its time stays among the expiries."""
-        self._lessor.loosened.clear()
+        self._lessor.with_detached_keys.clear()
 
     def sync(self: V2View, cutoff_ns: int) -> None:
         while (lease := self.expiries.pop_due(cutoff_ns)) is not None:
@@ -47,7 +47,7 @@ def _old_time_ends_the_new_node() -> list[Patch]:
                 self._remove(nodes.EXPIRE, node)
 
     return [
-        Patch(V2View, "end_lost_leases", end_lost_leases),
+        Patch(V2View, "revoke_orphaned_leases", revoke_orphaned_leases),
         Patch(V2View, "_sync", sync),
     ]
 
@@ -86,11 +86,11 @@ def _nobody_looks_at_the_time() -> list[Patch]:
 def _orphans_end_where_they_are_known() -> list[Patch]:
     """Who has not restarted since ends a lease whose node API 3 has overwritten."""
 
-    def end_lost_leases(self: V2View) -> None:
+    def revoke_orphaned_leases(self: V2View) -> None:
         """They end when their time is over."""
-        self._lessor.loosened.clear()
+        self._lessor.with_detached_keys.clear()
 
-    return [Patch(V2View, "end_lost_leases", end_lost_leases)]
+    return [Patch(V2View, "revoke_orphaned_leases", revoke_orphaned_leases)]
 
 
 def _only_values_are_compared() -> list[Patch]:

@@ -94,7 +94,7 @@ class Locks:
 
     async def _read_or_write(self, client: SimClient) -> None:
         while not self._world.is_over:
-            if client.io.chance() < 0.7:
+            if client.io.random() < 0.7:
                 async with client.read_lock("locks/book", ttl=TTL_S) as lock:
                     queue = LockQueue("locks/book/read", "locks/book/write")
                     await self._checker.write(client, lock, queue)

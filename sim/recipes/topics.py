@@ -60,7 +60,7 @@ class Topics:
                     if heard and message.position <= heard[-1][0]:
                         raise Failed(f"{message} arrived after {heard[-1]}")
                     heard.append((message.position, message.value))
-                    if client.io.chance() < LEAVES:
+                    if client.io.random() < LEAVES:
                         has_left = True
                         break
 

@@ -14,7 +14,7 @@ Each command adds one entry to the log, which is visible in the `next` index of 
 
 from __future__ import annotations
 
-from petcd.raft import ConfChangeRefused, ConfChangeSingle
+from petcd.raft import ConfChangeRejected, ConfChangeSingle
 from petcd.raft.changer import Changer, Configuration
 from petcd.raft.progress import describe_progress
 from petcd.raft.tracker import Tracker
@@ -42,7 +42,7 @@ class ConfChangeScript:
             return str(error)
         try:
             configuration = _change(changer, directive, changes)
-        except ConfChangeRefused as error:
+        except ConfChangeRejected as error:
             return f"{error}\n"
         if configuration is None:
             return "unknown command"
@@ -62,6 +62,6 @@ def _change(
         return changer.enter_joint(auto_leave, changes)
     if directive.command == "leave-joint":
         if changes:
-            raise ConfChangeRefused("this command takes no input")
+            raise ConfChangeRejected("this command takes no input")
         return changer.leave_joint()
     return None

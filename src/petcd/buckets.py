@@ -49,7 +49,7 @@ class Buckets(Lookup, Rows, Protocol):
         """Set a key's value. The key must not be empty."""
         ...
 
-    def put_rising(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
+    def put_ascending(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
         """Put one or more rows whose keys are in strictly ascending order."""
         ...
 

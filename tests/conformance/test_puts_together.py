@@ -26,7 +26,7 @@ def together(endpoint, pairs):
         bodies = [PutRequest(key=key, value=value).encode() for key, value in pairs]
         calls = [connection.engine.unary(m.PUT, body, (), 30.0) for body in bodies]
         while any(call.status is None for call in calls):
-            connection.turn()
+            connection.poll_once()
     return [
         call.details if call.status else PutResponse.decode(call.messages[0]).header.revision
         for call in calls

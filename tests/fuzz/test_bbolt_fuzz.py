@@ -9,7 +9,7 @@ from pathlib import Path
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.storage.bbolt_page import PAGE_BYTES, BoltDamaged
+from petcd.storage.bbolt_page import PAGE_BYTES, BoltCorrupt
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import write_bolt
 from petcd.storage.snapshot_file import read_buckets, read_status
@@ -63,7 +63,7 @@ def test_any_file_is_read_or_refused(data: bytes) -> None:
         path.write_bytes(data)
         try:
             read_status(str(path))
-        except BoltDamaged:
+        except BoltCorrupt:
             pass
         try:
             with BoltFile(str(path)) as file:
@@ -73,6 +73,6 @@ def test_any_file_is_read_or_refused(data: bytes) -> None:
                     for rows in chunks
                     for key, value in rows
                 )
-        except BoltDamaged:
+        except BoltCorrupt:
             return
         assert total <= len(data)

@@ -15,7 +15,7 @@ from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import read_wal, valid_snapshots
 from petcd.storage.wal_record import encode_entries, encode_record
 from petcd.storage.wal_segment import content_end
-from petcd.storage.wal_tail import damage_at
+from petcd.storage.wal_tail import corruption_at
 
 FIRST = "0" * 16 + "-" + "0" * 16 + ".wal"
 
@@ -98,7 +98,7 @@ def test_any_bytes_are_read_or_refused(data: bytes) -> None:
 @settings(max_examples=400, deadline=None)
 @given(segments, st.integers(0, 60), st.sampled_from(["", "crc"]))
 def test_any_tail_is_judged(data: bytes, end: int, fault: str) -> None:
-    verdict = damage_at(data, end, content_end(data), fault)
+    verdict = corruption_at(data, end, content_end(data), fault)
     assert verdict == "" or fault in verdict
 
 

@@ -126,7 +126,7 @@ def test_without_memory_clients_are_dropped_and_nothing_acknowledged_is_lost() -
             assert len(pair.value) == int(key.split(b"-")[0])
         connection.close()
 
-    async def has_room_again(server: Server) -> bool:
+    async def may_clear_alarm(server: Server) -> bool:
         """Whether it lived on, and then it has to serve."""
         assert server.process is not None
         limited(server, resource.RLIMIT_AS, resource.RLIM_INFINITY)
@@ -146,7 +146,7 @@ def test_without_memory_clients_are_dropped_and_nothing_acknowledged_is_lost() -
             limited(server, resource.RLIMIT_AS, used_bytes + ROOM_BYTES)
             await asyncio.gather(*(write(server, n, 20, VALUE_BYTES) for n in range(CLIENTS)))
             assert len(acknowledged) < (50 + 20) * CLIENTS, "there was memory enough"
-            if await has_room_again(server):
+            if await may_clear_alarm(server):
                 await verify(server)
             assert "Traceback" not in log_of(server)
             server.kill()

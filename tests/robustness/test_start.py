@@ -203,7 +203,7 @@ def test_help_and_version_exit_with_zero():
     ("environment", "expected"),
     [
         (
-            {"PETCD_DOOR": "./dev exec "},
+            {"PETCD_COMMAND_PREFIX": "./dev exec "},
             "try       ./dev exec etcdctl --endpoints 127.0.0.1:{} put",
         ),
         ({"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, None),

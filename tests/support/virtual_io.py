@@ -39,7 +39,7 @@ class VirtualIo(Io):
     def now(self) -> float:
         return self.time
 
-    def chance(self) -> float:
+    def random(self) -> float:
         return 0.5
 
     def event(self) -> "VirtualEvent":

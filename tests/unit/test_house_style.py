@@ -166,7 +166,7 @@ def mixed_up_arguments(source: str) -> set[str]:
 
 
 def is_error(owner: ast.ClassDef) -> bool:
-    ends = ("Error", "Exception", "Damaged", "Failure", "Refused")
+    ends = ("Error", "Exception", "Corrupt", "Failure", "Rejected", "Refused")
     return any(ast.unparse(base).endswith(ends) for base in owner.bases)
 
 

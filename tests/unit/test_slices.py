@@ -214,18 +214,18 @@ def writing_and_reading_in_a_txn(world: World) -> Iterator[object]:
     read = RequestOp(request_range=RangeRequest(**EVERYTHING))
     inner = RequestOp(request_txn=TxnRequest(success=[read]))
     result = world.store.txn(TxnRequest(success=[read, put, inner, read]))
-    yield from world.store.txn_answer_steps(result)
+    yield from world.store.txn_response_steps(result)
 
 
 def deleting(world: World) -> Iterator[object]:
     outcome = world.store.delete_range(DeleteRangeRequest(**HALF, prev_kv=True))
-    yield from world.store.delete_answer_steps(outcome)
+    yield from world.store.delete_response_steps(outcome)
 
 
 def deleting_in_a_txn(world: World) -> Iterator[object]:
     delete = RequestOp(request_delete_range=DeleteRangeRequest(**HALF, prev_kv=True))
     result = world.store.txn(TxnRequest(success=[delete]))
-    yield from world.store.txn_answer_steps(result)
+    yield from world.store.txn_response_steps(result)
 
 
 def writing_json(world: World) -> Iterator[object]:

@@ -10,12 +10,12 @@ from typing import Final
 
 from petcd.auth import errors as auth
 from petcd.cluster import (
-    ChangeRefused,
+    ChangeRejected,
     LastVoter,
-    MemberKnown,
-    MemberUnknown,
+    MemberExists,
+    MemberNotFound,
     NotALearner,
-    PeerUrlKnown,
+    PeerUrlExists,
     TooManyLearners,
 )
 from petcd.lease import LeaseExists, LeaseNotFound, TtlTooLarge
@@ -143,9 +143,9 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
     ),
     auth.InvalidToken: (UNAUTHENTICATED, "etcdserver: invalid auth token"),
     LastVoter: (UNKNOWN, _NOT_ENOUGH_STARTED),
-    MemberKnown: (FAILED_PRECONDITION, "etcdserver: member ID already exist"),
-    MemberUnknown: (NOT_FOUND, "etcdserver: member not found"),
-    PeerUrlKnown: (FAILED_PRECONDITION, "etcdserver: Peer URLs already exists"),
+    MemberExists: (FAILED_PRECONDITION, "etcdserver: member ID already exist"),
+    MemberNotFound: (NOT_FOUND, "etcdserver: member not found"),
+    PeerUrlExists: (FAILED_PRECONDITION, "etcdserver: Peer URLs already exists"),
     TooManyLearners: (
         FAILED_PRECONDITION,
         "etcdserver: too many learner members in cluster",
@@ -165,6 +165,6 @@ def status_of(error: Exception) -> tuple[int, str]:
         return status
     if isinstance(error, DecodeError):
         return INTERNAL, _UNPARSABLE.format(error)
-    if isinstance(error, (ChangeRefused, member.MemberTooOld)):
+    if isinstance(error, (ChangeRejected, member.MemberTooOld)):
         return FAILED_PRECONDITION, str(error)
     return UNKNOWN, str(error)

@@ -14,6 +14,6 @@ commands  flags  help_text  completion  command lookup, flag parsing, help, shel
 ```
 """
 
-COMMAND_PREFIX_VARIABLE = "PETCD_DOOR"
+COMMAND_PREFIX_VARIABLE = "PETCD_COMMAND_PREFIX"
 """Environment variable that holds the prefix for running petcd's commands when they are not on the
 PATH. `./dev` sets it."""

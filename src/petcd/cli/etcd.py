@@ -27,7 +27,7 @@ from petcd.server.server import MemberRemoved, Server
 from petcd.server.start.bootstrap import DataUnusable
 from petcd.server.start.discovery_registry import ClusterFull
 from petcd.server.start.etcd_directory import is_freshly_restored
-from petcd.storage.errors import BackendDamaged, StorageError, WalDamaged, WalNotFound
+from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNotFound
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
 
@@ -211,7 +211,7 @@ def run(arguments: list[str]) -> int:
         serve_member_or_proxy(config, log)
     except MemberRemoved:
         return 0  # the server has logged the removal, and a supervisor should not restart it
-    except (WalDamaged, WalNotFound, BackendDamaged) as error:
+    except (WalCorrupt, WalNotFound, BackendCorrupt) as error:
         log.fatal("cannot start", error=str(error), advice=CORRUPTION_ADVICE)
         return 1
     except (*UNUSABLE, MemoryError) as error:

@@ -26,7 +26,7 @@ from petcd.client.tls import ClientTls
 from petcd.go_text.units import SECOND
 from petcd.proxy.grpc_proxy import GrpcProxy
 from petcd.proxy.grpc_services import DIAL_TIMEOUT_S, GrpcProxySettings
-from petcd.proxy.member_connections import Dialling
+from petcd.proxy.member_connections import DialSettings
 from petcd.proxy.remotes import Remote
 from petcd.proxy.srv_endpoints import remote_of
 from petcd.proxy.tls import ProxyTls
@@ -219,7 +219,7 @@ def settings_of(
         host=host,
         port=port,
         limits=limits_of(flags),
-        dialling=dialling_of(flags),
+        dialing=dialling_of(flags),
         tls=tls_of(flags, urls, log),
         files=Tls(ca=ca, cert=cert, key=key, verify=verify) if _is_secured(urls) else None,
         metrics_url=metrics_url(flags),
@@ -254,14 +254,14 @@ def metrics_url(flags: FlagSet) -> str:
     return url
 
 
-def dialling_of(flags: FlagSet) -> Dialling:
+def dialling_of(flags: FlagSet) -> DialSettings:
     """Build the settings for connections to members."""
-    return Dialling(
+    return DialSettings(
         DIAL_TIMEOUT_S,
         keepalive_s=max(flags.seconds("dial-keepalive-time"), KEEPALIVE_S),
         keepalive_timeout_s=flags.seconds("dial-keepalive-timeout") or KEEPALIVE_TIMEOUT_S,
         pings_idle=flags.boolean("permit-without-stream"),
-        response_bytes_max=flags.integer("max-recv-bytes") or Dialling().response_bytes_max,
+        response_bytes_max=flags.integer("max-recv-bytes") or DialSettings().response_bytes_max,
     )
 
 

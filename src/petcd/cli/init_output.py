@@ -69,10 +69,10 @@ def program_called(name: str) -> str:
     """Return how the user's shell can invoke the command `name` of this installation."""
     if COMMAND_PREFIX_VARIABLE in os.environ:
         return os.environ[COMMAND_PREFIX_VARIABLE] + name
-    beside, found = os.path.join(os.path.dirname(sys.executable), name), shutil.which(name)
-    if not os.path.exists(beside) or (found and os.path.samefile(found, beside)):
+    sibling, found = os.path.join(os.path.dirname(sys.executable), name), shutil.which(name)
+    if not os.path.exists(sibling) or (found and os.path.samefile(found, sibling)):
         return name
-    return shlex.quote(beside)
+    return shlex.quote(sibling)
 
 
 def _place_of(values: Settings) -> str:

@@ -34,7 +34,7 @@ SKIP_MIN: Final = 16
 SKIP_MAX: Final = 1024
 
 
-class QuickAnswers:
+class BusyPoller:
     """The polling state of one connection. `poll(0)` checks for data without blocking."""
 
     def __init__(self, poll: Callable[[int], object], clock: Callable[[], float]) -> None:
@@ -68,7 +68,7 @@ class QuickAnswers:
             self._skip = self._skip_left = min(2 * self._skip, SKIP_MAX)
 
 
-def may_look(sock: socket.socket) -> bool:
+def should_busy_poll(sock: socket.socket) -> bool:
     """Return whether the peer is on this host and polling is not disabled."""
     if os.environ.get("PETCD_CLIENT_POLL") == "0":
         return False

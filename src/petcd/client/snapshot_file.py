@@ -14,7 +14,7 @@ from typing import Self
 DIGEST_BYTES = 32
 
 
-class SnapshotDamaged(Exception):
+class SnapshotCorrupt(Exception):
     """The received snapshot does not match its checksum."""
 
 
@@ -39,9 +39,9 @@ class SnapshotFile:
         self._last = held[-DIGEST_BYTES:]
 
     def finish(self) -> int:
-        """Verify, sync and rename the file; return its size. Raises SnapshotDamaged, OSError."""
+        """Verify, sync and rename the file; return its size. Raises SnapshotCorrupt, OSError."""
         if self._size <= DIGEST_BYTES or self._digest.digest() != self._last:
-            raise SnapshotDamaged(f"checksum mismatch after {self._size} bytes; try again")
+            raise SnapshotCorrupt(f"checksum mismatch after {self._size} bytes; try again")
         self._file.flush()
         os.fsync(self._file.fileno())
         os.replace(self._part, self._path)

@@ -76,10 +76,10 @@ def resolver(address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_T
     return lookup
 
 
-def in_order(targets: Sequence[Target], chance: Callable[[], float]) -> list[Target]:
+def in_order(targets: Sequence[Target], draw: Callable[[], float]) -> list[Target]:
     """Sort by priority, and shuffle targets of equal priority by weight (RFC 2782)."""
     weighted = [
-        (each.priority, -(chance() ** (1 / each.weight)) if each.weight else chance(), each)
+        (each.priority, -(draw() ** (1 / each.weight)) if each.weight else draw(), each)
         for each in targets
     ]
     return [each for _, _, each in sorted(weighted, key=lambda entry: entry[:2])]

@@ -8,28 +8,28 @@ change. This package opens no connections.
 
 from petcd.cluster.ids import cluster_id, format_id, member_id, parse_id
 from petcd.cluster.membership import (
-    ChangeRefused,
+    ChangeRejected,
     LastVoter,
+    MemberExists,
     MemberInfo,
-    MemberKnown,
+    MemberNotFound,
     Membership,
-    MemberUnknown,
     NotALearner,
-    PeerUrlKnown,
+    PeerUrlExists,
     TooManyLearners,
     is_promotion,
     promotion,
 )
 
 __all__ = [
-    "ChangeRefused",
+    "ChangeRejected",
     "LastVoter",
+    "MemberExists",
     "MemberInfo",
-    "MemberKnown",
-    "MemberUnknown",
+    "MemberNotFound",
     "Membership",
     "NotALearner",
-    "PeerUrlKnown",
+    "PeerUrlExists",
     "TooManyLearners",
     "cluster_id",
     "format_id",

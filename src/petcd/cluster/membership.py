@@ -80,7 +80,7 @@ def is_promotion(data: bytes) -> bool:
     return bool(json.loads(data).get("isPromote"))
 
 
-class ChangeRefused(Exception):
+class ChangeRejected(Exception):
     """The state machine rejected a membership change that concerns `member_id`."""
 
     def __init__(self, member_id: int, reason: str) -> None:
@@ -88,27 +88,27 @@ class ChangeRefused(Exception):
         self.member_id = member_id
 
 
-class MemberKnown(ChangeRefused):
+class MemberExists(ChangeRejected):
     """A member with this ID already exists."""
 
 
-class MemberUnknown(ChangeRefused):
+class MemberNotFound(ChangeRejected):
     """No member has this ID, or the member was removed."""
 
 
-class LastVoter(ChangeRefused):
+class LastVoter(ChangeRejected):
     """The change would remove the last voter."""
 
 
-class PeerUrlKnown(ChangeRefused):
+class PeerUrlExists(ChangeRejected):
     """Another member already uses one of the peer URLs."""
 
 
-class NotALearner(ChangeRefused):
+class NotALearner(ChangeRejected):
     """Only a learner can be promoted."""
 
 
-class TooManyLearners(ChangeRefused):
+class TooManyLearners(ChangeRejected):
     """The cluster already has the maximum number of learners."""
 
 
@@ -186,23 +186,23 @@ class Membership:
     # -- checks -------------------------------------------------------------------------------
 
     def check_add(self, member: MemberInfo) -> None:
-        """Raise ChangeRefused when the member cannot be added."""
+        """Raise ChangeRejected when the member cannot be added."""
         self._check_not_removed(member.id)
         if member.id in self._members:
-            raise MemberKnown(member.id, "already a member")
+            raise MemberExists(member.id, "already a member")
         self._check_urls_free(member.peer_urls, member.id)
         learners = sum(known.is_learner for known in self._members.values())
         if member.is_learner and learners >= self._learners_max:
             raise TooManyLearners(member.id, f"the learner limit ({learners}) has been reached")
 
     def check_promote(self, member_id: int) -> None:
-        """Raise ChangeRefused unless the member is a learner."""
+        """Raise ChangeRejected unless the member is a learner."""
         self._check_known(member_id)
         if not self._members[member_id].is_learner:
             raise NotALearner(member_id, "not a learner")
 
     def check_remove(self, member_id: int) -> None:
-        """Raise ChangeRefused if the member is unknown or is the last voter.
+        """Raise ChangeRejected if the member is unknown or is the last voter.
 
         A Raft configuration needs at least one voter. The quorum check before the proposal is not
         enough, because it may be disabled or out of date.
@@ -213,24 +213,24 @@ class Membership:
             raise LastVoter(member_id, "cannot remove the last voter")
 
     def check_update(self, member_id: int, peer_urls: Iterable[str]) -> None:
-        """Raise ChangeRefused if the ID is unknown or another member uses one of the URLs."""
+        """Raise ChangeRejected if the ID is unknown or another member uses one of the URLs."""
         self._check_known(member_id)
         self._check_urls_free(peer_urls, member_id)
 
     def _check_not_removed(self, member_id: int) -> None:
         if member_id in self._removed:
-            raise MemberUnknown(member_id, "was removed from the cluster")
+            raise MemberNotFound(member_id, "was removed from the cluster")
 
     def _check_known(self, member_id: int) -> None:
         self._check_not_removed(member_id)
         if member_id not in self._members:
-            raise MemberUnknown(member_id, "not a member")
+            raise MemberNotFound(member_id, "not a member")
 
     def _check_urls_free(self, peer_urls: Iterable[str], owner: int) -> None:
         wanted = set(peer_urls)
         for other in self._members.values():
             if other.id != owner and not wanted.isdisjoint(other.peer_urls):
-                raise PeerUrlKnown(owner, f"peer URL in use by {format_id(other.id)}")
+                raise PeerUrlExists(owner, f"peer URL in use by {format_id(other.id)}")
 
     # -- changes ------------------------------------------------------------------------------
 

@@ -29,7 +29,7 @@ from petcd.json_gateway.plain_mode import PlainMode
 from petcd.json_gateway.responses import JSON, error_body, send_status
 from petcd.proxy.grpc_forwarding import GrpcForwarding
 from petcd.proxy.log import Log
-from petcd.proxy.member_connections import Dialling, MemberConnections
+from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.grpc_status import PERMISSION_DENIED
 from petcd.transport.http import HttpRequest, HttpResponder
@@ -82,7 +82,7 @@ class Standalone:
     async def start(self) -> None:
         """Start listening. Raises OSError."""
         loop = asyncio.get_running_loop()
-        self._connections = MemberConnections(Dialling(self._dial_timeout_s), self._tls)
+        self._connections = MemberConnections(DialSettings(self._dial_timeout_s), self._tls)
         forwarding = self._forwarding_to(self._urls)
         router = forwarded(forwarding)
         if self._is_read_only:

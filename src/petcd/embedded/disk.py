@@ -16,7 +16,7 @@ from petcd.member.meta import load_applied
 from petcd.server.certificates import PeerTls
 from petcd.server.config.settings import ServerConfig
 from petcd.server.host_process import Data
-from petcd.server.start.initial_cluster import founders_of, founding_members, identity_of
+from petcd.server.start.initial_cluster import bootstrap_members, bootstrap_members_of, identity_of
 from petcd.server.start.opening import Opened, Opening, WriteAheadLog
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.memory_wal import MemoryWal
@@ -51,7 +51,7 @@ class DataInMemory:
         opening = Opening(config, random.randrange, progress)
         wal = disk.wal
         if wal is None:
-            members = founding_members(config)
+            members = bootstrap_members(config)
             identity = identity_of(config, members)
             wal = disk.wal = MemoryWal(identity.encode())
             return config, opening.found(wal, MemoryBackend(disk.store), identity, members), ()
@@ -61,7 +61,7 @@ class DataInMemory:
         )
         backend, replay = MemoryBackend(disk.store), wal.replay()
         opened = opening.reopen(
-            wal, replay, start, backend, lambda identity: founders_of(config, identity)
+            wal, replay, start, backend, lambda identity: bootstrap_members_of(config, identity)
         )
         return config, opened, ()
 

@@ -9,14 +9,14 @@ import asyncio
 
 from petcd.embedded.clock import WallClock
 from petcd.embedded.disk import DataInMemory, DelayedData, MemoryDisk, SyncDelay
-from petcd.embedded.guest import Guest, HostLog
+from petcd.embedded.host_process import EmbeddedHost, HostLog
 from petcd.embedded.links import Links
 from petcd.server.config.settings import ServerConfig
 from petcd.server.data_on_disk import DataOnDisk
 from petcd.server.engine import Engine
 from petcd.server.log import Logger, reason
 from petcd.server.server import Server
-from petcd.server.start.initial_cluster import founding_members, identity_of
+from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 
 # Time for a removed member to send its last messages: a few heartbeat intervals.
 LAST_MESSAGES_S = 0.2
@@ -29,7 +29,7 @@ class Member:
         self, *, config: ServerConfig, links: Links, clock: WallClock, in_memory: bool
     ) -> None:
         self.config = config
-        self.id = identity_of(config, founding_members(config)).NodeID
+        self.id = identity_of(config, bootstrap_members(config)).NodeID
         self.failure = ""  # Why the member exited on its own, if it did.
         self.paused = False
         self._links = links
@@ -39,7 +39,7 @@ class Member:
         self._start: asyncio.Task[None] | None = None
         self._has_started = False
         self._server: Server | None = None
-        self._guest: Guest | None = None
+        self._guest: EmbeddedHost | None = None
         self._log: Logger | None = None
         # Cleans up after a member that exited on its own.
         self._shutdown: asyncio.Task[None] | None = None
@@ -78,7 +78,7 @@ class Member:
         self._delay = SyncDelay(self._delay.sync_s)
         disk = self._disk
         data = DataOnDisk(config, log) if disk is None else DataInMemory(config, disk)
-        guest = self._guest = Guest(
+        guest = self._guest = EmbeddedHost(
             data=DelayedData(data, self._delay),
             links=self._links,
             clock=self._clock,
@@ -141,7 +141,7 @@ class Member:
             self.paused = False
             guest.member_loop.resume()
             self._links.silence(self.id, False)
-            server.go_on()
+            server.resume()
 
     def slow_disk(self, sync_s: float) -> None:
         """Add `sync_s` seconds to each WAL sync from now on."""

@@ -9,7 +9,7 @@ from petcd.lease.errors import (
     LeaseError,
     LeaseExists,
     LeaseNotFound,
-    LeaseRecordDamaged,
+    LeaseRecordCorrupt,
     NotPrimary,
     TtlTooLarge,
 )
@@ -25,7 +25,7 @@ __all__ = [
     "LeaseError",
     "LeaseExists",
     "LeaseNotFound",
-    "LeaseRecordDamaged",
+    "LeaseRecordCorrupt",
     "Lessor",
     "NotPrimary",
     "TimeToLive",

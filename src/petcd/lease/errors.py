@@ -34,7 +34,7 @@ class NotPrimary(LeaseError):
     """This member is not the leader, so it cannot renew a lease or report its remaining TTL."""
 
 
-class LeaseRecordDamaged(Exception):
+class LeaseRecordCorrupt(Exception):
     """A row of the lease bucket is corrupt. The member must not start with such data."""
 
     def __init__(self, key: bytes, reason: str) -> None:

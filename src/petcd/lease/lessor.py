@@ -40,7 +40,7 @@ from petcd.lease.deadlines import Deadlines
 from petcd.lease.errors import (
     LeaseExists,
     LeaseNotFound,
-    LeaseRecordDamaged,
+    LeaseRecordCorrupt,
     NotPrimary,
     TtlTooLarge,
 )
@@ -125,7 +125,7 @@ class Lessor:
         # lease that might be due.
         self.unfinished = False
         # Leases from which a key was detached. The applier drains this set after each entry.
-        self.loosened: set[int] = set()
+        self.with_detached_keys: set[int] = set()
         self._backend = backend
         self._ttl_s_min = ttl_s_min
         self._revoke_rate = revoke_rate
@@ -148,11 +148,11 @@ class Lessor:
         """Load the leases from the backend, after a restart or after installing a snapshot.
 
         The leases have no keys until the store loads and attaches them. The lessor is not the
-        primary afterwards. Raises LeaseRecordDamaged for a corrupt row.
+        primary afterwards. Raises LeaseRecordCorrupt for a corrupt row.
         """
         self.demote()
         self._leases.clear()
-        self.loosened.clear()
+        self.with_detached_keys.clear()
         for key, value in self._backend.scan(BUCKET, b"", None):
             stored = _decode(key, value)
             ttl_s = max(stored.TTL, self._ttl_s_min)
@@ -234,7 +234,7 @@ class Lessor:
         lease = self._leases.get(lease_id)
         if lease is not None and lease.keys is not None:
             lease.keys.discard(key)
-            self.loosened.add(lease_id)
+            self.with_detached_keys.add(lease_id)
 
     def keys(self, lease_id: int) -> list[bytes]:
         """Return the lease's keys, sorted. Raises LeaseNotFound."""
@@ -450,7 +450,7 @@ def _decode(key: bytes, value: bytes) -> StoredLease:
     try:
         stored = StoredLease.decode(value)
     except DecodeError as error:
-        raise LeaseRecordDamaged(key, str(error)) from None
+        raise LeaseRecordCorrupt(key, str(error)) from None
     if _row_key(stored.ID) != key:
-        raise LeaseRecordDamaged(key, f"the record has a different lease ID, {stored.ID:x}")
+        raise LeaseRecordCorrupt(key, f"the record has a different lease ID, {stored.ID:x}")
     return stored

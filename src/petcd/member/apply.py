@@ -36,7 +36,7 @@ from petcd.member.quota import LEASE_OVERHEAD_BYTES, PUT_OVERHEAD_BYTES, Quota, 
 from petcd.member.user_requests import AUTHENTICATE, CHANGES
 from petcd.member.v2 import V2View
 from petcd.member.v2.access import V2Access
-from petcd.member.v2.errors import V2Refused
+from petcd.member.v2.errors import V2Rejected
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.store import Store
 from petcd.raft.types import Entry
@@ -63,7 +63,7 @@ CLUSTER_VERSION_SET: Final = 1300
 CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
-REJECTIONS: Final = (MvccError, LeaseError, V2Refused, AuthError, NoSpace, ClusterCorrupt)
+REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, ClusterCorrupt)
 # Size limit of the cache of decoded transactions between proposal and apply (larger than one
 # batch), and the overhead charged per cached transaction.
 REMEMBERED_BYTES_MAX: Final = 16 << 20
@@ -175,8 +175,8 @@ class Applier:
             outcome = rejection
         except DecodeError as error:
             raise UnreadableEntry(error) from None
-        if self.lessor.loosened:
-            self.v2.end_lost_leases()
+        if self.lessor.with_detached_keys:
+            self.v2.revoke_orphaned_leases()
         return request_id, outcome
 
     def _bare(self, request: Request) -> tuple[int, Outcome]:

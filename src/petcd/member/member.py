@@ -29,7 +29,7 @@ This module uses no clock, random numbers, files or sockets.
 from typing import Final
 
 from petcd.buckets import Buckets
-from petcd.cluster import ChangeRefused, Membership
+from petcd.cluster import ChangeRejected, Membership
 from petcd.cluster.quorum_check import is_outdated
 from petcd.member.apply import Applier, Outcome
 from petcd.member.errors import NoLeader
@@ -183,7 +183,7 @@ class Member:
             self._first_commit_term == raft.term
             and raft.state == StateType.LEADER
             and self.applied_index == raft.log.committed
-            and self.decides_alone
+            and self.is_sole_voter
         )
 
     def is_ahead_of(self, peer: int, index: int) -> bool:
@@ -269,7 +269,7 @@ class Member:
         change = ConfChange(wire.type, wire.node_id, wire.context or b"", wire.id)
         try:
             change_membership(self.membership, change)
-        except ChangeRefused as rejection:
+        except ChangeRejected as rejection:
             self.node.apply_conf_change(ConfChange(change.type, 0, b"", change.id))
             return change.id, rejection
         state = self.node.apply_conf_change(change)
@@ -278,12 +278,12 @@ class Member:
         return change.id, self.membership.members()
 
     def _update_sole_voter(self) -> None:
-        """Update `decides_alone`, which is true if this member is the only voter.
+        """Update `is_sole_voter`, which is true if this member is the only voter.
 
         A member that removed itself is not a voter, even if exactly one voter remains.
         """
         voters = self.node.raft.tracker.config.voters
-        self.decides_alone = voters.ids() == {self.id}
+        self.is_sole_voter = voters.ids() == {self.id}
 
     def _follow_leadership(self, now_s: float) -> None:
         """Track leader changes. Only a leader that has committed in its term expires leases."""

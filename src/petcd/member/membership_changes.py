@@ -7,7 +7,7 @@ from petcd.wire.membership import ClusterVersionSetRequest
 
 
 def change_membership(membership: Membership, change: ConfChange) -> None:
-    """Add, promote, update or remove the member that the change names. Raises ChangeRefused."""
+    """Add, promote, update or remove the member that the change names. Raises ChangeRejected."""
     if change.type == ConfChangeType.REMOVE_NODE:
         membership.check_remove(change.node_id)
         membership.remove(change.node_id)

@@ -145,7 +145,7 @@ class KeySpace:
             rows.append(_pack_row(main, SUB_ZERO))
             kvs.append(kv)
             main += 1
-        self.backend.put_rising(KEY_BUCKET, rows, kvs)
+        self.backend.put_ascending(KEY_BUCKET, rows, kvs)
         self.counts.puts += len(keys)
         self.counts.put_bytes += size
 

@@ -38,10 +38,10 @@ def read_mark(backend: Buckets, name: bytes) -> int:
     return -1 if value is None else int(unpack_row(value)[0])
 
 
-def load_steps(space: KeySpace, gently: bool = False) -> Generator[int, None, None]:
+def load_steps(space: KeySpace, time_sliced: bool = False) -> Generator[int, None, None]:
     """Fill an empty keyspace from its backend, yielding the number of rows read so far.
 
-    With `gently`, the final sort of the keys also runs in time slices, so that other work can
+    With `time_sliced`, the final sort of the keys also runs in time slices, so that other work can
     continue.
     """
     count = 0
@@ -49,7 +49,7 @@ def load_steps(space: KeySpace, gently: bool = False) -> Generator[int, None, No
         _load_rows(space, rows)
         count += len(rows)
         yield count
-    if gently:
+    if time_sliced:
         for _ in space.index.finish_load_steps():
             yield count
     else:

@@ -44,9 +44,9 @@ from petcd.mvcc.keyspace import Counts, KeySpace
 from petcd.mvcc.lease_book import LeaseBook
 from petcd.mvcc.loading import attach_leases, load_steps
 from petcd.mvcc.range import RangeResult, Steps, range_now, range_steps
-from petcd.mvcc.range_piece import RangeChunk, read_chunk
+from petcd.mvcc.range_chunk import RangeChunk, read_chunk
 from petcd.mvcc.revision import KEY_BUCKET, SUB_ZERO, Change, row_key
-from petcd.mvcc.txn_answer import TxnReading, TxnResult, deleted_parts
+from petcd.mvcc.txn_response import TxnReading, TxnResult, deleted_parts
 from petcd.wire.hot import decode_kv_meta, kv_value
 from petcd.wire.hot_txn import Puts
 from petcd.wire.kv import DeleteRangeRequest, RangeRequest, TxnRequest
@@ -133,7 +133,7 @@ class Store:
         Yields the number of rows read so far, every few milliseconds.
         """
         space = KeySpace(source, self._space.leases)
-        yield from load_steps(space, gently=True)
+        yield from load_steps(space, time_sliced=True)
         return space
 
     def adopt(self, space: KeySpace) -> None:
@@ -275,7 +275,7 @@ class Store:
         """
         return self._while_current(range_steps(self._space, request, self._space.revision, framed))
 
-    def range_piece(
+    def range_chunk(
         self, request: RangeRequest, revision: int, after: bytes, limit: int
     ) -> RangeChunk:
         """Read the next chunk of a streamed range. May raise FutureRevision or Compacted."""
@@ -370,7 +370,7 @@ class Store:
         outcome.unread = later
         return outcome
 
-    def delete_answer_steps(self, outcome: DeleteOutcome) -> Generator[None, None, TxnReading]:
+    def delete_response_steps(self, outcome: DeleteOutcome) -> Generator[None, None, TxnReading]:
         """Read the deleted KeyValues that a delete response still needs, in time slices."""
         assert outcome.unread is not None
         return self._while_current(_read_deleted(outcome.revision, outcome.unread))
@@ -403,7 +403,7 @@ class Store:
         """Apply a transaction that consists only of puts. May raise LeaseNotFound."""
         return txn.execute_puts(self._space, puts)
 
-    def txn_answer_steps(self, result: TxnResult) -> Generator[None, None, TxnReading]:
+    def txn_response_steps(self, result: TxnResult) -> Generator[None, None, TxnReading]:
         """Read the ranges that a transaction response still needs, in time slices."""
         return self._while_current(result.steps())
 

@@ -18,9 +18,9 @@ A read-only transaction runs in time slices (``read_steps``). It may read any am
 sees the state at the moment its comparisons were evaluated.
 
 A write transaction is a single step of the state machine on every member. That step reads at most
-one time slice of data; longer ranges are read afterwards, for the response (``txn_answer``). Three
-kinds of reads cannot be deferred and, as in etcd, are limited only by the size of the store. The
-times are for 100 values of 1 MB::
+one time slice of data; longer ranges are read afterwards, for the response (``txn_response``).
+Three kinds of reads cannot be deferred and, as in etcd, are limited only by the size of the store.
+The times are for 100 values of 1 MB::
 
     value comparisons over a range   0.05 s   they decide which branch runs
     ranges between two changes        0.6 s   a pinned revision would show both changes
@@ -51,7 +51,7 @@ from petcd.mvcc.range import (
     range_later,
     range_now,
 )
-from petcd.mvcc.txn_answer import (
+from petcd.mvcc.txn_response import (
     Message,
     Piece,
     TxnReading,

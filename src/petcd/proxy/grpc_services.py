@@ -24,7 +24,7 @@ from petcd.proxy.grpc_forwarding import GrpcForwarding
 from petcd.proxy.kv_calls import KvCalls, credentials_of
 from petcd.proxy.leasing import Leasing
 from petcd.proxy.log import Log
-from petcd.proxy.member_connections import Dialling, MemberConnections
+from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.member_list import MEMBER_LIST, MemberList
 from petcd.proxy.namespace import Namespace
 from petcd.proxy.registry import Registry
@@ -39,7 +39,7 @@ from petcd.transport.router import BIDI, UNARY, Method, Router
 FAILURE_WAIT_S = 1.0
 """How long a failed member is skipped. A restarted member can be serving again this soon."""
 DIAL_TIMEOUT_S = 5.0
-DIALLING = Dialling(DIAL_TIMEOUT_S)
+DIALLING = DialSettings(DIAL_TIMEOUT_S)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,7 +51,7 @@ class GrpcProxySettings:
     host: str
     port: int
     limits: TransportLimits
-    dialling: Dialling = DIALLING
+    dialing: DialSettings = DIALLING
     tls: ProxyTls = PLAIN
     files: Tls | None = None
     """The TLS settings for connections to members, in the form that the proxy's own client takes.
@@ -77,7 +77,7 @@ class GrpcServices:
         self._log = log
         self.upstreams = Upstreams(FAILURE_WAIT_S, asyncio.get_running_loop().time, log)
         self.upstreams.replace(settings.urls)
-        self._connections = MemberConnections(settings.dialling, settings.tls.calls)
+        self._connections = MemberConnections(settings.dialing, settings.tls.calls)
         rewritings = Namespace(settings.namespace).methods if settings.namespace else {}
         self._forwarding = GrpcForwarding(self.upstreams, self._connections, False, rewritings)
         self._kv = KvCalls(self._forwarding, rewritings, is_ordered=settings.serializable_ordering)

@@ -25,7 +25,7 @@ from petcd.version import PETCD_VERSION
 USER_AGENT = f"petcd-proxy/{PETCD_VERSION}".encode()
 
 
-class Dialling(NamedTuple):
+class DialSettings(NamedTuple):
     """Settings for connections to members. A `timeout_s` of None means no dial timeout."""
 
     timeout_s: float | None = None
@@ -40,8 +40,8 @@ class Dialling(NamedTuple):
 class MemberConnections:
     """The connections to members, by URL. Must be created inside a running event loop."""
 
-    def __init__(self, dialling: Dialling, tls: ClientTls | None = None) -> None:
-        self._settings = dialling
+    def __init__(self, dialing: DialSettings, tls: ClientTls | None = None) -> None:
+        self._settings = dialing
         self._tls = tls
         self._dialer = Dialer()
         self._open: dict[str, Connection] = {}
@@ -104,11 +104,11 @@ class MemberConnections:
 
     async def stop(self) -> None:
         """Cancel all connection attempts and close all connections."""
-        dialling = list(self._dialling.values())
-        for task in dialling:
+        dialing = list(self._dialling.values())
+        for task in dialing:
             task.cancel()
-        if dialling:
-            await asyncio.wait(dialling)
+        if dialing:
+            await asyncio.wait(dialing)
         for connection in (*self._open.values(), *self._leaving):
             connection.close()
         self._open.clear()

@@ -103,10 +103,10 @@ class ClusterFile:
     def save(self, peer_urls: Sequence[str]) -> None:
         """Replace the file atomically. Raises OSError."""
         text = json.dumps({"PeerURLs": list(peer_urls)}, separators=(",", ":"))
-        beside = self.path + ".bak"
-        fd = os.open(beside, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE)
+        backup_path = self.path + ".bak"
+        fd = os.open(backup_path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, FILE_MODE)
         with open(fd, "wb") as file:
             file.write(text.encode())
             file.flush()
             os.fsync(fd)
-        os.rename(beside, self.path)
+        os.rename(backup_path, self.path)

@@ -25,7 +25,7 @@ from petcd.proxy.grpc_forwarding import GrpcForwarding
 from petcd.proxy.http_forwarding import HttpForwarding, Timeouts
 from petcd.proxy.log import Log, rejections
 from petcd.proxy.loop_detection import Address, own_address
-from petcd.proxy.member_connections import Dialling, MemberConnections
+from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.membership import ClusterFile, MembersUnknown, ask_members
 from petcd.proxy.metrics import ProxyMetrics
 from petcd.proxy.tls import PLAIN, ProxyTls
@@ -99,7 +99,7 @@ class Proxy:
             metrics=self._metrics,
             log=log,
         )
-        self._connections = MemberConnections(Dialling(dial_s), tls.calls)
+        self._connections = MemberConnections(DialSettings(dial_s), tls.calls)
         self._grpc = GrpcForwarding(self.upstreams, self._connections, settings.readonly)
         self._listener = Listener(self._grpc.router(), self.handle, settings.limits)
         self._listener.on_rejected = rejections(log)

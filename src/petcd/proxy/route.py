@@ -54,12 +54,12 @@ class Route:
             found(connection)
             return
 
-        def dialled(dialling: asyncio.Task[Connection]) -> None:
-            if dialling.cancelled():
+        def dialled(dialing: asyncio.Task[Connection]) -> None:
+            if dialing.cancelled():
                 return
-            fault = dialling.exception()
+            fault = dialing.exception()
             if fault is None:
-                found(dialling.result())
+                found(dialing.result())
             else:
                 self._upstreams.failed(url, str(fault) or type(fault).__name__)
                 self.next(found, over)

@@ -98,8 +98,8 @@ from petcd.raft.describe import (
 )
 from petcd.raft.errors import (
     Compacted,
-    ConfChangeDamaged,
-    ConfChangeRefused,
+    ConfChangeCorrupt,
+    ConfChangeRejected,
     InvariantBroken,
     ProposalDropped,
     RaftError,
@@ -159,8 +159,8 @@ __all__ = [
     "WARNING",
     "Compacted",
     "ConfChange",
-    "ConfChangeDamaged",
-    "ConfChangeRefused",
+    "ConfChangeCorrupt",
+    "ConfChangeRejected",
     "ConfChangeSingle",
     "ConfChangeTransition",
     "ConfChangeType",

@@ -7,7 +7,7 @@
 A voter in the outgoing configuration cannot become a learner yet, so it is recorded in
 `learners_next`. Nothing is modified in place: each operation works on a copy, checks the invariants
 listed in `tracker` before and after, and either returns the new configuration or raises
-`ConfChangeRefused`. The leader, not this module, decides when a change may be proposed.
+`ConfChangeRejected`. The leader, not this module, decides when a change may be proposed.
 
 Source: Raft section 6, dissertation sections 4.1 to 4.3.
 """
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from petcd.raft.errors import ConfChangeRefused
+from petcd.raft.errors import ConfChangeRejected
 from petcd.raft.kinds import ConfChangeType
 from petcd.raft.progress import Progress
 from petcd.raft.tracker import GroupConfig, Tracker
@@ -38,20 +38,20 @@ class Changer:
         """Change at most one voter and any number of learners, without joint consensus."""
         config, progress = self._copy()
         if config.voters.is_joint():
-            raise ConfChangeRefused("can't apply simple config change in joint config")
+            raise ConfChangeRejected("can't apply simple config change in joint config")
         self._apply(config, progress, changes)
         before = self.tracker.config.voters.incoming
         if len(before ^ config.voters.incoming) > 1:
-            raise ConfChangeRefused("more than one voter changed without entering joint config")
+            raise ConfChangeRejected("more than one voter changed without entering joint config")
         return _checked(config, progress)
 
     def enter_joint(self, auto_leave: bool, changes: Iterable[ConfChangeSingle]) -> Configuration:
         """Move from C_old to C_old,new. The changes apply to the incoming configuration."""
         config, progress = self._copy()
         if config.voters.is_joint():
-            raise ConfChangeRefused("config is already joint")
+            raise ConfChangeRejected("config is already joint")
         if not config.voters.incoming:
-            raise ConfChangeRefused("can't make a zero-voter config joint")
+            raise ConfChangeRejected("can't make a zero-voter config joint")
         config.voters.outgoing = set(config.voters.incoming)
         self._apply(config, progress, changes)
         config.auto_leave = auto_leave
@@ -61,7 +61,7 @@ class Changer:
         """Move from C_old,new to C_new. The nodes in `learners_next` become learners."""
         config, progress = self._copy()
         if not config.voters.is_joint():
-            raise ConfChangeRefused("can't leave a non-joint config")
+            raise ConfChangeRejected("can't leave a non-joint config")
         for one in config.learners_next:
             config.learners.add(one)
             progress[one].is_learner = True
@@ -95,9 +95,9 @@ class Changer:
             elif change.type == ConfChangeType.REMOVE_NODE:
                 _remove(config, progress, node)
             elif change.type != ConfChangeType.UPDATE_NODE:
-                raise ConfChangeRefused(f"unexpected conf type {change.type}")
+                raise ConfChangeRejected(f"unexpected conf type {change.type}")
         if not config.voters.incoming:
-            raise ConfChangeRefused("removed all voters")
+            raise ConfChangeRejected("removed all voters")
 
     def _make_voter(self, config: GroupConfig, progress: dict[int, Progress], node: int) -> None:
         known = progress.get(node)
@@ -151,24 +151,24 @@ def _checked(config: GroupConfig, progress: dict[int, Progress]) -> Configuratio
     for group in (voters.ids(), config.learners, config.learners_next):
         for one in group:
             if one not in progress:
-                raise ConfChangeRefused(f"no progress for {one}")
+                raise ConfChangeRejected(f"no progress for {one}")
     for one in config.learners_next:
         if one not in voters.outgoing:
-            raise ConfChangeRefused(f"{one} is in LearnersNext, but not Voters[1]")
+            raise ConfChangeRejected(f"{one} is in LearnersNext, but not Voters[1]")
         if progress[one].is_learner:
-            raise ConfChangeRefused(f"{one} is in LearnersNext, but is already marked as learner")
+            raise ConfChangeRejected(f"{one} is in LearnersNext, but is already marked as learner")
     for one in config.learners:
         if one in voters.outgoing:
-            raise ConfChangeRefused(f"{one} is in Learners and Voters[1]")
+            raise ConfChangeRejected(f"{one} is in Learners and Voters[1]")
         if one in voters.incoming:
-            raise ConfChangeRefused(f"{one} is in Learners and Voters[0]")
+            raise ConfChangeRejected(f"{one} is in Learners and Voters[0]")
         if not progress[one].is_learner:
-            raise ConfChangeRefused(f"{one} is in Learners, but is not marked as learner")
+            raise ConfChangeRejected(f"{one} is in Learners, but is not marked as learner")
     if not voters.is_joint():
         if config.learners_next:
-            raise ConfChangeRefused("cfg.LearnersNext must be nil when not joint")
+            raise ConfChangeRejected("cfg.LearnersNext must be nil when not joint")
         if config.auto_leave:
-            raise ConfChangeRefused("AutoLeave must be false when not joint")
+            raise ConfChangeRejected("AutoLeave must be false when not joint")
     return config, progress
 
 

@@ -10,14 +10,14 @@ This package therefore has its own codec for just these messages. The format is 
 The encoding matches etcd's. Numeric fields are written even if they are zero, except for an `id` of
 zero, which etcd never assigns. An empty context is omitted. The change that Raft proposes to leave
 a joint configuration has an empty payload. The decoder skips unknown fields and raises
-`ConfChangeDamaged` for malformed input.
+`ConfChangeCorrupt` for malformed input.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-from petcd.raft.errors import ConfChangeDamaged
+from petcd.raft.errors import ConfChangeCorrupt
 from petcd.raft.kinds import ConfChangeTransition, ConfChangeType, EntryType
 from petcd.raft.types import ConfChange, ConfChangeSingle, ConfChangeV2, Entry
 
@@ -50,7 +50,7 @@ def decode_conf_change(entry: Entry) -> ConfChange | ConfChangeV2 | None:
 
 
 def decode_v1(data: bytes) -> ConfChange:
-    """Decode a ConfChange. Raises `ConfChangeDamaged` if `data` is malformed."""
+    """Decode a ConfChange. Raises `ConfChangeCorrupt` if `data` is malformed."""
     change = ConfChange()
     for number, value in _fields(data):
         if number == 1:
@@ -65,13 +65,13 @@ def decode_v1(data: bytes) -> ConfChange:
 
 
 def decode_v2(data: bytes) -> ConfChangeV2:
-    """Decode a ConfChangeV2. Raises `ConfChangeDamaged` if `data` is malformed."""
+    """Decode a ConfChangeV2. Raises `ConfChangeCorrupt` if `data` is malformed."""
     change = ConfChangeV2()
     for number, value in _fields(data):
         if number == 1:
             change.transition = _as_int(value)
             if change.transition > ConfChangeTransition.JOINT_EXPLICIT:
-                raise ConfChangeDamaged(f"unknown transition {change.transition}")
+                raise ConfChangeCorrupt(f"unknown transition {change.transition}")
         elif number == 2:
             change.changes.append(_decode_single(_as_bytes(value)))
         elif number == 3:
@@ -105,19 +105,19 @@ def _bytes_field(tag: bytes, data: bytes) -> bytes:
 def _as_int(value: int | bytes) -> int:
     if isinstance(value, int):
         return value
-    raise ConfChangeDamaged("wrong wire type: expected a varint field")
+    raise ConfChangeCorrupt("wrong wire type: expected a varint field")
 
 
 def _as_type(value: int | bytes) -> int:
     number = _as_int(value)
     if number > ConfChangeType.ADD_LEARNER_NODE:
-        raise ConfChangeDamaged(f"unknown conf change type {number}")
+        raise ConfChangeCorrupt(f"unknown conf change type {number}")
     return number
 
 
 def _as_bytes(value: int | bytes) -> bytes:
     if isinstance(value, int):
-        raise ConfChangeDamaged("wrong wire type: expected a length-delimited field")
+        raise ConfChangeCorrupt("wrong wire type: expected a length-delimited field")
     return value
 
 
@@ -125,13 +125,13 @@ def _read_varint(data: bytes, at: int) -> tuple[int, int]:
     number = 0
     for position in range(_VARINT_BYTES_MAX):
         if at >= len(data):
-            raise ConfChangeDamaged("unexpected EOF")
+            raise ConfChangeCorrupt("unexpected EOF")
         byte = data[at]
         at += 1
         number |= (byte & 0x7F) << (7 * position)
         if byte < 0x80:
             return number & 0xFFFFFFFFFFFFFFFF, at
-    raise ConfChangeDamaged("varint overflow")
+    raise ConfChangeCorrupt("varint overflow")
 
 
 def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
@@ -142,7 +142,7 @@ def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
         key, at = _read_varint(data, at)
         number, kind = key >> 3, key & 7
         if number == 0:
-            raise ConfChangeDamaged("illegal field number 0")
+            raise ConfChangeCorrupt("illegal field number 0")
         if kind == 0:
             value, at = _read_varint(data, at)
             fields.append((number, value))
@@ -152,9 +152,9 @@ def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
         elif kind == 1 or kind == 5:
             size = 8 if kind == 1 else 4
         else:
-            raise ConfChangeDamaged(f"unsupported wire type {kind}")
+            raise ConfChangeCorrupt(f"unsupported wire type {kind}")
         if at + size > len(data):
-            raise ConfChangeDamaged("unexpected EOF")
+            raise ConfChangeCorrupt("unexpected EOF")
         if kind == 2:
             fields.append((number, data[at : at + size]))
         at += size

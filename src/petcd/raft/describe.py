@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import Final
 
 from petcd.raft.changes import decode_conf_change
-from petcd.raft.errors import ConfChangeDamaged
+from petcd.raft.errors import ConfChangeCorrupt
 from petcd.raft.kinds import (
     ENTRY_TYPE_NAMES,
     LOCAL_APPEND_THREAD,
@@ -83,7 +83,7 @@ def describe_entry(entry: Entry) -> str:
 def _describe_conf_change(entry: Entry) -> str:
     try:
         change = decode_conf_change(entry)
-    except ConfChangeDamaged as why:
+    except ConfChangeCorrupt as why:
         return str(why)
     return "" if change is None else describe_changes(change.as_v2().changes)
 

@@ -68,11 +68,11 @@ class SnapshotTemporarilyUnavailable(RaftError):
         super().__init__("snapshot is temporarily unavailable")
 
 
-class ConfChangeRefused(RaftError):
+class ConfChangeRejected(RaftError):
     """The configuration change would violate a configuration invariant."""
 
 
-class ConfChangeDamaged(RaftError):
+class ConfChangeCorrupt(RaftError):
     """The payload of a configuration change entry cannot be decoded."""
 
 

@@ -162,7 +162,7 @@ def _admit_conf_change(r: Raft, entry: Entry, index: int) -> bool:
     """Return whether a configuration change may be proposed as entry `index`.
 
     The check is best-effort, because the leader's configuration reflects only applied entries.
-    Raises `ConfChangeDamaged` if the entry cannot be decoded.
+    Raises `ConfChangeCorrupt` if the entry cannot be decoded.
     """
     change = decode_conf_change(entry)
     if change is None:

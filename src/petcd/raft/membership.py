@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from petcd.raft.changer import Changer, Configuration, restore
 from petcd.raft.core import Raft
-from petcd.raft.errors import ConfChangeRefused, broken
+from petcd.raft.errors import ConfChangeRejected, broken
 from petcd.raft.kinds import NONE, StateType
 from petcd.raft.logger import INFO, WARNING
 from petcd.raft.reads import respond_to_confirmed
@@ -38,7 +38,7 @@ def apply_conf_change(r: Raft, change: ConfChangeV2) -> ConfState:
             configuration = changer.enter_joint(change.leaves_automatically(), change.changes)
         else:
             configuration = changer.simple(change.changes)
-    except ConfChangeRefused as why:
+    except ConfChangeRejected as why:
         broken(str(why))
     return switch_to(r, configuration)
 

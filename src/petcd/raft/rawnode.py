@@ -125,7 +125,7 @@ class RawNode:
             StepLocalMessage: Another node sent a local-only message type.
             StepPeerNotFound: A response came from a node that is not in the configuration.
             ProposalDropped: A forwarded proposal was dropped.
-            ConfChangeDamaged: A forwarded configuration change cannot be decoded.
+            ConfChangeCorrupt: A forwarded configuration change cannot be decoded.
         """
         kind = message.type
         if message.from_ < LOCAL_APPLY_THREAD:

@@ -36,7 +36,7 @@ _FROM_LEADER: Final = (MessageType.APP, MessageType.HEARTBEAT, MessageType.SNAP)
 def step(r: Raft, m: Message) -> None:
     """Handle one message. The caller must not modify the message afterwards.
 
-    A PROP may raise `ProposalDropped`, or `ConfChangeDamaged` if it has a malformed change.
+    A PROP may raise `ProposalDropped`, or `ConfChangeCorrupt` if it has a malformed change.
     """
     term = m.term
     if term != r.term and term and not _handle_other_term(r, m):

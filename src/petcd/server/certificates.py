@@ -75,7 +75,7 @@ class PeerTls(NamedTuple):
 
     port: ServerTls | None
     """For the peer port. None if no peer listen URL uses TLS."""
-    dialling: ClientTls
+    dialing: ClientTls
     """For connections to other members."""
 
 
@@ -87,8 +87,8 @@ def peer_tls_for(config: ServerConfig, log: LogLines) -> PeerTls:
     report, urls = _report_to(log), config.listen_peer_urls
     with _as_config_errors():
         if not any(map(is_secure, urls)):
-            dialling = ClientTls(config.peer_client_tls, report, verify=not config.peer_auto_tls)
-            return PeerTls(None, dialling)
+            dialing = ClientTls(config.peer_client_tls, report, verify=not config.peer_auto_tls)
+            return PeerTls(None, dialing)
         if not config.peer_auto_tls:
             return PeerTls(
                 ServerTls(config.peer_tls, report), ClientTls(config.peer_client_tls, report)

@@ -13,7 +13,7 @@ ALARMS = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}
 
 
 class ClusterEvents:
-    """Logs the cluster events that one member sees. Call `look` after every cycle."""
+    """Logs the cluster events that one member sees. Call `check` after every cycle."""
 
     def __init__(self, member: Member, log: LogLines) -> None:
         self._member = member
@@ -22,7 +22,7 @@ class ClusterEvents:
         self._alarm_changes = member.alarms.changes
         self._alarms = self._raised()
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Log any change of leader or alarms since the last call."""
         leader_id = self._member.leader_id
         if leader_id != self._leader_id:

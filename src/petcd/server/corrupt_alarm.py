@@ -19,8 +19,8 @@ from petcd.server.committer import Committer
 from petcd.server.corruption_check import CorruptionCheck, Host, clear_corrupt_alarm
 from petcd.server.log import LogLines
 from petcd.server.start.opening import DataUnusable
-from petcd.server.start.repair import is_blamed
-from petcd.storage.errors import BackendDamaged, StorageError
+from petcd.server.start.repair import is_named_by_alarm
+from petcd.storage.errors import BackendCorrupt, StorageError
 
 # Exponential backoff between comparisons, each of which reads the whole history.
 PAUSE_S: Final = 1.0
@@ -50,16 +50,16 @@ class CorruptAlarmHandler:
         self._committer = committer
         self._die = die
         self._log = log
-        self._should_clear = is_repaired and is_blamed(host.member)
+        self._should_clear = is_repaired and is_named_by_alarm(host.member)
         self._seen_changes = -1  # the alarm may have been raised while this member was down
         self._task: asyncio.Task[None] | None = None
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Start a comparison if a new alarm names this member. Call after every cycle."""
         changes = self._member.alarms.changes
         if changes != self._seen_changes:
             self._seen_changes = changes
-            if self._task is None and is_blamed(self._member):
+            if self._task is None and is_named_by_alarm(self._member):
                 self._task = asyncio.get_running_loop().create_task(self._settle())
 
     def stop(self) -> None:
@@ -70,7 +70,7 @@ class CorruptAlarmHandler:
     async def _settle(self) -> None:
         """Compare hashes until the alarm is confirmed, disproved or cleared."""
         pause_s = PAUSE_S
-        while is_blamed(self._member):
+        while is_named_by_alarm(self._member):
             is_sound = await self._is_sound()
             if is_sound is False:
                 self._end()
@@ -90,7 +90,7 @@ class CorruptAlarmHandler:
             return await self._check.is_sound()
         except (MvccError, StorageError) as error:
             self._log.warn("failed hash check", error=repr(error))
-            return False if isinstance(error, BackendDamaged) else None
+            return False if isinstance(error, BackendCorrupt) else None
 
     def _end(self) -> None:
         why = (

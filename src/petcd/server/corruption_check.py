@@ -29,7 +29,7 @@ from petcd.peer.remote_requests import ClusterMembers, PeerHash
 from petcd.server.log import LogLines
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import HASH_TIMEOUT_S
-from petcd.storage.errors import BackendDamaged, StorageError
+from petcd.storage.errors import BackendCorrupt, StorageError
 from petcd.transport.http1.client import HttpClient
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import internal_request
@@ -140,7 +140,7 @@ def agrees_with_majority(
 
 def unreadable(error: DecodeError) -> StorageError:
     """Return the corruption error for a row that cannot be decoded as a key-value pair."""
-    return BackendDamaged("backend", f"an invalid row: {error}")
+    return BackendCorrupt("backend", f"an invalid row: {error}")
 
 
 class CorruptionCheck:

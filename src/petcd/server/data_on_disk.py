@@ -14,15 +14,15 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import Logger
 from petcd.server.peer_port import peer_dial_timeout_s
-from petcd.server.start.bootstrap import has_run, restart, start_anew
+from petcd.server.start.bootstrap import create_member, has_run, restart
 from petcd.server.start.discovery import discovered
 from petcd.server.start.first_start import FirstStart, check_restored, first_start
 from petcd.server.start.initial_cluster import is_outdated
 from petcd.server.start.opening import Opened
-from petcd.server.start.repair import Blamed, Unrepaired, repair
+from petcd.server.start.repair import NamedByAlarm, RepairFailed, repair
 from petcd.server.start.take_over import describe_plan, needs_take_over, take_over
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import BackendDamaged
+from petcd.storage.errors import BackendCorrupt
 from petcd.transport.http1.client import HttpClient
 
 
@@ -55,7 +55,7 @@ class DataOnDisk:
             log.warn("found invalid file under data directory", filename=name, dir=data_dir.path)
         if not has_run(data_dir):
             first = await self._first_start(tls)
-            return config, start_anew(config, data_dir, first, progress), first.hosts
+            return config, create_member(config, data_dir, first, progress), first.hosts
         opened = await self._restart(data_dir, tls, progress)
         if is_outdated(config, opened.member.membership.members()):
             log.info(
@@ -71,35 +71,35 @@ class DataOnDisk:
     ) -> Opened:
         """Open the existing data, replacing a corrupt database with a copy of the leader's.
 
-        Raises BackendDamaged if no copy is available, and any error of `restart`.
+        Raises BackendCorrupt if no copy is available, and any error of `restart`.
         """
         config, log = self._config, self._log
-        heeds_alarm = not config.force_new_cluster
+        checks_alarm = not config.force_new_cluster
         try:
-            return restart(config, data_dir, log, progress, heeds_alarm=heeds_alarm)
-        except BackendDamaged as damage:
+            return restart(config, data_dir, log, progress, checks_alarm=checks_alarm)
+        except BackendCorrupt as corruption:
             if config.force_new_cluster:
                 raise
             try:
-                await self._repair(data_dir, tls, damage.why)
-            except Unrepaired as error:
-                why = f"{damage.why}; not repaired: {error}"
-                raise BackendDamaged(damage.path, why) from damage
-        except Blamed as blame:
+                await self._repair(data_dir, tls, corruption.why)
+            except RepairFailed as error:
+                why = f"{corruption.why}; not repaired: {error}"
+                raise BackendCorrupt(corruption.path, why) from corruption
+        except NamedByAlarm as alarm:
             why = "its hash differs from the majority's"
             try:
-                await self._repair(data_dir, tls, why, blame)
-            except Unrepaired as error:
+                await self._repair(data_dir, tls, why, alarm)
+            except RepairFailed as error:
                 log.warn("this member has a CORRUPT alarm and was not repaired", error=str(error))
                 return replace(restart(config, data_dir, log, progress), unrepaired=str(error))
         return replace(restart(config, data_dir, log, progress), is_repaired=True)
 
     async def _repair(
-        self, data_dir: DataDir, tls: PeerTls, why: str, blame: Blamed | None = None
+        self, data_dir: DataDir, tls: PeerTls, why: str, alarm: NamedByAlarm | None = None
     ) -> None:
-        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialling)
+        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
         try:
-            aside = await repair(self._config, data_dir, client, blame)
+            aside = await repair(self._config, data_dir, client, alarm)
         finally:
             await client.close()
         self._log.warn(
@@ -120,7 +120,7 @@ class DataOnDisk:
         """Raise ConfigError if a restored member would rejoin a cluster that it has run in."""
         if self._config.force_new_cluster:
             return
-        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialling)
+        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
         try:
             await check_restored(opened, client)
         except ConfigError:
@@ -132,7 +132,7 @@ class DataOnDisk:
 
     async def _first_start(self, tls: PeerTls) -> FirstStart:
         """Determine this member's identity for its first start, contacting its peers if needed."""
-        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialling)
+        client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)
         try:
             return await first_start(self._config, client, self._log)
         finally:

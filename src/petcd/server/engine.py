@@ -201,9 +201,9 @@ class Engine:
         )
         self.runtime.after_cycle += [
             self._receiver.cycle_ended,
-            self.old_members.look,
+            self.old_members.check,
             self._report_removal,
-            ClusterEvents(self.member, self._log).look,
+            ClusterEvents(self.member, self._log).check,
             self.peers.follow,
             self.wal_truncation.maybe_start,
             self.maintenance.maybe_compact,
@@ -309,14 +309,14 @@ class Engine:
             client_urls=config.advertise_client_urls,
             # A sole voter sets the cluster version immediately. Otherwise the leader sets it.
             done=lambda: (
-                self.cluster_version.decide(published) if self.member.decides_alone else published()
+                self.cluster_version.decide(published) if self.member.is_sole_voter else published()
             ),
         )
         self.timers.start()
         if config.initial_election_tick_advance:
             self._poll_peers(self._environment.loop.time() + PEERS_AWAITED_S)
         runtime.run_cycle()  # the bootstrap entries must be applied before an election
-        if self.member.decides_alone:
+        if self.member.is_sole_voter:
             self.member.node.campaign()
         runtime.schedule_cycle()
         self._publication.start()

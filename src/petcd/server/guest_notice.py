@@ -10,7 +10,7 @@ from petcd.server.log import LogLines
 
 
 class GuestNotice:
-    """Watches the `guest` role. Call `look` after every cycle."""
+    """Watches the `guest` role. Call `check` after every cycle."""
 
     def __init__(self, users: AuthStore, log: LogLines) -> None:
         self._users = users
@@ -18,7 +18,7 @@ class GuestNotice:
         self._known = (False, 0)
         self._is_open = False
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Log the warning each time that anonymous access goes from denied to allowed."""
         users = self._users
         state = users.enabled, users.revision

@@ -1,7 +1,8 @@
 """The interface between a member and the process that hosts it. There are two implementations:
 
 OwnProcess             the `etcd` command: a dedicated process, real clocks, a data directory
-petcd.embedded.guest   another application: its process settings stay unchanged, its tests can
+petcd.embedded.host_process   another application: its process settings stay unchanged, its tests
+can
                        advance the clock, and a member's fatal error does not terminate it
 """
 

@@ -20,7 +20,7 @@ from petcd.cluster import format_id
 from petcd.member import Member
 from petcd.member.bare_requests import request_id_of
 from petcd.raft.changes import decode_conf_change
-from petcd.raft.errors import ConfChangeDamaged, ProposalDropped, StepLocalMessage, StepPeerNotFound
+from petcd.raft.errors import ConfChangeCorrupt, ProposalDropped, StepLocalMessage, StepPeerNotFound
 from petcd.raft.kinds import MESSAGE_TYPE_NAMES, EntryType, MessageType, SnapshotStatus
 from petcd.raft.ready import Ready
 from petcd.raft.types import ConfChange, Message
@@ -149,7 +149,7 @@ class Mailbox:
         """Step Raft with a message, which Raft may drop."""
         try:
             self._member.step(message)
-        except (ProposalDropped, ConfChangeDamaged, StepPeerNotFound, StepLocalMessage) as error:
+        except (ProposalDropped, ConfChangeCorrupt, StepPeerNotFound, StepLocalMessage) as error:
             if message.type == _PROP and self.transfer.keep(message):
                 return
             # A dropped proposal is retried or times out. Messages from unknown peers are ignored.
@@ -260,6 +260,6 @@ def _request_id(message: Message) -> int:
         if first.type == EntryType.NORMAL:
             return request_id_of(first.data)
         change = decode_conf_change(first)
-    except (DecodeError, ConfChangeDamaged):
+    except (DecodeError, ConfChangeCorrupt):
         return 0
     return change.id if isinstance(change, ConfChange) else 0

@@ -16,7 +16,7 @@ from typing import Any
 from petcd.api.service_host import Finish
 from petcd.cluster import (
     MemberInfo,
-    MemberUnknown,
+    MemberNotFound,
     NotALearner,
     format_id,
     member_id,
@@ -247,7 +247,7 @@ class MemberChanges:
             return NotLeader()
         progress = member.node.raft.tracker.progress.get(member_id)
         if progress is None:
-            return MemberUnknown(member_id, "not a member")
+            return MemberNotFound(member_id, "not a member")
         if progress.match < member.node.raft.log.last_index() * READY_SHARE:
             return LearnerNotReady()
         if self._strict and not may_promote(self._membership.members()):
@@ -375,7 +375,7 @@ def parse_promotion(member_id: int, status: int, body: bytes) -> object | None:
     """Parse the leader's response to a promotion: the members, an exception, or None to retry."""
     text = body.decode("utf-8", "replace")
     if status == 404 and NO_MEMBER in text:  # check the body: a proxy may also respond with 404
-        return MemberUnknown(member_id, "not a member")
+        return MemberNotFound(member_id, "not a member")
     if status == 412 and NOT_READY in text:
         return LearnerNotReady()
     if status == 412 and NOT_A_LEARNER in text:
@@ -392,7 +392,7 @@ def promotion_response(outcome: object) -> tuple[int, bytes]:
     """Return the HTTP status and body of the response to a forwarded promotion."""
     if isinstance(outcome, list):
         return 200, b"[" + b",".join([member.to_json() for member in outcome]) + b"]\n"
-    if isinstance(outcome, MemberUnknown):
+    if isinstance(outcome, MemberNotFound):
         return 404, f"{NO_MEMBER}\n".encode()
     if isinstance(outcome, LearnerNotReady):
         return 412, f"{NOT_READY}\n".encode()

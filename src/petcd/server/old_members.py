@@ -95,7 +95,7 @@ class OldMembers:
 
     # -- while authentication is enabled -----------------------------------------------------------
 
-    def look(self) -> None:
+    def check(self) -> None:
         """Recheck all members if authentication or membership changed. Call after every cycle."""
         now = self._users.enabled, self._member.membership.changes
         if now == self._seen:

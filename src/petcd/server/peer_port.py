@@ -96,7 +96,7 @@ class PeerPort:
             executor=executor,
             dial_timeout_s=peer_dial_timeout_s(config),
             timeouts=Timeouts(*config.raft_timeouts_s),
-            tls=tls.dialling,
+            tls=tls.dialing,
         )
 
         self._members = ClusterMembers(self.network.client, identity.ClusterID)

@@ -302,7 +302,7 @@ class Runtime:
         renewal, does not: the leader may have been deposed since then without knowing it.
         """
         member = self.member
-        return self.now_s if member.is_leader and member.decides_alone else self._reads.led_s
+        return self.now_s if member.is_leader and member.is_sole_voter else self._reads.led_s
 
     @property
     def now_s(self) -> float:

@@ -67,7 +67,7 @@ from petcd.server.peer_port import PeerPort
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.start.bootstrap import describe
 from petcd.server.start.opening import DataUnusable, Opened
-from petcd.server.start.repair import is_blamed
+from petcd.server.start.repair import is_named_by_alarm
 from petcd.server.tracing import Tracing, start_tracing
 from petcd.server.tracing.calls import traced
 from petcd.transport.listener import Listener
@@ -182,7 +182,7 @@ class Server:
     async def _compare(self, check: CorruptionCheck, opened: Opened) -> None:
         """Check for corruption before serving. Raises DataUnusable if the peers' data differs."""
         is_sound = None
-        if opened.is_repaired or is_blamed(opened.member):
+        if opened.is_repaired or is_named_by_alarm(opened.member):
             is_sound = await check.is_sound()
             if is_sound is False:
                 why = f"; not repaired: {opened.unrepaired}" if opened.unrepaired else ""
@@ -204,8 +204,8 @@ class Server:
             log=self._log,
             is_repaired=engine.opened.is_repaired,
         )
-        corrupt_alarm.look()
-        engine.runtime.after_cycle.append(corrupt_alarm.look)
+        corrupt_alarm.check()
+        engine.runtime.after_cycle.append(corrupt_alarm.check)
         self._checks += [check, corrupt_alarm]
         if config.compact_hash_check_time_s:
             compactions = CompactionCheck(
@@ -364,7 +364,7 @@ class Server:
         runtime.after_cycle.append(listener.flush)
         may_poll = has_spare_cpu(self._process.processors)
         polling = BusyPolling(
-            listener.loop, time.perf_counter, lambda: may_poll and engine.member.decides_alone
+            listener.loop, time.perf_counter, lambda: may_poll and engine.member.is_sole_voter
         )
 
         def answer() -> None:
@@ -391,7 +391,7 @@ class Server:
             with_certificates=self.config.client_tls.client_cert_auth,
         )
         notice = GuestNotice(engine.member.applier.users, self._log)
-        engine.runtime.after_cycle += [endpoints.refresh, notice.look]
+        engine.runtime.after_cycle += [endpoints.refresh, notice.check]
         return endpoints
 
     async def _listen_for_metrics(self, sockets: list[socket.socket]) -> None:
@@ -413,11 +413,11 @@ class Server:
         return self._engine
 
     def hold(self) -> None:
-        """Stop responding to clients until `go_on`. New connections are still accepted."""
+        """Stop responding to clients until `resume`. New connections are still accepted."""
         if self._listener is not None:
             self._listener.hold()
 
-    def go_on(self) -> None:
+    def resume(self) -> None:
         """Resume responding to clients after `hold`."""
         if self._listener is not None:
             self._listener.resume()

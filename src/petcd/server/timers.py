@@ -165,7 +165,7 @@ class Timers:
             if member.is_leader:
                 self._propose(V2, Request(Method="SYNC", Time=wall_ns).encode())
         elif member.is_leader or membership.kind_of(member.leader_id) == "":
-            for request in islice(member.applier.v2.ends_for_etcd(wall_ns), REVOKES_MAX):
+            for request in islice(member.applier.v2.expiry_requests_for_etcd(wall_ns), REVOKES_MAX):
                 kind = TXN if isinstance(request, TxnRequest) else LEASE_REVOKE
                 self._propose(kind, request.encode())
 
@@ -218,7 +218,9 @@ class Timers:
         """
         runtime, member = self._runtime, self._runtime.member
         alarms, now_s = member.alarms, self._loop.time()
-        if not alarms.nospace or not self._quota.has_room_again(runtime.maintenance.in_use_bytes()):
+        if not alarms.nospace or not self._quota.may_clear_alarm(
+            runtime.maintenance.in_use_bytes()
+        ):
             self._headroom_since_s = None
             return
         if self._headroom_since_s is None:

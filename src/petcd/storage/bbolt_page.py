@@ -47,7 +47,7 @@ NO_FREELIST: Final = (1 << 64) - 1  # No stored freelist: unreachable pages are 
 Row = tuple[bytes, bytes]
 
 
-class BoltDamaged(StorageError):
+class BoltCorrupt(StorageError):
     """The file at `path` is not a valid bbolt database. `why` names the page, if known."""
 
     def __init__(self, path: str, why: str) -> None:

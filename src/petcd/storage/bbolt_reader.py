@@ -1,7 +1,7 @@
 """Reads a bbolt database, treating the file as untrusted input.
 
 Every number is validated before use, a walk may visit each page only once, rows must not overlap,
-and keys must ascend. Any file is therefore either read or rejected with BoltDamaged, in time and
+and keys must ascend. Any file is therefore either read or rejected with BoltCorrupt, in time and
 memory bounded by its size. Bytes that bbolt itself ignores are not validated.
 
 Pages are read rather than memory-mapped, so a file that shrinks concurrently causes an error
@@ -30,7 +30,7 @@ from petcd.storage.bbolt_page import (
     META,
     NO_FREELIST,
     PAGE,
-    BoltDamaged,
+    BoltCorrupt,
     Meta,
     Row,
 )
@@ -56,7 +56,7 @@ class _Walk:
 class BoltFile:
     """An open bbolt database. `size` is the total size of its pages in bytes.
 
-    Raises BoltDamaged, OSError.
+    Raises BoltCorrupt, OSError.
     """
 
     __slots__ = ("_fd", "_meta", "_roots", "path", "size")
@@ -69,7 +69,7 @@ class BoltFile:
             self._meta = self._read_meta()
             self.size = self._meta.pages * self._meta.page_bytes
             if self.size > length:
-                raise BoltDamaged(path, f"file is truncated: {length} of {self.size} bytes")
+                raise BoltCorrupt(path, f"file is truncated: {length} of {self.size} bytes")
             self._roots = dict(self._buckets())
         except BaseException:
             self.close()
@@ -94,14 +94,14 @@ class BoltFile:
     def scan_chunks(self, bucket: bytes) -> Iterator[list[Row]]:
         """Yield a bucket's rows in key order, one leaf at a time. A missing bucket has no rows.
 
-        Raises BoltDamaged, possibly after yielding some rows.
+        Raises BoltCorrupt, possibly after yielding some rows.
         """
         value = self._roots.get(bucket)
         if value is not None:
             yield from self._bucket_rows(value, _Walk(self._meta.pages))
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """Look up a key with a linear scan, for small buckets only. Raises BoltDamaged."""
+        """Look up a key with a linear scan, for small buckets only. Raises BoltCorrupt."""
         for rows in self.scan_chunks(bucket):
             for found, value in rows:
                 if found == key:
@@ -109,7 +109,7 @@ class BoltFile:
         return None
 
     def check(self, rest: Callable[[], None] = lambda: None) -> None:
-        """Verify that every page is free or belongs to exactly one bucket. Raises BoltDamaged.
+        """Verify that every page is free or belongs to exactly one bucket. Raises BoltCorrupt.
 
         Calls `rest` periodically so that a worker thread can yield to the event loop.
         """
@@ -160,7 +160,7 @@ class BoltFile:
             else:
                 why = why or f"invalid page size {meta.page_bytes}"
         if not found:
-            raise BoltDamaged(self.path, why)
+            raise BoltCorrupt(self.path, why)
         return max(found, key=lambda meta: meta.transaction)
 
     def _free_pages(self, walk: _Walk) -> list[int] | None:
@@ -279,5 +279,5 @@ class BoltFile:
             at += ELEMENT_BYTES
         walk.last = last
 
-    def _corrupt(self, number: int, why: str) -> BoltDamaged:
-        return BoltDamaged(self.path, f"page {number}: {why}")
+    def _corrupt(self, number: int, why: str) -> BoltCorrupt:
+        return BoltCorrupt(self.path, f"page {number}: {why}")

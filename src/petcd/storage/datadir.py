@@ -188,7 +188,7 @@ def check_data(path: str) -> None:
     DataDirUnusable, OSError.
     """
     check_format(path)
-    if is_etcds(os.path.join(path, "member")):
+    if has_etcd_database(os.path.join(path, "member")):
         raise DataDirForeign(
             path,
             "member/snap/db",
@@ -197,7 +197,7 @@ def check_data(path: str) -> None:
         )
 
 
-def is_etcds(member: str) -> bool:
+def has_etcd_database(member: str) -> bool:
     """Return whether the directory `member` contains an etcd database. Raises OSError."""
     try:
         with open(os.path.join(member, "snap", "db"), "rb") as file:

@@ -27,7 +27,7 @@ class WalError(StorageError):
     """Base class of the errors from creating or reading a WAL."""
 
 
-class WalDamaged(WalError):
+class WalCorrupt(WalError):
     """Previously synced WAL data is corrupt in `file` at byte `offset`."""
 
     def __init__(self, file: str, offset: int, why: str) -> None:
@@ -72,7 +72,7 @@ class WalExists(WalError):
         self.found = found
 
 
-class BackendDamaged(StorageError):
+class BackendCorrupt(StorageError):
     """The database file at `path` is corrupt or unreadable."""
 
     def __init__(self, path: str, why: str) -> None:
@@ -168,7 +168,7 @@ class Unfinished(DataDirError):
         )
 
 
-class ProcessNumberTaken(StorageError):
+class PidConflict(StorageError):
     """A process with the same PID is reading the database: a member in another container.
 
     LMDB identifies readers only by PID, so a process with a different PID would succeed.

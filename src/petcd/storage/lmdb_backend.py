@@ -47,7 +47,7 @@ from petcd.storage import long_keys
 from petcd.storage.backend import BUCKETS, KEY_BYTES_MAX, NAMED, Batch
 from petcd.storage.errors import (
     BackendBusy,
-    BackendDamaged,
+    BackendCorrupt,
     CopyFailed,
     DataDirUnusable,
     StorageFailed,
@@ -127,7 +127,7 @@ class LmdbView:
     def scan_chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int = CHUNK_ROWS
     ) -> Iterator[list[Row]]:
-        """Yield the rows with ``start <= key < end`` in chunks. Raises BackendDamaged.
+        """Yield the rows with ``start <= key < end`` in chunks. Raises BackendCorrupt.
 
         In a worker thread, sleeps after each chunk to let the event loop run.
         """
@@ -148,7 +148,7 @@ class LmdbView:
                 if is_full:
                     time.sleep(sleep_s)
         except lmdb.Error as error:
-            raise BackendDamaged(self._path, str(error)) from error
+            raise BackendCorrupt(self._path, str(error)) from error
 
     def close(self) -> None:
         """End the transaction. Callable from any thread."""
@@ -162,7 +162,7 @@ class LmdbView:
 class LmdbBackend(PendingWrites):
     """A ``backend.Backend`` on the LMDB file `path`, which is created if it does not exist.
 
-    Raises BackendDamaged if the file cannot be opened.
+    Raises BackendCorrupt if the file cannot be opened.
     """
 
     __slots__ = (
@@ -234,13 +234,13 @@ class LmdbBackend(PendingWrites):
         return LmdbView(self._path, self._env.begin(), self._databases, self._views)
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """Return a key's value as of the last commit, or None. Raises BackendDamaged."""
+        """Return a key's value as of the last commit, or None. Raises BackendCorrupt."""
         try:
             value: bytes | None = self._read.get(key[:KEY_BYTES_MAX], None, self._databases[bucket])
         except lmdb.BadValsizeError:
             return None  # LMDB cannot store an empty key.
         except lmdb.Error as error:
-            raise BackendDamaged(self._path, str(error)) from error
+            raise BackendCorrupt(self._path, str(error)) from error
         if len(key) < KEY_BYTES_MAX or value is None:
             return value
         if bucket in NAMED:
@@ -248,7 +248,7 @@ class LmdbBackend(PendingWrites):
         return value if len(key) == KEY_BYTES_MAX else None
 
     def stored_rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """Return up to `limit` rows of a range as of the last commit. Raises BackendDamaged."""
+        """Return up to `limit` rows of a range as of the last commit. Raises BackendCorrupt."""
         database = self._databases[bucket]
         try:
             stored = _rows_from(self._read, database, bucket, start)
@@ -256,7 +256,7 @@ class LmdbBackend(PendingWrites):
                 return [], None
             rows, is_full = _next_rows(stored, limit, _may_be_large(self._read, database))
         except lmdb.Error as error:
-            raise BackendDamaged(self._path, str(error)) from error
+            raise BackendCorrupt(self._path, str(error)) from error
         if end is not None and rows and rows[-1][0] >= end:
             return [row for row in rows if row[0] < end], None
         return rows, rows[-1][0] + b"\0" if is_full else None
@@ -315,7 +315,7 @@ class LmdbBackend(PendingWrites):
 
         Open views still show the old file. No commit or defragmentation may be in progress. Returns
         a function that closes the old file. It is slow for a large file and can run on any thread.
-        Raises StorageFailed, BackendDamaged.
+        Raises StorageFailed, BackendCorrupt.
         """
         assert self._batch is None and not self._defragmenting, "replaced while it is in use"
         self.drop_pending()
@@ -354,7 +354,7 @@ class LmdbBackend(PendingWrites):
         except (lmdb.Error, OSError) as error:
             self._env.close()
             self._env = None
-            raise BackendDamaged(self._path, str(error)) from error
+            raise BackendCorrupt(self._path, str(error)) from error
 
     def _close_env(self) -> None:
         self._read.abort()
@@ -446,7 +446,7 @@ def _pages(stat: dict[str, int]) -> int:
 def open_environment(path: str, sync: bool = True, read_only: bool = False) -> Any:
     """Open the LMDB environment at `path` with the largest possible map.
 
-    `sync` controls whether commits are synced. Raises BackendDamaged for a corrupt file and
+    `sync` controls whether commits are synced. Raises BackendCorrupt for a corrupt file and
     DataDirUnusable for other failures.
     """
     if not read_only:
@@ -471,7 +471,7 @@ def open_environment(path: str, sync: bool = True, read_only: bool = False) -> A
         except lmdb.MemoryError:
             continue
         except _CORRUPTION_ERRORS as error:
-            raise BackendDamaged(path, str(error)) from error
+            raise BackendCorrupt(path, str(error)) from error
         except lmdb.Error as error:  # For example, no permission or no free file descriptors.
             raise DataDirUnusable(path, str(error)) from error
     limit = MAP_BYTES[-1] >> 30

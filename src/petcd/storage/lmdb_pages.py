@@ -31,7 +31,7 @@ import mmap
 from struct import Struct, unpack_from
 from typing import Final
 
-from petcd.storage.errors import BackendDamaged
+from petcd.storage.errors import BackendCorrupt
 
 _PAGE: Final = Struct("<Q2xHHH")  # number, kind, lower, upper
 _LARGE: Final = Struct("<Q2xHI")  # number, kind, page count of the value
@@ -72,13 +72,13 @@ def is_lmdb(path: str) -> bool:
 def check_pages(path: str) -> None:
     """Validate the file's structure. No process may have the file open for writing.
 
-    Raises BackendDamaged, OSError.
+    Raises BackendCorrupt, OSError.
     """
     with open(path, "rb") as file:
         try:
             pages = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
         except ValueError:
-            raise BackendDamaged(path, "the file is empty") from None
+            raise BackendCorrupt(path, "the file is empty") from None
         with pages:
             _Walk(path, pages).run()
 
@@ -110,9 +110,9 @@ class _Walk:
         self._tree(meta + _FREE_PAGES_AT, free)
         self._free_pages(free)
 
-    def _corrupt(self, offset: int, why: str) -> BackendDamaged:
+    def _corrupt(self, offset: int, why: str) -> BackendCorrupt:
         page = offset // self._page_bytes if self._page_bytes else 0
-        return BackendDamaged(self._path, f"page {page} is corrupt: {why}")
+        return BackendCorrupt(self._path, f"page {page} is corrupt: {why}")
 
     def _newest_meta(self) -> int:
         """Return the offset of the meta page that LMDB will use."""

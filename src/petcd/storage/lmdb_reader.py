@@ -16,9 +16,9 @@ import lmdb
 from petcd.buckets import Row
 from petcd.storage.backend import BUCKETS
 from petcd.storage.errors import (
-    BackendDamaged,
+    BackendCorrupt,
     DataDirUnusable,
-    ProcessNumberTaken,
+    PidConflict,
     StorageError,
 )
 from petcd.storage.lmdb_backend import LOCK, LmdbView, Views, open_environment
@@ -34,7 +34,7 @@ class ReadInterrupted(StorageError):
 class LmdbReader:
     """A read transaction on the last commit of the database at `path`.
 
-    Raises BackendDamaged, ProcessNumberTaken.
+    Raises BackendCorrupt, PidConflict.
     """
 
     def __init__(self, path: str) -> None:
@@ -43,7 +43,7 @@ class LmdbReader:
             self._env = open_environment(path, read_only=True)
         except DataDirUnusable as error:
             if os.strerror(errno.EAGAIN) in str(error):
-                raise ProcessNumberTaken(path, os.getpid()) from None
+                raise PidConflict(path, os.getpid()) from None
             raise
         self._lock = _identity(path + LOCK)
         try:
@@ -53,18 +53,18 @@ class LmdbReader:
             }
         except lmdb.Error as error:
             self._env.close()
-            raise BackendDamaged(path, str(error)) from error
+            raise BackendCorrupt(path, str(error)) from error
 
     def get(self, bucket: bytes, key: bytes) -> bytes | None:
-        """Return the value of a key, or None. Raises BackendDamaged."""
+        """Return the value of a key, or None. Raises BackendCorrupt."""
         try:
             value: bytes | None = self._txn.get(key, None, self._databases[bucket])
         except lmdb.Error as error:
-            raise BackendDamaged(self._path, str(error)) from error
+            raise BackendCorrupt(self._path, str(error)) from error
         return value
 
     def buckets(self) -> Iterator[tuple[bytes, Iterator[list[Row]]]]:
-        """Yield each bucket's name and chunks of rows. Raises BackendDamaged, ReadInterrupted."""
+        """Yield each bucket's name and chunks of rows. Raises BackendCorrupt, ReadInterrupted."""
         view = LmdbView(self._path, self._txn, self._databases, Views())
         for name in BUCKETS:
             yield name, self._undisturbed(view.scan_chunks(name, b"", None))

@@ -69,7 +69,7 @@ class PendingWrites:
         self._active_bytes += size
         self.pending += 1
 
-    def put_rising(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
+    def put_ascending(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
         """Buffer puts of `keys`, which must be in ascending order, with their `values`."""
         overlay = self._active[bucket]
         if len(keys) == 1 or keys[0] <= overlay.last:

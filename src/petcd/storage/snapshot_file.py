@@ -26,7 +26,7 @@ import google_crc32c
 from petcd.buckets import CHUNK_ROWS, Row
 from petcd.slices import SLICE_BYTES
 from petcd.storage.backend import BUCKETS, KEY, KEY_BYTES_MAX, NAMED, View
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import BoltChunks, write_bolt
 
@@ -53,14 +53,14 @@ class Status(NamedTuple):
     size: int
 
 
-class DigestMissing(BoltDamaged):
+class DigestMissing(BoltCorrupt):
     """The file does not end in a digest."""
 
     def __init__(self, path: str) -> None:
         super().__init__(path, "snapshot missing hash but --skip-hash-check=false")
 
 
-class DigestWrong(BoltDamaged):
+class DigestWrong(BoltCorrupt):
     """The digest at the end of the file, `wanted`, differs from the computed digest, `found`."""
 
     def __init__(self, path: str, wanted: bytes, found: bytes) -> None:
@@ -99,7 +99,7 @@ def without_local_keys(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
 
 
 def read_buckets(file: BoltFile) -> Iterator[Bucket]:
-    """Yield the buckets that petcd stores, each with its rows in chunks. Raises BoltDamaged."""
+    """Yield the buckets that petcd stores, each with its rows in chunks. Raises BoltCorrupt."""
     for name in file.names:
         if name in BUCKETS:
             chunks = _checked(file, name)
@@ -113,7 +113,7 @@ def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
     for rows in file.scan_chunks(bucket):
         for key, value in rows:
             if len(key) > KEY_BYTES_MAX and bucket not in NAMED:
-                raise BoltDamaged(file.path, f"a key of {len(key)} bytes in {bucket.decode()}")
+                raise BoltCorrupt(file.path, f"a key of {len(key)} bytes in {bucket.decode()}")
             size += len(value)
         chunk += rows
         if len(chunk) >= CHUNK_ROWS or size >= SLICE_BYTES:
@@ -124,13 +124,13 @@ def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
 
 
 def read_status(path: str) -> Status:
-    """Verify every page and compute the snapshot's status. Raises BoltDamaged, OSError."""
+    """Verify every page and compute the snapshot's status. Raises BoltCorrupt, OSError."""
     with BoltFile(path) as file:
         try:
             file.check()
-        except BoltDamaged as error:
+        except BoltCorrupt as error:
             text = f"snapshot file integrity check failed. 1 errors found.\n{error.why}"
-            raise BoltDamaged(path, text) from None
+            raise BoltCorrupt(path, text) from None
         return status_of_buckets(((name, file.scan_chunks(name)) for name in file.names), file.size)
 
 

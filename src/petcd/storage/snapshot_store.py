@@ -116,7 +116,7 @@ class SnapshotStore(Protocol):
         """Create a snapshot file for one client. Threading and errors are as for `save`."""
 
     def save(self, view: View) -> Saved:
-        """Create a snapshot body from the view, on any thread. Raises CopyFailed, BackendDamaged.
+        """Create a snapshot body from the view, on any thread. Raises CopyFailed, BackendCorrupt.
 
         Closes the view once it is no longer needed. If this method raises, the caller must close
         it.
@@ -125,7 +125,7 @@ class SnapshotStore(Protocol):
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
         """Build a durable backend from a body and apply `edit` to it, on any thread.
 
-        Replaces any previously staged backend. Raises BoltDamaged, StorageFailed and any error of
+        Replaces any previously staged backend. Raises BoltCorrupt, StorageFailed and any error of
         `edit`.
         """
 
@@ -325,7 +325,7 @@ def settle(
 
     Call this before opening the database. `applied` returns a backend's applied index, and
     `recorded` returns the indexes of the WAL's snapshot records. Returns whether a staged database
-    was installed. Raises BackendDamaged, StorageFailed, OSError.
+    was installed. Raises BackendCorrupt, StorageFailed, OSError.
     """
     path = os.path.join(directory, STAGED)
     installed = os.path.exists(path) and _is_recorded(path, database, applied, recorded())

@@ -30,7 +30,7 @@ class SnapshotStream:
     def __init__(self, view: View) -> None:
         """Run the first pass, which takes about as long as writing the file.
 
-        The stream takes ownership of the view, unless this raises BackendDamaged.
+        The stream takes ownership of the view, unless this raises BackendCorrupt.
         """
         chunks = snapshot_chunks(view)
         for _ in chunks:
@@ -72,7 +72,7 @@ class StreamReader:
         self._offset = 0  # Read position in the current chunk.
 
     def read(self, size: int) -> bytes:
-        """Read `size` bytes, or fewer at the end. Raises CopyFailed, BackendDamaged."""
+        """Read `size` bytes, or fewer at the end. Raises CopyFailed, BackendCorrupt."""
         parts = []
         while size:
             if self._offset == len(self._chunk):

@@ -187,7 +187,7 @@ class Wal:
         Everything that is returned is durable. The last segment and the directories are synced
         first, because a killed process may have left them only in the page cache. The last batch is
         then reread bypassing the cache, because after a failed sync the cache can hold data that
-        the disk does not. Raises WalNotFound, WalDamaged, WalSnapshotNotFound, StorageFailed.
+        the disk does not. Raises WalNotFound, WalCorrupt, WalSnapshotNotFound, StorageFailed.
         """
         disk: Files = OsFiles() if files is None else files
         directory = directory.rstrip("/")

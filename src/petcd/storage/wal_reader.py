@@ -27,7 +27,7 @@ import os
 from typing import Final
 
 from petcd.raft.types import Entry, EntryType, HardState
-from petcd.storage.errors import WalDamaged, WalNotFound, WalSnapshotNotFound
+from petcd.storage.errors import WalCorrupt, WalNotFound, WalSnapshotNotFound
 from petcd.storage.files import Files, OsFiles
 from petcd.storage.wal_record import (
     ENTRY,
@@ -46,7 +46,7 @@ from petcd.storage.wal_segment import (
     list_segments,
     select_segments,
 )
-from petcd.storage.wal_tail import damage_at
+from petcd.storage.wal_tail import corruption_at
 from petcd.wire.hot import DecodeError, parse_raft_entry
 
 # Terms count elections and member IDs are 64-bit hashes, so a jump this large is a misread ID.
@@ -126,7 +126,7 @@ class WalReader:
     def read(self, segments: list[Segment]) -> None:
         """Read `segments`, the last of which may have a torn tail.
 
-        Raises WalDamaged, WalSnapshotNotFound, OSError.
+        Raises WalCorrupt, WalSnapshotNotFound, OSError.
         """
         for position, segment in enumerate(segments):
             self._file = os.path.join(self.directory, segment.name)
@@ -140,20 +140,20 @@ class WalReader:
         known = max(self.start_index, self.last_index)
         if self.replay.hard_state.commit > known:
             why = f"committed up to {self.replay.hard_state.commit}, but entries end at {known}"
-            raise WalDamaged(self._file, self.end, why)
+            raise WalCorrupt(self._file, self.end, why)
 
     def _check_end(self, walk: SegmentWalk, has_header: bool, last: bool) -> None:
-        """Raise WalDamaged for corruption after the last valid record. A header cannot be torn."""
+        """Raise WalCorrupt for corruption after the last valid record. A header cannot be torn."""
         content = content_end(walk.data)
-        damage = walk.fault
+        corruption = walk.fault
         if last and has_header:
-            damage = damage_at(
+            corruption = corruption_at(
                 walk.data, walk.end, content, walk.fault, is_unpadded=walk.is_unpadded
             )
         elif content > walk.end or not has_header:
-            damage = damage or "zeros instead of a record"
-        if damage:
-            raise self._corrupt(walk.end, damage)
+            corruption = corruption or "zeros instead of a record"
+        if corruption:
+            raise self._corrupt(walk.end, corruption)
         self.end, self.last_size = walk.end, len(walk.data)
         if last:
             self.last_batch = walk.data[self.batch_start : walk.end]
@@ -232,8 +232,8 @@ class WalReader:
             raise self._corrupt(offset, "metadata differs from earlier segments")
         self.replay.metadata, self._has_metadata = data, True
 
-    def _corrupt(self, offset: int, why: str) -> WalDamaged:
-        return WalDamaged(self._file, offset, why)
+    def _corrupt(self, offset: int, why: str) -> WalCorrupt:
+        return WalCorrupt(self._file, offset, why)
 
 
 def read_wal(
@@ -241,7 +241,7 @@ def read_wal(
 ) -> Replay:
     """Read the WAL after `snapshot` (index, term) without modifying it.
 
-    Raises WalNotFound, WalDamaged, WalSnapshotNotFound, OSError.
+    Raises WalNotFound, WalCorrupt, WalSnapshotNotFound, OSError.
     """
     disk = OsFiles() if files is None else files
     reader = WalReader(disk, directory, snapshot)
@@ -266,7 +266,7 @@ def valid_snapshots(directory: str, files: Files | None = None) -> list[Snapshot
 
     Reads the last contiguous sequence of segments. The last segment is read bypassing the page
     cache, which after a failed sync can hold data that the disk does not. Raises WalNotFound,
-    WalDamaged, OSError.
+    WalCorrupt, OSError.
     """
     disk = OsFiles() if files is None else files
     segments = list_segments(disk, directory)

@@ -39,7 +39,9 @@ _HEAD_BYTES: Final = 14
 _RECORD_START: Final = re.compile(rb"\x08[\x01-\x05]\x10")
 
 
-def damage_at(data: bytes, end: int, content: int, fault: str, *, is_unpadded: bool = False) -> str:
+def corruption_at(
+    data: bytes, end: int, content: int, fault: str, *, is_unpadded: bool = False
+) -> str:
     """Return why the data after `end` is corrupt, or "" if the WAL can be truncated at `end`.
 
     `end` is the offset after the last valid record, and `content` is the offset after the last
@@ -49,7 +51,7 @@ def damage_at(data: bytes, end: int, content: int, fault: str, *, is_unpadded: b
         return ""
     if fault and not _is_torn(data, end, content, is_unpadded):
         return fault
-    proof = _synced_behind(data, end, is_unpadded)
+    proof = _proof_of_sync(data, end, is_unpadded)
     if proof:
         why = fault or "zeros instead of a record"
         return f"{why}; valid records follow at offset {proof}"
@@ -115,7 +117,7 @@ def _varint_end(head: bytes, pos: int) -> int:
     return pos + 1
 
 
-def _synced_behind(data: bytes, end: int, is_unpadded: bool) -> int:
+def _proof_of_sync(data: bytes, end: int, is_unpadded: bool) -> int:
     """Return the offset of a record that proves that offset `end` was synced, or 0 if none does.
 
     While frames are intact they give the record boundaries, so a client's value cannot be mistaken

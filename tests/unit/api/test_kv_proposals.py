@@ -8,7 +8,7 @@ from petcd.api.v3.kv import KvService
 from petcd.client.errors import RESPONSE_LOST_PREFIX
 from petcd.mvcc.errors import Compacted, StoreReplaced
 from petcd.mvcc.store import DeleteOutcome
-from petcd.mvcc.txn_answer import TxnResult
+from petcd.mvcc.txn_response import TxnResult
 from petcd.wire.hot import parse_internal
 from petcd.wire.kv import (
     CompactionRequest,
@@ -115,7 +115,7 @@ def test_who_compacts_what_is_compacted_waits_for_that_if_he_wants_it_physical(h
 
 @pytest.mark.parametrize("method", ["delete_range", "txn"])
 def test_an_applied_write_whose_response_is_lost_gets_a_status_that_no_client_retries(host, method):
-    host.delete_answer_steps = host.txn_answer_steps = lambda outcome: None
+    host.delete_response_steps = host.txn_response_steps = lambda outcome: None
     host.drive = lambda steps, done, call: done(call, StoreReplaced())
     if method == "txn":
         host.outcome = TxnResult(2, True, b"", [object()])

@@ -50,5 +50,5 @@ def test_errors_have_number_message_cause_and_index():
 
 
 def test_every_refusal_of_the_view_has_a_number():
-    for kind in errors.V2Refused.__subclasses__():
+    for kind in errors.V2Rejected.__subclasses__():
         assert keys_error(kind("x", 1)).number != 300

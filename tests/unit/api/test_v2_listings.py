@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from petcd.api.v2 import listing, listing_chunks, listings
 from petcd.lease import Lessor
 from petcd.member.v2 import V2View
-from petcd.member.v2.errors import V2Refused
+from petcd.member.v2.errors import V2Rejected
 from petcd.mvcc.store import Store
 from petcd.storage.memory import MemoryBackend
 from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
@@ -34,7 +34,7 @@ class World:
         request = Request(Method=method, Path="/1" + path, Val=value, Time=NOW, **fields)
         try:
             self.view.apply(request.encode(), 0.0)
-        except V2Refused:
+        except V2Rejected:
             return
 
     def put(self, path: str, value: str = "v", **fields: object) -> None:
@@ -411,7 +411,7 @@ class Checked(World):
         self.owed -= 1
         try:
             node = self.view.node(path)
-        except V2Refused:
+        except V2Rejected:
             return
         if node.is_dir:
             body = b"".join(found.parts(node))

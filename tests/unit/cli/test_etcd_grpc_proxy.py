@@ -160,6 +160,6 @@ def test_flags_become_settings():
     )
     settings = etcd_grpc_proxy.settings_of(flags, "127.0.0.1", 7, ["http://127.0.0.1:2"], log)
     assert (settings.namespace, settings.advertise_client_url) == (b"ns", "127.0.0.1:7")
-    assert (settings.dialling.keepalive_s, settings.dialling.response_bytes_max) == (60.0, 9)
+    assert (settings.dialing.keepalive_s, settings.dialing.response_bytes_max) == (60.0, 9)
     assert (settings.auto_sync_interval_s, settings.limits.max_concurrent_streams) == (90.0, 5)
     assert settings.metrics_url == "http://127.0.0.1:8"

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.client import busy_polling
 from petcd.client.blocking.connection import Connection
-from petcd.client.busy_polling import POLL_S, SKIP_MAX, SKIP_MIN, QuickAnswers, may_look
+from petcd.client.busy_polling import POLL_S, SKIP_MAX, SKIP_MIN, BusyPoller, should_busy_poll
 from petcd.client.dialing import connect_any
 
 QUICK_S, SLOW_S = POLL_S / 3, POLL_S * 3
@@ -24,7 +24,7 @@ def threads(monkeypatch):
 class Caller:
     def __init__(self):
         self.now = self.due = 0.0
-        self.answers = QuickAnswers(self.poll, lambda: self.now)
+        self.answers = BusyPoller(self.poll, lambda: self.now)
 
     def poll(self, timeout_ms):
         assert timeout_ms == 0
@@ -84,12 +84,15 @@ def test_it_never_looks_beside_other_threads(threads):
     ],
 )
 def test_only_members_on_this_machine_are_near(peer, own, is_near):
-    assert may_look(SimpleNamespace(getpeername=lambda: peer, getsockname=lambda: own)) == is_near
+    assert (
+        should_busy_poll(SimpleNamespace(getpeername=lambda: peer, getsockname=lambda: own))
+        == is_near
+    )
 
 
 def test_a_socket_that_is_lost_is_not():
     with socket.socket() as sock:
-        assert not may_look(sock)
+        assert not should_busy_poll(sock)
 
 
 @pytest.mark.parametrize(("setting", "waits"), [("", 3), ("0", 0)])
@@ -99,7 +102,7 @@ def test_a_connection_looks_unless_it_is_forbidden(serve, monkeypatch, setting, 
     server.start()
     seen = []
     monkeypatch.setenv("PETCD_CLIENT_POLL", setting)
-    monkeypatch.setattr(QuickAnswers, "wait", lambda self: seen.append(self))
+    monkeypatch.setattr(BusyPoller, "wait", lambda self: seen.append(self))
     connection = Connection(sock=connect_any([server.endpoint], None, float)[1], authority="test")
     try:
         assert [connection.unary(b"/t.T/Echo", b"a", 5.0) for _ in range(3)] == [b"a"] * 3

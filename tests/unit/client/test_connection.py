@@ -138,7 +138,7 @@ def test_another_descriptor_can_be_waited_for_beside(connect) -> None:
     ours, theirs = socket.socketpair()
     with ours, theirs:
         theirs.send(b"x")
-        while not connection.turn(None, ours.fileno()):
+        while not connection.poll_once(None, ours.fileno()):
             pass
         assert ours.recv(1) == b"x"
 
@@ -160,13 +160,13 @@ def test_a_silent_connection_is_pinged_and_then_given_up() -> None:
             sock=ours, authority="test", keepalive_s=1, keepalive_timeout_s=6, clock=clock
         )
         stream = connection.stream(STREAM)
-        connection.turn(clock.now)
+        connection.poll_once(clock.now)
         assert theirs.recv(65536)
         clock.now += KEEPALIVE_MIN_S + 1
-        connection.turn(clock.now)
+        connection.poll_once(clock.now)
         assert theirs.recv(65536)[:5] == b"\0\0\x08\x06\0"  # a PING
         clock.now += 7
-        connection.turn(clock.now)
+        connection.poll_once(clock.now)
         with pytest.raises(e.Unavailable, match="keepalive ping failed"):
             stream.receive(0.0)
         connection.close()

@@ -12,7 +12,7 @@ from petcd.client.v2.errors import (
     ClusterUnavailable,
     DeadlinePassed,
     EndpointFailure,
-    InvalidAnswer,
+    InvalidResponse,
     KeysError,
     NoEndpoints,
     Refused,
@@ -204,9 +204,9 @@ def test_what_is_no_http_is_a_failure_of_the_endpoint(http: Http, raw, why: str,
 @pytest.mark.parametrize("status", ["200 OK", "404 Not Found"])
 def test_what_is_not_etcds_json_is_told(http: Http, body: str, status: str, reach) -> None:
     server = http(lambda asked: answer(body, status))
-    with pytest.raises((InvalidAnswer, KeysError)) as caught:
+    with pytest.raises((InvalidResponse, KeysError)) as caught:
         Keys(reach(server.url)).get("/a", until())
-    assert isinstance(caught.value, InvalidAnswer) or status[:3] == "404"
+    assert isinstance(caught.value, InvalidResponse) or status[:3] == "404"
 
 
 def test_a_value_that_is_too_large_is_said_so(http: Http, reach) -> None:

@@ -3,12 +3,12 @@
 import pytest
 
 from petcd.cluster import (
+    MemberExists,
     MemberInfo,
-    MemberKnown,
+    MemberNotFound,
     Membership,
-    MemberUnknown,
     NotALearner,
-    PeerUrlKnown,
+    PeerUrlExists,
     cluster_id,
     format_id,
     member_id,
@@ -75,7 +75,7 @@ def test_a_removed_member_never_comes_back_and_cannot_publish():
     cluster = membership()
     cluster.add(ONE)
     cluster.remove(1)
-    with pytest.raises(MemberUnknown):
+    with pytest.raises(MemberNotFound):
         cluster.check_add(ONE)
     cluster.publish(1, "ghost", [])
     assert cluster.get(1) is None
@@ -84,12 +84,12 @@ def test_a_removed_member_never_comes_back_and_cannot_publish():
 def test_a_member_cannot_be_added_twice_nor_take_the_peer_url_of_another():
     cluster = membership()
     cluster.add(ONE)
-    with pytest.raises(MemberKnown):
+    with pytest.raises(MemberExists):
         cluster.check_add(ONE)
-    with pytest.raises(PeerUrlKnown):
+    with pytest.raises(PeerUrlExists):
         cluster.check_add(MemberInfo(3, ONE.peer_urls))
     cluster.check_update(1, ONE.peer_urls)
-    with pytest.raises(MemberUnknown):
+    with pytest.raises(MemberNotFound):
         cluster.check_update(9, ["http://z:2380"])
 
 

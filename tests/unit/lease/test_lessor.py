@@ -6,7 +6,7 @@ from petcd.lease import (
     TTL_S_MAX,
     LeaseExists,
     LeaseNotFound,
-    LeaseRecordDamaged,
+    LeaseRecordCorrupt,
     Lessor,
     NotPrimary,
     TimeToLive,
@@ -102,7 +102,7 @@ def test_a_lease_that_lost_a_key_is_noted(lessor):
         lessor.grant(lease, 60, 0.0)
         lessor.attach(lease, b"k%d" % lease)
     lessor.detach(8, b"k8")
-    assert lessor.loosened == {8}
+    assert lessor.with_detached_keys == {8}
 
 
 def test_attaching_to_and_detaching_from_an_unknown_lease_changes_nothing(lessor):
@@ -163,7 +163,7 @@ def test_loading_raises_a_stored_time_to_live_to_the_minimum(backend, lessor):
 def test_a_damaged_row_is_named(backend, lessor, row):
     key = (7).to_bytes(8, "big")
     backend.rows[key] = row
-    with pytest.raises(LeaseRecordDamaged) as damage:
+    with pytest.raises(LeaseRecordCorrupt) as damage:
         lessor.load()
     assert damage.value.key == key
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.cluster import MemberUnknown
+from petcd.cluster import MemberNotFound
 from petcd.lease import LeaseExists, LeaseNotFound
 from petcd.member.apply import (
     ALARM,
@@ -255,7 +255,7 @@ def test_without_a_leader_a_proposal_is_refused(make_rig):
 def test_a_membership_change_that_is_refused_changes_no_configuration(rig):
     rig.member.propose_conf_change(ConfChange(ConfChangeType.REMOVE_NODE, 99, b"", id=55))
     rig.settle()
-    assert isinstance(rig.outcomes[55], MemberUnknown)
+    assert isinstance(rig.outcomes[55], MemberNotFound)
     assert load_conf_state(rig.backend).voters == [7]
     assert not rig.member.is_removed
 

@@ -7,7 +7,7 @@ import pytest
 from petcd.member.apply import ALARM, LEASE_GRANT, TXN
 from petcd.member.errors import NoSpace
 from petcd.mvcc.errors import LeaseNotFound, MvccError
-from petcd.mvcc.txn_answer import TxnResult
+from petcd.mvcc.txn_response import TxnResult
 from petcd.mvcc.validation import are_valid_puts, check_txn
 from petcd.wire.hot_txn import parse_puts
 from petcd.wire.kv import PutRequest, RangeRequest, RequestOp, TxnRequest

@@ -226,7 +226,7 @@ class History:
             header = ResponseHeader(revision=found.revision).encode()
             assert DeleteRangeResponse.decode(b"".join(found.with_header(header))) == answer
 
-        self.read_on(self.store.delete_answer_steps(outcome), check)
+        self.read_on(self.store.delete_response_steps(outcome), check)
 
     def txn(self) -> None:
         request = self.requests.txn()
@@ -247,7 +247,7 @@ class History:
             expected = self.model.apply(RequestOp(request_txn=request)).response_txn
         except (MvccError, self.failure):
             return
-        steps = self.store.txn_answer_steps(self.store.txn(request))
+        steps = self.store.txn_response_steps(self.store.txn(request))
         self.read_on(steps, self.same_answer(expected))
         self.clean = False
 

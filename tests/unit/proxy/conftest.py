@@ -13,7 +13,7 @@ from petcd.client.endpoint import parse_endpoint
 from petcd.proxy.grpc_forwarding import GrpcForwarding
 from petcd.proxy.grpc_proxy import GrpcProxy
 from petcd.proxy.grpc_services import GrpcProxySettings
-from petcd.proxy.member_connections import Dialling, MemberConnections
+from petcd.proxy.member_connections import DialSettings, MemberConnections
 from petcd.proxy.membership import ClusterFile
 from petcd.proxy.proxy import Proxy, ProxySettings
 from petcd.proxy.upstreams import Upstreams
@@ -135,7 +135,7 @@ async def forwarding(member, rewritings):
     """Calls passed on to one member; `address` is where they come in."""
     upstreams = Upstreams(60.0, asyncio.get_running_loop().time, Notes())
     upstreams.replace([member.url])
-    connections = MemberConnections(Dialling(1.0))
+    connections = MemberConnections(DialSettings(1.0))
     forwarding = GrpcForwarding(upstreams, connections, False, rewritings)
     listener = Listener(forwarding.router(), no_cors)
     listener.address = await listener.start("127.0.0.1", 0)

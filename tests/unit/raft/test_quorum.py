@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from petcd.raft import ConfChangeRefused, ConfChangeSingle, ConfChangeType, ConfState
+from petcd.raft import ConfChangeRejected, ConfChangeSingle, ConfChangeType, ConfState
 from petcd.raft.changer import Changer, restore
 from petcd.raft.quorum import (
     INDEX_MAX,
@@ -149,7 +149,7 @@ def test_any_walk_through_joint_configurations_agrees_with_a_plain_model(
     for changes in walk:
         try:
             enter(tracker, changes, model)
-        except ConfChangeRefused as why:
+        except ConfChangeRejected as why:
             assert str(why) == "removed all voters"
             return
         assert tracker.config.conf_state() == model.state()
@@ -176,7 +176,7 @@ def test_a_change_of_one_voter_is_the_same_with_and_without_joint_consensus(
     changer = Changer(tracker, 10)
     try:
         simple = changer.simple(changes)[0].conf_state()
-    except ConfChangeRefused:
+    except ConfChangeRejected:
         return
     joint = Tracker(10, 0)
     joint.install(*changer.enter_joint(True, changes))
@@ -198,7 +198,7 @@ def test_a_broken_configuration_is_refused(config: GroupConfig, why: str) -> Non
     tracker = Tracker(10, 0)
     tracker.install(*Changer(tracker, 10).simple([ConfChangeSingle(0, 1)]))
     tracker.config = config
-    with pytest.raises(ConfChangeRefused) as refused:
+    with pytest.raises(ConfChangeRejected) as refused:
         Changer(tracker, 10).simple([])
     assert str(refused.value) == why
 
@@ -207,10 +207,10 @@ def test_a_staged_learner_must_not_be_marked_yet() -> None:
     tracker = Tracker(10, 0)
     tracker.install(*Changer(tracker, 10).simple([ConfChangeSingle(3, 1), ConfChangeSingle(0, 2)]))
     tracker.config = GroupConfig(JointVoters({2}, {1}), set(), {1})
-    with pytest.raises(ConfChangeRefused, match="already marked as learner"):
+    with pytest.raises(ConfChangeRejected, match="already marked as learner"):
         Changer(tracker, 10).leave_joint()
 
 
 def test_an_unknown_kind_of_change_is_refused() -> None:
-    with pytest.raises(ConfChangeRefused, match="unexpected conf type 7"):
+    with pytest.raises(ConfChangeRejected, match="unexpected conf type 7"):
         Changer(Tracker(10, 0), 0).simple([ConfChangeSingle(7, 1)])

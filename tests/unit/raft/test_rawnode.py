@@ -11,7 +11,7 @@ from petcd.raft import (
     LOCAL_APPEND_THREAD,
     LOCAL_APPLY_THREAD,
     ConfChange,
-    ConfChangeDamaged,
+    ConfChangeCorrupt,
     ConfChangeType,
     Config,
     ConfState,
@@ -228,7 +228,7 @@ def test_a_damaged_change_is_refused_before_it_enters_the_log(make_group: Any) -
     leader = group.elect(1)
     damaged = [Entry(EntryType.CONF_CHANGE, data=b"\x18")]
     before = leader.log()
-    with pytest.raises(ConfChangeDamaged):
+    with pytest.raises(ConfChangeCorrupt):
         leader.raw.step(Message(MessageType.PROP, 1, 2, entries=damaged))
     assert leader.log() == before
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from petcd.raft import (
     ConfChange,
-    ConfChangeDamaged,
+    ConfChangeCorrupt,
     ConfChangeSingle,
     ConfChangeV2,
     ConfState,
@@ -51,7 +51,7 @@ def test_any_bytes_decode_or_are_called_damaged(data: bytes) -> None:
     for decode in (decode_v1, decode_v2):
         try:
             decode(data)
-        except ConfChangeDamaged:
+        except ConfChangeCorrupt:
             pass
 
 
@@ -78,13 +78,13 @@ def test_unknown_fields_are_skipped() -> None:
     ["08", "08ff", "0a00", "1801 2005", "2205 61", "03", "0000", "1004", "08" + "ff" * 10, "3d00"],
 )
 def test_a_damaged_change_is_refused(damaged: str) -> None:
-    with pytest.raises(ConfChangeDamaged):
+    with pytest.raises(ConfChangeCorrupt):
         decode_v1(bytes.fromhex(damaged))
 
 
 @pytest.mark.parametrize("damaged", ["0803", "1001", "1202 0804", "1a05"])
 def test_a_damaged_change_of_the_second_kind_is_refused(damaged: str) -> None:
-    with pytest.raises(ConfChangeDamaged):
+    with pytest.raises(ConfChangeCorrupt):
         decode_v2(bytes.fromhex(damaged))
 
 

@@ -14,9 +14,9 @@ from petcd.client.errors import ClientError
 from petcd.server.audit import AuditLog
 from petcd.server.audit import lines as lines_module
 from petcd.server.audit import log as log_module
+from petcd.server.audit.large_responses import outline
 from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditFile
-from petcd.server.audit.long_answers import outline
 from petcd.wire import auth as a
 from petcd.wire import kv
 from petcd.wire.header import ResponseHeader

@@ -30,7 +30,7 @@ def test_each_change_of_leader_is_a_line():
     cluster_events = ClusterEvents(member, lines)
     for term, leader_id in ((2, 0xB), (2, 0xB), (3, 0), (3, 0xC), (4, 0xB)):
         member.term, member.leader_id = term, leader_id
-        cluster_events.look()
+        cluster_events.check()
     assert [text for text, _ in lines] == [
         "raft.node: a elected leader b at term 2",
         "raft.node: a lost leader b at term 3",
@@ -43,13 +43,13 @@ def test_alarms_are_told_when_they_come_and_go_but_not_those_of_before():
     member, lines = FakeMember(), Lines()
     member.raised = [AlarmMember(memberID=0xB, alarm=AlarmType.CORRUPT)]
     cluster_events = ClusterEvents(member, lines)
-    cluster_events.look()
+    cluster_events.check()
     assert not lines
     member.raised = [*member.raised, AlarmMember(memberID=0xA, alarm=AlarmType.NOSPACE)]
     member.changes += 1
-    cluster_events.look()
+    cluster_events.check()
     member.raised = member.raised[:1]
     member.changes += 1
-    cluster_events.look()
+    cluster_events.check()
     told = {"alarm": "NOSPACE", "from": "a"}
     assert lines == [("alarm raised", told), ("alarm disarmed", told)]

@@ -19,7 +19,7 @@ from petcd.wire.maintenance import AlarmType
 OWN = 1
 
 
-class Blamed:
+class NamedByAlarm:
     """A member that is named before it runs; `verdicts` are what comparisons will tell, `lost` how
     many proposals to take the alarm back get lost."""
 
@@ -57,7 +57,7 @@ class Blamed:
             log=Lines(),
             is_repaired=is_repaired,
         )
-        alarm.look()
+        alarm.check()
         async with asyncio.timeout(10):
             while alarm._task is not None:
                 await asyncio.sleep(0)
@@ -69,7 +69,7 @@ def _no_pause(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_member_asks_until_enough_others_can_be_compared_and_ends() -> None:
-    blamed = Blamed([None, None, False])
+    blamed = NamedByAlarm([None, None, False])
     asyncio.run(blamed.run(is_repaired=False))
     assert [str(death) for death in blamed.deaths] == [
         "the database is corrupt: its hash differs from the majority's; "
@@ -78,13 +78,13 @@ def test_a_member_asks_until_enough_others_can_be_compared_and_ends() -> None:
 
 
 def test_a_repaired_member_takes_the_alarm_back_until_it_is_gone() -> None:
-    blamed = Blamed([None, True, True], lost=1)
+    blamed = NamedByAlarm([None, True, True], lost=1)
     asyncio.run(blamed.run(is_repaired=True))
     assert not blamed.member.alarms.corrupt and not blamed.verdicts and not blamed.deaths
 
 
 def test_a_sound_member_that_was_not_repaired_leaves_the_alarm_to_people() -> None:
-    blamed = Blamed([True])
+    blamed = NamedByAlarm([True])
     asyncio.run(blamed.run(is_repaired=False))
     assert blamed.member.alarms.corrupt and not blamed.deaths
 
@@ -94,17 +94,17 @@ def test_a_named_member_serves_nobody_while_most_have_other_data(
     is_repaired: bool, why: str
 ) -> None:
     """It could not be repaired, or the copy is no better."""
-    member = Blamed([]).member
+    member = NamedByAlarm([]).member
     opened = cast(Any, SimpleNamespace(is_repaired=is_repaired, unrepaired=why, member=member))
     server = cast(Any, SimpleNamespace(config=default_config("")))
     for is_sound in (None, True):  # the leader that blames it may be the damaged one
-        asyncio.run(Server._compare(server, cast(Any, Blamed([is_sound])), opened))
+        asyncio.run(Server._compare(server, cast(Any, NamedByAlarm([is_sound])), opened))
     with pytest.raises(DataUnusable, match=f"differs from the majority's.*{why}$"):
-        asyncio.run(Server._compare(server, cast(Any, Blamed([False])), opened))
+        asyncio.run(Server._compare(server, cast(Any, NamedByAlarm([False])), opened))
 
 
 def test_the_check_before_serving_is_made_where_no_majority_can_tell() -> None:
-    class Asked(Blamed):
+    class Asked(NamedByAlarm):
         async def before_serving(self) -> None:
             raise DataUnusable("found data inconsistency with peers")
 

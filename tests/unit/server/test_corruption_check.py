@@ -20,7 +20,7 @@ from petcd.server.corruption_check import (
     corrupt_members,
 )
 from petcd.server.start.opening import DataUnusable
-from petcd.storage.errors import BackendDamaged
+from petcd.storage.errors import BackendCorrupt
 from petcd.transport.http1.client import Unreachable
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal
@@ -139,7 +139,7 @@ def test_the_alarm_is_raised_for_the_damaged_member() -> None:
 def test_after_a_check_that_failed_there_is_another_one() -> None:
     host = FakeHost(SAME)
     plain = host.drive
-    failures = [BackendDamaged("db", "a page"), Compacted(3, 4), DecodeError("no")]
+    failures = [BackendCorrupt("db", "a page"), Compacted(3, 4), DecodeError("no")]
 
     def drive(steps: Any, done: Any, context: Any) -> None:
         if failures:
@@ -186,7 +186,7 @@ def test_a_member_with_a_row_that_cannot_be_read_does_not_start() -> None:
     host.drive = lambda steps, done, context: done(  # type: ignore[method-assign]
         context, DecodeError("KeyValue: wrong wire type 1 for field 2")
     )
-    with pytest.raises(BackendDamaged, match="an invalid row: KeyValue: wrong wire type"):
+    with pytest.raises(BackendCorrupt, match="an invalid row: KeyValue: wrong wire type"):
         asyncio.run(check_with(host, {}).before_serving())
 
 

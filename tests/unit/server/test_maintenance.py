@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from petcd.member.apply import COMPACTION
-from petcd.storage.errors import BackendDamaged, CopyFailed, StorageFailed
+from petcd.storage.errors import BackendCorrupt, CopyFailed, StorageFailed
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import CompactionRequest
 
@@ -52,7 +52,7 @@ def test_a_slice_of_compaction_that_fails_ends_the_member_and_the_next_start_goe
         compacting = True
 
         def fail(self) -> bool:
-            raise BackendDamaged("db", "a page that cannot be read")
+            raise BackendCorrupt("db", "a page that cannot be read")
 
         compact_step = trim_step = fail
 
@@ -62,7 +62,7 @@ def test_a_slice_of_compaction_that_fails_ends_the_member_and_the_next_start_goe
         operations._store = Broken()
     else:
         operations._v2 = Broken()
-    with pytest.raises(BackendDamaged):
+    with pytest.raises(BackendCorrupt):
         alone.run(1.0)
     assert len(node.deaths) == 1
     node.deaths.clear()

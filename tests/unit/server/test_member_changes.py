@@ -6,9 +6,9 @@ import pytest
 
 from petcd.cluster import (
     LastVoter,
-    MemberUnknown,
+    MemberNotFound,
     NotALearner,
-    PeerUrlKnown,
+    PeerUrlExists,
     TooManyLearners,
 )
 from petcd.member.errors import (
@@ -82,7 +82,7 @@ def test_a_removed_member_is_told_and_stays_away(trio):
             assert trio[name].member.membership.is_removed(member_id)
             assert member_id not in trio[name].port.peers
     again = do(trio, kept, "remove", member_id)
-    assert isinstance(again, MemberUnknown)
+    assert isinstance(again, MemberNotFound)
 
 
 @pytest.mark.parametrize("is_leader", [True, False])
@@ -150,8 +150,8 @@ def test_who_is_no_learner_is_not_promoted(trio):
     follower = trio.followers()[0]
     refusal = do(trio, trio.leader(), "promote", trio[follower].id)
     assert isinstance(refusal, NotALearner)
-    assert isinstance(do(trio, trio.leader(), "promote", 12345), MemberUnknown)
-    assert isinstance(do(trio, follower, "promote", 12345), MemberUnknown)
+    assert isinstance(do(trio, trio.leader(), "promote", 12345), MemberNotFound)
+    assert isinstance(do(trio, follower, "promote", 12345), MemberNotFound)
 
 
 def test_peer_urls_change_and_belong_to_one_member(trio):
@@ -162,7 +162,7 @@ def test_peer_urls_change_and_belong_to_one_member(trio):
     trio.run(0.5)
     assert trio[leader].port.peers[target] == ("http://x:1",)
     refusal = do(trio, leader, "update", target, [f"http://{leader}:2380"])
-    assert isinstance(refusal, PeerUrlKnown)
+    assert isinstance(refusal, PeerUrlExists)
 
 
 def test_unstarted_voters_are_counted_against_the_quorum(trio):

@@ -62,7 +62,7 @@ class Rig:
         self.members.append(MemberInfo(4, ("http://x:1",)))
         self.versions[4] = version
         self.membership.changes += 1
-        self.old.look()
+        self.old.check()
 
     def ask_again(self) -> None:
         again, *what = self.later.pop()
@@ -96,10 +96,10 @@ def test_users_are_not_turned_on_beside_an_old_member(
 
 def test_who_finds_users_on_beside_an_old_etcd_ends() -> None:
     rig = Rig({2: "0.1.0+1", 3: ""}, {3: None})
-    rig.old.look()
+    rig.old.check()
     rig.users.enabled = True
-    rig.old.look()
-    rig.old.look()
+    rig.old.check()
+    rig.old.check()
     assert not rig.deaths and len(rig.later) == 1  # it has not said what it runs
     rig.versions[3] = "3.5.1"
     rig.ask_again()
@@ -110,14 +110,14 @@ def test_who_finds_users_on_beside_an_old_etcd_ends() -> None:
 def test_members_that_check_all_rights_may_stay() -> None:
     rig = Rig({2: "0.1.0+1", 3: ""}, {3: "3.5.33"})
     rig.users.enabled = True
-    rig.old.look()
+    rig.old.check()
     assert not rig.deaths and not rig.later
 
 
 def test_an_old_etcd_that_joins_while_users_are_on_is_removed_again() -> None:
     rig = Rig({2: "0.1.0+2", 3: ""}, {3: "3.5.33"})
     rig.users.enabled = True
-    rig.old.look()
+    rig.old.check()
     rig.join(None)
     assert not rig.removed
     rig.versions[4] = "3.5.1"
@@ -132,7 +132,7 @@ def test_an_old_etcd_that_joins_while_users_are_on_is_removed_again() -> None:
 def test_the_leader_removes_it_unless_that_is_a_member_of_etcd() -> None:
     rig = Rig({2: "0.1.0+2", 3: ""}, {3: "3.5.33"})
     rig.users.enabled, rig.member.is_leader, rig.member.leader_id = True, False, 2
-    rig.old.look()
+    rig.old.check()
     rig.join("3.5.1")
     assert not rig.removed
     rig.member.leader_id = 3
@@ -143,7 +143,7 @@ def test_the_leader_removes_it_unless_that_is_a_member_of_etcd() -> None:
 def test_a_member_that_is_gone_is_asked_no_more() -> None:
     rig = Rig({2: "0.1.0+2", 3: ""}, {3: None})
     rig.users.enabled = True
-    rig.old.look()
+    rig.old.check()
     del rig.members[-1]
     rig.ask_again()
     assert not rig.later
@@ -152,10 +152,10 @@ def test_a_member_that_is_gone_is_asked_no_more() -> None:
 def test_an_etcd_that_starts_again_as_an_older_one_is_noticed() -> None:
     rig = Rig({2: "0.1.0+2", 3: ""}, {3: "3.5.33"})
     rig.users.enabled = True
-    rig.old.look()
+    rig.old.check()
     rig.versions[3] = None  # it is not ready when its name comes through the log
     rig.membership.changes += 1
-    rig.old.look()
+    rig.old.check()
     assert not rig.deaths
     rig.versions[3] = "3.5.1"
     rig.ask_again()
@@ -167,7 +167,7 @@ def test_however_often_the_list_changes_a_silent_member_is_asked_in_one_row() ->
     rig.users.enabled = True
     for _ in range(3):
         rig.membership.changes += 1
-        rig.old.look()
+        rig.old.check()
     waiting, rig.later = rig.later, []
     for again, *what in waiting:
         again(*what)

@@ -8,7 +8,7 @@ import pytest
 from peer_endpoints import Lines
 from peer_fakes import FakeClient, response
 
-from petcd.cluster import MemberInfo, MemberUnknown
+from petcd.cluster import MemberInfo, MemberNotFound
 from petcd.lease import LeaseNotFound
 from petcd.peer.remote_requests import ClusterMembers
 from petcd.server.certificates import peer_tls_for
@@ -61,7 +61,7 @@ def test_what_a_proxy_between_members_does_not_find_is_not_gone():
     """It may not know the path, or the host; the leader is asked again."""
     assert parse_renewal(404, b"lease not found\n") == 0
     assert isinstance(parse_time_to_live(7, 404, b"lease not found\n"), LeaseNotFound)
-    assert isinstance(parse_promotion(7, 404, b"membership: ID not found\n"), MemberUnknown)
+    assert isinstance(parse_promotion(7, 404, b"membership: ID not found\n"), MemberNotFound)
     for page in (b"404 page not found\n", b"<html>Not Found</html>", b""):
         assert parse_renewal(404, page) is None
         assert parse_time_to_live(7, 404, page) is None

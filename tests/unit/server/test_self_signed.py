@@ -61,8 +61,8 @@ def test_each_role_makes_its_own_and_only_when_a_url_asks_for_it(tmp_path: Path)
         "--listen-peer-urls=https://127.0.0.1:2",
     )
     tls_for(secure, Lines())
-    dialling = peer_tls_for(secure, Lines()).dialling
-    assert dialling.context().verifier is None
+    dialing = peer_tls_for(secure, Lines()).dialing
+    assert dialing.context().verifier is None
     made = [path.relative_to(tmp_path / "b") for path in (tmp_path / "b").rglob("*.pem")]
     assert sorted(map(str, made)) == [
         *("fixtures/client/cert.pem", "fixtures/client/key.pem"),

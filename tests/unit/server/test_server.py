@@ -412,7 +412,7 @@ def test_a_full_quota_refuses_puts_and_the_alarm_clears_itself_when_space_is_bac
     compacted_s = time.monotonic()
     until = compacted_s + 10
     while alarms(member) and time.monotonic() < until:
-        member.connection.turn(time.monotonic() + 0.05)
+        member.connection.poll_once(time.monotonic() + 0.05)
     assert alarms(member) == []
     assert time.monotonic() - compacted_s > 1.0  # whoever disarms it by hand still finds it
     assert put(member, b"small", b"x").header.revision > revision

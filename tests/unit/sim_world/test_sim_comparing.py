@@ -9,7 +9,7 @@ from petcd.mvcc.revision import row_key
 from petcd.mvcc.store import Store
 from petcd.server.start.opening import DataUnusable
 from petcd.storage.backend import KEY
-from petcd.storage.errors import BackendDamaged
+from petcd.storage.errors import BackendCorrupt
 from petcd.wire.codec import DecodeError
 from sim.cluster import Slot
 from sim.comparing import compare_with_others, counts, hash_of
@@ -59,7 +59,7 @@ def test_a_member_with_a_row_that_cannot_be_read_does_not_start(world: World) ->
         raise DecodeError("KeyValue: wrong wire type 1 for field 2")
 
     store = SimpleNamespace(compacting=False, compact_revision=2, revision=9, hash_kv=hash_kv)
-    with pytest.raises(BackendDamaged, match="an invalid row"):
+    with pytest.raises(BackendCorrupt, match="an invalid row"):
         compare_with_others(cast(Store, store), port_of(world.slots[0]))
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from petcd.raft.types import Entry, HardState
 from petcd.storage.backend import KEY
-from petcd.storage.errors import StorageError, WalDamaged
+from petcd.storage.errors import StorageError, WalCorrupt
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import Replay, read_wal
 from sim.campaign import run_seed
@@ -66,7 +66,7 @@ def test_whatever_harm_is_drawn_is_found_or_does_not_matter(choose: Choose) -> N
             assert what(read_wal(DIRECTORY, files=disk)) == whole, (seed, harms)
             harmless += bool(harms)
         except StorageError as error:
-            assert isinstance(error, WalDamaged), (seed, error)
+            assert isinstance(error, WalCorrupt), (seed, error)
             assert "\n" not in str(error) and str(error).startswith(f"WAL is corrupt: {DIRECTORY}/")
             found += 1
         disk.mend()
@@ -130,7 +130,7 @@ def slot_of(world: World) -> Slot:
 
 def test_only_a_member_with_a_damaged_disk_may_say_that_its_log_is_damaged() -> None:
     slot = slot_of(World(Options(members=3)))
-    slot.died_of(WalDamaged("/wal/x", 0, "crc"))
+    slot.died_of(WalCorrupt("/wal/x", 0, "crc"))
     assert slot.deaths and not slot.is_lost
     slot = slot_of(World(Options(members=3)))
     slot.disk.harms = [Harm("/wal/x", 0, b"a", b"b")]

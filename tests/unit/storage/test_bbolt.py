@@ -17,7 +17,7 @@ from petcd.storage.bbolt_page import (
     NO_FREELIST,
     PAGE,
     PAGE_BYTES,
-    BoltDamaged,
+    BoltCorrupt,
     Meta,
     Row,
 )
@@ -139,7 +139,7 @@ def test_either_meta_page_will_do(path: Path) -> None:
         patched(write(path, content), broken * PAGE_BYTES + PAGE.size, b"broken")
         assert read(path) == content
     patched(path, PAGE.size, b"broken")
-    with pytest.raises(BoltDamaged, match="invalid database"):
+    with pytest.raises(BoltCorrupt, match="invalid database"):
         BoltFile(str(path))
 
 
@@ -149,7 +149,7 @@ def test_the_newer_meta_page_counts(path: Path) -> None:
     patched(write(path, content), PAGE.size, older.encode())
     assert read(path) == content
     patched(path, PAGE.size, older._replace(transaction=9).encode())
-    with pytest.raises(BoltDamaged, match="page 999: out of bounds"):
+    with pytest.raises(BoltCorrupt, match="page 999: out of bounds"):
         read(path)
 
 
@@ -177,7 +177,7 @@ def test_damage_is_told_with_the_page(path: Path, damage: object, why: str) -> N
     write(path, {b"key": rows(900)})
     assert callable(damage)
     damage(path)
-    with pytest.raises(BoltDamaged, match=why):
+    with pytest.raises(BoltCorrupt, match=why):
         read(path)
 
 
@@ -185,7 +185,7 @@ def test_a_tree_that_bites_its_tail_ends(path: Path) -> None:
     write(path, {b"key": rows(900)})
     (branch,) = pages_with(path, 1)
     patched(path, element_at(branch, 1) + 8, struct.pack("<Q", branch))
-    with pytest.raises(BoltDamaged, match="multiple references"):
+    with pytest.raises(BoltCorrupt, match="multiple references"):
         read(path)
 
 
@@ -198,7 +198,7 @@ def test_a_page_that_nobody_owns_is_told(path: Path) -> None:
         start = number * PAGE_BYTES + PAGE.size
         data[start : start + len(meta)] = meta
     path.write_bytes(data + bytes(PAGE_BYTES))
-    with pytest.raises(BoltDamaged, match=f"page {pages}: unreachable unfreed"):
+    with pytest.raises(BoltCorrupt, match=f"page {pages}: unreachable unfreed"):
         read(path)
     patched(path, 2 * PAGE_BYTES, PAGE.pack(2, FREELIST, 1, 0) + pages.to_bytes(8, "little"))
     assert read(path) == {b"key": rows(10)}

@@ -19,7 +19,7 @@ import petcd.storage.lmdb_backend
 from petcd.storage.backend import KEY_BYTES_MAX
 from petcd.storage.errors import (
     BackendBusy,
-    BackendDamaged,
+    BackendCorrupt,
     CopyFailed,
     DataDirUnusable,
     StorageFailed,
@@ -217,7 +217,7 @@ def test_a_commit_in_a_thread_reads_right_at_every_moment(backend: LmdbBackend) 
 def test_a_file_that_is_no_database_is_refused(path: str, content: bytes) -> None:
     Path(path).write_bytes(content)
     if content:
-        with pytest.raises(BackendDamaged) as error:
+        with pytest.raises(BackendCorrupt) as error:
             LmdbBackend(path)
         assert error.value.path == path
     else:  # LMDB takes an empty file for a new one
@@ -229,7 +229,7 @@ def test_a_file_that_was_cut_short_is_an_error_and_not_a_crash(path: str) -> Non
     fill(backend, 1, 10_000)
     backend.close()
     os.truncate(path, os.stat(path).st_size // 2)
-    with pytest.raises(BackendDamaged):
+    with pytest.raises(BackendCorrupt):
         backend = LmdbBackend(path)
         for _ in backend.scan(b"key", b"", None):
             pass
@@ -244,12 +244,12 @@ def test_pages_that_were_lost_are_an_error(path: str) -> None:
         file.seek(size // 4 // 4096 * 4096)
         file.write(bytes(size // 8))
     backend = LmdbBackend(path)
-    with pytest.raises(BackendDamaged):
+    with pytest.raises(BackendCorrupt):
         for main in range(1, 10_000):
             backend.get(b"key", revision(main))
     view = backend.snapshot_view()
     for rows in (backend.scan(b"key", b"", None), view.scan(b"key", b"", None)):
-        with pytest.raises(BackendDamaged):
+        with pytest.raises(BackendCorrupt):
             for _ in rows:
                 pass
     backend.close()

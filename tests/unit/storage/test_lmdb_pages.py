@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from petcd.storage.errors import BackendDamaged
+from petcd.storage.errors import BackendCorrupt
 from petcd.storage.lmdb_backend import LmdbBackend
 from petcd.storage.lmdb_pages import check_pages
 
@@ -91,7 +91,7 @@ def test_a_flipped_bit_in_the_structure_is_found(database: Path, tmp_path: Path)
         place, bit = chance.choice(places), 1 << chance.randrange(1, 8)
         data[place] ^= bit
         damaged.write_bytes(data)
-        with pytest.raises(BackendDamaged, match="corrupt: "):
+        with pytest.raises(BackendCorrupt, match="corrupt: "):
             check_pages(str(damaged))
             pytest.fail(f"page {place // PAGE_BYTES}, byte {place % PAGE_BYTES}, bit {bit}")
         data[place] ^= bit
@@ -110,7 +110,7 @@ def test_a_flipped_bit_in_the_lists_of_free_pages_is_found(database: Path, tmp_p
         for bit in (0, 3, 7):
             data[at] ^= 1 << bit
             damaged.write_bytes(data)
-            with pytest.raises(BackendDamaged):
+            with pytest.raises(BackendCorrupt):
                 check_pages(str(damaged))
             data[at] ^= 1 << bit
 
@@ -129,7 +129,7 @@ def test_a_page_that_nobody_has_is_no_damage(database: Path, tmp_path: Path) -> 
 def test_a_file_that_was_cut_is_told(database: Path, tmp_path: Path, size: int) -> None:
     damaged = tmp_path / "db"
     damaged.write_bytes(database.read_bytes()[:size])
-    with pytest.raises(BackendDamaged):
+    with pytest.raises(BackendCorrupt):
         check_pages(str(damaged))
 
 

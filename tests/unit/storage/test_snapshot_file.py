@@ -10,7 +10,7 @@ import google_crc32c
 import pytest
 
 from petcd.storage.backend import BUCKETS
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import write_bolt
 from petcd.storage.errors import DataDirUnusable
@@ -82,9 +82,9 @@ def test_a_database_is_whole_or_not_there(tmp_path: Path) -> None:
 
     def broken() -> object:
         yield [(b"a", b"")]
-        raise BoltDamaged("s", "cut off")
+        raise BoltCorrupt("s", "cut off")
 
-    with pytest.raises(BoltDamaged):
+    with pytest.raises(BoltCorrupt):
         write_database(str(path), [(b"key", broken())])  # type: ignore[list-item]
     assert list(tmp_path.iterdir()) == []
     with pytest.raises(DataDirUnusable, match="No such file or directory"):
@@ -107,7 +107,7 @@ def test_status_of_a_damaged_file_says_so(tmp_path: Path) -> None:
     data = bytearray(path.read_bytes())
     data[2 * 4096 + 8] = 2
     path.write_bytes(data)
-    with pytest.raises(BoltDamaged, match=r"integrity check failed\. 1 errors found"):
+    with pytest.raises(BoltCorrupt, match=r"integrity check failed\. 1 errors found"):
         read_status(str(path))
 
 
@@ -115,7 +115,7 @@ def test_keys_too_long_for_the_backend_are_refused(tmp_path: Path) -> None:
     path = tmp_path / "s"
     with path.open("wb") as out:
         write_bolt(out, [(b"members", [[(b"u" * 600, b"")]])])
-    with BoltFile(str(path)) as file, pytest.raises(BoltDamaged, match="600 bytes in members"):
+    with BoltFile(str(path)) as file, pytest.raises(BoltCorrupt, match="600 bytes in members"):
         write_database(str(tmp_path / "db"), read_buckets(file))
 
 

@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from petcd.storage.backend import BUCKETS, Backend
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.disk_space import DiskSpace
-from petcd.storage.errors import BackendDamaged, CopyFailed
+from petcd.storage.errors import BackendCorrupt, CopyFailed
 from petcd.storage.lmdb_backend import LmdbBackend
 from petcd.storage.memory import MemoryBackend, MemoryStore
 from petcd.storage.snapshot_store import MemorySnapshots, SnapshotFiles, settle, settle_memory
@@ -157,7 +157,7 @@ def test_a_damaged_body_leaves_everything_as_it_was(tmp_path: Path) -> None:
     before = fill(backend, b"old", 5)
     with open(body, "r+b") as file:
         file.truncate(os.path.getsize(body) - 1)
-    with pytest.raises(BoltDamaged):
+    with pytest.raises(BoltCorrupt):
         snapshots.stage(body, edit)
     assert content(backend) == before
     backend.close()
@@ -217,10 +217,10 @@ def test_a_body_that_cannot_be_made_leaves_no_file(tmp_path: Path) -> None:
 
         def scan_chunks(self, bucket: bytes, *of: Any) -> Iterator[Any]:
             if bucket == b"meta":
-                raise BackendDamaged("db", "a page")
+                raise BackendCorrupt("db", "a page")
             yield from view.scan_chunks(bucket, *of)
 
-    with pytest.raises(BackendDamaged):
+    with pytest.raises(BackendCorrupt):
         snapshots.save(Damaged())
     assert sorted(os.listdir(tmp_path)) == sorted(names)
     view.close()
@@ -318,6 +318,6 @@ def test_a_damaged_state_that_the_log_goes_on_from_is_told(tmp_path: Path) -> No
     fill(backend, b"old", 5)
     backend.close()
     (tmp_path / "db.staged").write_bytes(b"no database")
-    with pytest.raises(BackendDamaged):
+    with pytest.raises(BackendCorrupt):
         disk.settle([77].__contains__)
     assert os.path.exists(tmp_path / "db.staged")

@@ -14,7 +14,7 @@ import pytest
 from petcd.raft.types import ConfState, Entry, HardState
 from petcd.storage.errors import (
     StorageFailed,
-    WalDamaged,
+    WalCorrupt,
     WalExists,
     WalNotFound,
     WalSnapshotNotFound,
@@ -296,7 +296,7 @@ def test_segments_of_different_logs_do_not_mix(directory: str) -> None:
         wal.close()
     foreign = wal.segment_names[1]
     os.replace(os.path.join(directory + "2", foreign), os.path.join(directory, foreign))
-    with pytest.raises(WalDamaged) as error:
+    with pytest.raises(WalCorrupt) as error:
         Wal.open(directory, background=False)
     assert error.value.file.endswith(foreign)
     assert error.value.offset == 0

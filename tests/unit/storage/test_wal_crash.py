@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from petcd.raft.types import ConfState, Entry, HardState
-from petcd.storage.errors import StorageFailed, WalDamaged, WalNotFound, WalSnapshotNotFound
+from petcd.storage.errors import StorageFailed, WalCorrupt, WalNotFound, WalSnapshotNotFound
 from petcd.storage.wal import Wal
 
 DIRECTORY = "/data/wal"
@@ -222,7 +222,7 @@ def test_the_check_finds_a_disk_that_does_not_sync(
         work.run(BATCHES)
         try:
             work.check(disk.after_power_cut(Random(seed)))
-        except (AssertionError, WalDamaged, WalSnapshotNotFound):
+        except (AssertionError, WalCorrupt, WalSnapshotNotFound):
             return True
         return False
 

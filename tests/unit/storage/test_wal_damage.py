@@ -12,7 +12,7 @@ import pytest
 from google_crc32c import extend
 
 from petcd.raft.types import ConfState, Entry, HardState
-from petcd.storage.errors import WalDamaged
+from petcd.storage.errors import WalCorrupt
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import Replay, read_wal
 from petcd.storage.wal_record import (
@@ -24,7 +24,7 @@ from petcd.storage.wal_record import (
     encode_record,
 )
 from petcd.storage.wal_segment import content_end, frame_at
-from petcd.storage.wal_tail import damage_at
+from petcd.storage.wal_tail import corruption_at
 
 SECTOR = 512
 VOTE = 0x8E9E05C52164694D
@@ -73,7 +73,7 @@ def test_any_flipped_bit_is_found_or_harmless(wal_dir: str) -> None:
             path.write_bytes(hurt)
             try:
                 assert what(read_wal(wal_dir)) == whole  # padding, and bits beyond a crc's 32
-            except WalDamaged as error:
+            except WalCorrupt as error:
                 refused += 1
                 exact += error.file == str(path) and error.offset <= bit // 8 <= error.offset + 200
         path.write_bytes(data)
@@ -88,7 +88,7 @@ def test_a_lost_sector_in_front_of_synced_batches_is_damage(wal_dir: str) -> Non
     assert end > 4 * SECTOR
     for sector in range(end // SECTOR - 3):
         path.write_bytes(data[: sector * SECTOR] + bytes(SECTOR) + data[(sector + 1) * SECTOR :])
-        with pytest.raises(WalDamaged) as error:
+        with pytest.raises(WalCorrupt) as error:
             read_wal(wal_dir)
         assert error.value.file == str(path)
         assert error.value.offset <= (sector + 1) * SECTOR
@@ -99,7 +99,7 @@ def test_a_segment_cut_short_is_damage_unless_it_is_the_last(wal_dir: str) -> No
     middle, last = segments(wal_dir)[1], segments(wal_dir)[-1]
     data = middle.read_bytes()
     middle.write_bytes(data[:-41])
-    with pytest.raises(WalDamaged, match=re.escape(middle.name)):
+    with pytest.raises(WalCorrupt, match=re.escape(middle.name)):
         read_wal(wal_dir)
     middle.write_bytes(data)
     data = last.read_bytes()
@@ -113,7 +113,7 @@ def test_zeros_in_the_middle_segments_are_damage(wal_dir: str) -> None:
     middle = segments(wal_dir)[1]
     data = middle.read_bytes()
     middle.write_bytes(data[: len(data) // 2 // 8 * 8] + bytes(len(data) // 2))
-    with pytest.raises(WalDamaged):
+    with pytest.raises(WalCorrupt):
         read_wal(wal_dir)
 
 
@@ -122,7 +122,7 @@ def test_a_commit_index_beyond_the_entries_is_damage(tmp_path: Path) -> None:
     wal = Wal.create(directory, b"m", background=False)
     wal.save(HardState(1, 1, 5), [Entry(0, 1, 1, b"x")])
     wal.close()
-    with pytest.raises(WalDamaged, match="committed up to 5, but entries end at 1"):
+    with pytest.raises(WalCorrupt, match="committed up to 5, but entries end at 1"):
         read_wal(directory)
 
 
@@ -131,7 +131,7 @@ def test_a_hole_between_entries_is_damage(tmp_path: Path) -> None:
     wal = Wal.create(directory, b"m", background=False)
     wal.save(None, [Entry(0, 1, 1, b"x"), Entry(0, 1, 3, b"y")])
     wal.close()
-    with pytest.raises(WalDamaged, match="entry 3 follows entry 1"):
+    with pytest.raises(WalCorrupt, match="entry 3 follows entry 1"):
         read_wal(directory)
 
 
@@ -155,7 +155,7 @@ def test_records_that_make_no_sense_are_damage(
     crc = extend(wal._crc, data)
     wal._write(encode_record(kind, crc, data), crc)
     wal.close()
-    with pytest.raises(WalDamaged, match=why):
+    with pytest.raises(WalCorrupt, match=why):
         read_wal(directory)
 
 
@@ -176,7 +176,7 @@ def test_a_hard_state_that_became_an_entry_before_the_start_is_damage(
     assert read_wal(directory, (2, 1)).hard_state == HardState(term, vote, 2)
     data[place + FRAME_BYTES + 1] ^= STATE ^ ENTRY
     path.write_bytes(data)
-    with pytest.raises(WalDamaged, match=r"an entry of type \d, term \d+"):
+    with pytest.raises(WalCorrupt, match=r"an entry of type \d, term \d+"):
         read_wal(directory, (2, 1))
 
 
@@ -184,7 +184,7 @@ def test_a_hard_state_that_became_an_entry_before_the_start_is_damage(
 def test_a_segment_without_its_head_is_damage(tmp_path: Path, kinds: tuple[int, ...]) -> None:
     data = b"".join(encode_record(kind, 0, None if kind == 4 else b"") for kind in kinds)
     (tmp_path / ("0" * 16 + "-" + "0" * 16 + ".wal")).write_bytes(data + bytes(100))
-    with pytest.raises(WalDamaged):
+    with pytest.raises(WalCorrupt):
         read_wal(str(tmp_path))
 
 
@@ -205,7 +205,7 @@ def records(*kinds: int) -> tuple[bytes, list[int]]:
 
 
 def judge(data: bytes, end: int, fault: str = "crc", *, is_unpadded: bool = False) -> str:
-    return damage_at(data, end, content_end(data), fault, is_unpadded=is_unpadded)
+    return corruption_at(data, end, content_end(data), fault, is_unpadded=is_unpadded)
 
 
 def unpadded(data: bytes) -> tuple[bytes, list[int]]:

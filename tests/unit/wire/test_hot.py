@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from petcd.wire import hot, raftpb
 from petcd.wire.header import ResponseHeader
-from petcd.wire.hot_answers import HeaderFields, key_response
+from petcd.wire.hot_responses import HeaderFields, key_response
 from petcd.wire.internal import InternalRaftRequest, RequestHeader
 from petcd.wire.kv import Event, KeyValue, PutRequest, PutResponse, RangeRequest, RangeResponse
 from petcd.wire.v2request import Request

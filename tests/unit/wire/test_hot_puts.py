@@ -5,8 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from petcd.wire.hot import header_prefix, internal_put, parse_put
-from petcd.wire.hot_answers import HeaderFields
 from petcd.wire.hot_puts import PairEncoder, internal_puts, parse_plain_puts
+from petcd.wire.hot_responses import HeaderFields
 from petcd.wire.kv import KeyValue, PutRequest
 
 KEYS = st.sampled_from([1, 2, 127]).flatmap(lambda n: st.binary(min_size=n, max_size=n))

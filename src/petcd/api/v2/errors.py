@@ -98,7 +98,7 @@ def keys_error(rejection: Exception) -> KeysError:
     """Convert an exception to a v2 error. The default is code 300 with the exception's message."""
     if isinstance(rejection, KeysError):
         return rejection
-    if isinstance(rejection, v2.V2Refused):
+    if isinstance(rejection, v2.V2Rejected):
         return KeysError(_NUMBERS[type(rejection)], rejection.cause, rejection.index)
     if isinstance(rejection, AuthError):
         return KeysError(UNAUTHORIZED, NO_CREDENTIALS)

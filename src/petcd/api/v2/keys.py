@@ -35,7 +35,7 @@ from petcd.member.apply import V2
 from petcd.member.errors import NoSpace, V2NotWritable
 from petcd.member.quota import PUT_OVERHEAD_BYTES
 from petcd.member.v2 import nodes, paths
-from petcd.member.v2.errors import V2Refused
+from petcd.member.v2.errors import V2Rejected
 from petcd.member.v2.nodes import Event
 from petcd.member.v2.watch import V2Watchers
 from petcd.transport.http import Header, HttpRequest, HttpResponder
@@ -347,7 +347,7 @@ class KeysHandler:
                 return
         try:
             node = self._view.node(parsed.path)
-        except V2Refused as missing:
+        except V2Rejected as missing:
             self._stats.get_failed()
             self._fail(respond, missing, more)
             return

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from petcd.api.peer_urls import BadPeerUrls, read_peer_urls
 from petcd.api.service_host import Host
 from petcd.api.v2.responses import JSON, TEXT, cluster_header, send_message, send_not_allowed
-from petcd.cluster import MemberInfo, MemberKnown, MemberUnknown, PeerUrlKnown, format_id
+from petcd.cluster import MemberExists, MemberInfo, MemberNotFound, PeerUrlExists, format_id
 from petcd.go_text.json_strings import quote_json
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
@@ -83,8 +83,8 @@ class MembersHandler:
             return
 
         def added(context: None, outcome: object) -> None:
-            if isinstance(outcome, (MemberKnown, PeerUrlKnown)):
-                kind = "peerURL" if isinstance(outcome, PeerUrlKnown) else "ID"
+            if isinstance(outcome, (MemberExists, PeerUrlExists)):
+                kind = "peerURL" if isinstance(outcome, PeerUrlExists) else "ID"
                 send_message(respond, 409, f"membership: {kind} exists", headers)
             elif isinstance(outcome, tuple):
                 respond.send(201, [JSON, *headers], member_json(outcome[0]) + b"\n")
@@ -103,9 +103,9 @@ class MembersHandler:
 
         def changed(context: None, outcome: object) -> None:
             shown = format_id(member_id)
-            if isinstance(outcome, PeerUrlKnown):
+            if isinstance(outcome, PeerUrlExists):
                 send_message(respond, 409, "membership: peerURL exists", headers)
-            elif isinstance(outcome, MemberUnknown):
+            elif isinstance(outcome, MemberNotFound):
                 send_message(respond, 404, f"No such member: {shown}", headers)
             elif isinstance(outcome, list):
                 respond.send(204, headers, b"")

@@ -23,7 +23,7 @@ from petcd.mvcc.errors import Compacted, MvccError, StoreReplaced
 from petcd.mvcc.range import RangeResult
 from petcd.mvcc.store import DeleteOutcome, PutOutcome
 from petcd.mvcc.txn import delete_response
-from petcd.mvcc.txn_answer import TxnReading, TxnResult
+from petcd.mvcc.txn_response import TxnReading, TxnResult
 from petcd.mvcc.validation import (
     are_valid_puts,
     check_delete,
@@ -45,7 +45,7 @@ from petcd.wire.hot import (
     put_response,
     range_response,
 )
-from petcd.wire.hot_answers import HeaderFields, key_response
+from petcd.wire.hot_responses import HeaderFields, key_response
 from petcd.wire.hot_txn import Puts, parse_puts
 from petcd.wire.kv import (
     CompactionRequest,
@@ -297,7 +297,9 @@ class KvService:
     def _respond_delete(self, context: tuple[UnaryCall, bytes], outcome: object) -> None:
         call, body = context
         if isinstance(outcome, DeleteOutcome) and outcome.unread is not None:
-            self._host.drive(self._store.delete_answer_steps(outcome), self._respond_applied, call)
+            self._host.drive(
+                self._store.delete_response_steps(outcome), self._respond_applied, call
+            )
         elif isinstance(outcome, DeleteOutcome):
             header = self._header(outcome.revision)
             call.reply(delete_response(header, outcome.deleted, outcome.prevs))
@@ -380,7 +382,9 @@ class KvService:
         call, body = context
         if isinstance(outcome, TxnResult):
             if outcome.unread:
-                self._host.drive(self._store.txn_answer_steps(outcome), self._respond_applied, call)
+                self._host.drive(
+                    self._store.txn_response_steps(outcome), self._respond_applied, call
+                )
             else:
                 call.reply(outcome.encode(self._header(outcome.revision)))
         elif self._host.callers.should_retry(call, outcome):

@@ -12,8 +12,8 @@ from petcd.api.service_host import Finish, Host
 from petcd.member.put_runs import Revisions
 from petcd.member.quota import PUT_OVERHEAD_BYTES
 from petcd.transport.http2.call import Call
-from petcd.wire.hot_answers import HeaderFields
 from petcd.wire.hot_puts import internal_puts, parse_plain_puts
+from petcd.wire.hot_responses import HeaderFields
 
 # An upper bound on an entry's size without the value: a short key, tags, lengths and the ID.
 ENTRY_OVERHEAD_BYTES: Final = 160

@@ -127,7 +127,7 @@ class RangeStreamSender:
             if rejection is not None:
                 raise rejection
             left = limit - self._sent
-            chunk = self._store.range_piece(request, self._revision, self._last_key, left)
+            chunk = self._store.range_chunk(request, self._revision, self._last_key, left)
             self._sent += chunk.count
             self._last_key = chunk.last_key
             if not chunk.last_key or chunk.count == left:

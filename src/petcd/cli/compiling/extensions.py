@@ -54,8 +54,8 @@ def hot_extensions(package: str) -> list[Extension]:
 def is_hottest(source: Path) -> bool:
     """Returns whether to optimize a C file: one of a HOTTEST module or of mypyc's runtime."""
     module = source.stem.removeprefix("__native_petcd___").replace("___", "/")
-    room, _, name = module.rpartition("/")
-    return name in HOTTEST.get(room, ()) or not source.name.startswith("__native_")
+    package, _, name = module.rpartition("/")
+    return name in HOTTEST.get(package, ()) or not source.name.startswith("__native_")
 
 
 def joined(sources: list[Path], name: str) -> list[str]:

@@ -13,7 +13,7 @@ from importlib.util import find_spec
 
 HOT: dict[str, tuple[str, ...]] = {
     "wire": (
-        "varint", "walking", "hot", "hot_answers", "hot_puts", "hot_txn", "hot_client", "v2hot",
+        "varint", "walking", "hot", "hot_responses", "hot_puts", "hot_txn", "hot_client", "v2hot",
     ),
     "raft": (
         "candidate", "config", "core", "election", "follower", "inflights", "kinds", "leader",
@@ -21,7 +21,7 @@ HOT: dict[str, tuple[str, ...]] = {
         "replication", "sizes", "step", "storage", "storage_acks", "tracker", "types", "unstable",
     ),
     "mvcc": (
-        "revision", "index", "keyspace", "store", "txn", "txn_answer", "validation", "range",
+        "revision", "index", "keyspace", "store", "txn", "txn_response", "validation", "range",
         "history", "hashing", "loading", "compaction", "hidden_rows", "sorted_keys", "turnover",
         "watch_events", "watch_groups", "watch_hub", "watch_ranges", "watch_stream",
     ),
@@ -56,7 +56,7 @@ HOT: dict[str, tuple[str, ...]] = {
 # The compiled modules that run for every put and range request. Only these are optimized. Without
 # optimization the others compile in half the time and run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
-    "wire": ("varint", "hot", "hot_answers", "hot_puts", "hot_client"),
+    "wire": ("varint", "hot", "hot_responses", "hot_puts", "hot_client"),
     "raft": ("sizes",),
     "mvcc": ("revision", "index", "keyspace", "store"),
     "storage": ("wal_record", "pending_writes"),
@@ -70,7 +70,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
 
 def hot_paths(package: str) -> list[str]:
     """Returns the paths of the hot modules under the directory `package`."""
-    return [f"{package}/{room}/{name}.py" for room, names in HOT.items() for name in names]
+    return [f"{package}/{package}/{name}.py" for package, names in HOT.items() for name in names]
 
 
 def are_compiled() -> bool:

@@ -22,8 +22,8 @@ from petcd.client.errors import CONTEXT_DEADLINE, ClientError, DeadlineExceeded
 from petcd.go_text.units import format_size
 from petcd.server.config.flag_texts import ConfigError
 from petcd.server.config.settings import default_config
-from petcd.server.start.restore import RestoreRefused, restore
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.server.start.restore import RestoreRejected, restore
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.database_copy import read_database_copy
 from petcd.storage.errors import StorageError
 from petcd.storage.files import sync_directory
@@ -169,7 +169,7 @@ def run_status(session: Session) -> None:
     except DigestMissing:
         text = "snapshot is truncated or has trailing data: it does not end in a sha256 checksum"
         raise CommandError(ERROR, text) from None
-    except BoltDamaged as error:
+    except BoltCorrupt as error:
         raise CommandError(ERROR, error.why) from None
     except StorageError as error:
         raise CommandError(ERROR, str(error)) from None
@@ -228,9 +228,9 @@ def run_restore(session: Session) -> None:
     log("info", CALLER, "restoring snapshot", fields)
     try:
         identity, members = restore(path, config, flags.boolean("skip-hash-check"), bump)
-    except BoltDamaged as error:
+    except BoltCorrupt as error:
         raise CommandError(ERROR, error.why) from None
-    except (ConfigError, RestoreRefused, StorageError) as error:
+    except (ConfigError, RestoreRejected, StorageError) as error:
         raise CommandError(ERROR, str(error)) from None
     except OSError as error:
         raise CommandError(ERROR, _os_text("open", path, error)) from None

@@ -133,7 +133,7 @@ def _wait_for_input(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]
         if stream is None:
             continue
         waits = not stream.call.messages and stream.call.status is None
-        ready = waits and stream.connection.turn(None, fd)
+        ready = waits and stream.connection.poll_once(None, fd)
         updates = watcher.received(stream)
         if updates or ready:
             return updates, ready

@@ -13,8 +13,8 @@ from petcd.cli.ctl2.exits import CommandFailed
 from petcd.cli.ctl2.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag, FlagSet
 from petcd.go_text.quoting import quote
-from petcd.server.start.backup import BackupFailed, Places, back_up
-from petcd.storage.errors import ProcessNumberTaken, StorageError
+from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
+from petcd.storage.errors import PidConflict, StorageError
 
 CHILD = "PETCD_BACKUP_CHILD"
 """This variable is set for the child process that retries the backup."""
@@ -32,7 +32,9 @@ def make_backup(flags: FlagSet, console: Console) -> str:
     missing = [name for name in ("backup-dir", "data-dir") if not flags.string(name)]
     if missing:
         return f"required flag(s) {', '.join([quote(name) for name in missing])} not set"
-    places = Places(data_dir, flags.string("wal-dir"), backup_dir, flags.string("backup-wal-dir"))
+    places = BackupPaths(
+        data_dir, flags.string("wal-dir"), backup_dir, flags.string("backup-wal-dir")
+    )
 
     def log_info(text: str) -> None:
         now = time.time()
@@ -41,7 +43,7 @@ def make_backup(flags: FlagSet, console: Console) -> str:
 
     try:
         back_up(places, _new_id(), _new_id(), log_info)
-    except ProcessNumberTaken as error:
+    except PidConflict as error:
         # This process has the member's PID, as when each is the first process in its own container.
         # Retry in a child process, which has a different PID.
         if os.environ.get(CHILD):

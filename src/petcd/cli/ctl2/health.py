@@ -74,7 +74,7 @@ def _is_healthy(session: Session, cluster: Cluster, member: Member) -> bool:
 def _health(cluster: Cluster, text: str) -> bool:
     """Return True if the member at the URL `text` reports that it is healthy. Raises V2Failure."""
     url = Url(text)
-    answer = cluster.dialer.ask(url, Request("GET", f"{url.path}/health"), None, patient=True)
+    answer = cluster.dialer.ask(url, Request("GET", f"{url.path}/health"), None, long_poll=True)
     return json_object(answer.body).get("health") in ("true", True)
 
 

@@ -15,7 +15,7 @@ from petcd.cli.keys.file import InvalidDump
 from petcd.cli.keys.names import shown, shown_value
 from petcd.cli.keys.sources import Difference, Side, differences, open_side
 from petcd.client.errors import ClientError
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.wire.codec import DecodeError
 
 DIFFERENT: Final = 1
@@ -35,7 +35,7 @@ def run(session: Session) -> None:
             found = _compare(session, left, right)
     except CommandError as error:
         raise CommandError(FAILED, str(error)) from None
-    except (InvalidDump, ClientError, BoltDamaged, DecodeError) as error:
+    except (InvalidDump, ClientError, BoltCorrupt, DecodeError) as error:
         raise CommandError(FAILED, str(error)) from None
     except OSError as error:
         text = f"{error.filename}: {error.strerror}" if error.filename else str(error)

@@ -25,7 +25,7 @@ _LEASE_BYTES: Final = 8
 def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[Pair]]:
     """Return the revision of the last change, and the key-value pairs with `prefix`.
 
-    Raises BoltDamaged, DecodeError or OSError.
+    Raises BoltCorrupt, DecodeError or OSError.
     """
     last = [0]
     rows = sorted_rows(_rows(file, prefix, last))

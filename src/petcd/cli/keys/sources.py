@@ -14,7 +14,7 @@ from petcd.cli.keys.file import Dump, InvalidDump
 from petcd.cli.keys.lines import Node, Pair
 from petcd.cli.keys.snapshots import read_snapshot
 from petcd.cli.keys.sorting import sorted_rows
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.storage.bbolt_reader import BoltFile
 
 _DUMP_STARTS: Final = (b"{", b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff")
@@ -65,7 +65,7 @@ def _snapshot(path: str, prefix: bytes, files: ExitStack) -> Side:
         file = files.enter_context(BoltFile(path))
         revision, pairs = read_snapshot(file, prefix)
         return Side(path, revision, 3, pairs)
-    except BoltDamaged as error:
+    except BoltCorrupt as error:
         raise InvalidDump(f"{path} is neither a dump nor a snapshot: {error.why}") from None
 
 

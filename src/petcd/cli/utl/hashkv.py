@@ -10,7 +10,7 @@ from petcd.cli.flags import INT, Flag
 from petcd.cli.utl.verify import reported
 from petcd.mvcc.errors import Compacted, FutureRevision
 from petcd.server.start.offline_checks import hash_snapshot
-from petcd.storage.bbolt_page import BoltDamaged
+from petcd.storage.bbolt_page import BoltCorrupt
 
 
 def run(session: Session) -> None:
@@ -25,7 +25,7 @@ def run(session: Session) -> None:
             raise CommandError(ERROR, "mvcc: required revision has been compacted") from None
         except FutureRevision:
             raise CommandError(ERROR, "mvcc: required revision is a future revision") from None
-        except BoltDamaged as error:
+        except BoltCorrupt as error:
             raise CommandError(ERROR, error.why) from None
         except OSError as error:
             text = f"{error.filename or path}: {(error.strerror or str(error)).lower()}"

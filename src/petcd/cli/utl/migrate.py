@@ -11,7 +11,7 @@ from petcd.cli.ctl.session import Session
 from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.cli.utl.snapshot import need_data_dir
 from petcd.go_text.quoting import quote
-from petcd.storage.datadir import is_etcds
+from petcd.storage.datadir import has_etcd_database
 
 CALLER = "utl/migrate.py"
 FORMAT = "3.5"
@@ -30,7 +30,7 @@ def run(session: Session) -> None:
     member = os.path.join(data_dir, "member")
     if not os.path.isdir(member):
         raise CommandError(ERROR, f"no member data found in {data_dir}")
-    if is_etcds(member):
+    if has_etcd_database(member):
         raise CommandError(
             ERROR,
             f"{data_dir} is an etcd data directory. Migrate it with etcd's own etcdutl, or "

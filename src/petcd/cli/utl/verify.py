@@ -13,15 +13,15 @@ from petcd.cli.ctl.exits import ERROR, CommandError
 from petcd.cli.ctl.session import Session
 from petcd.cli.flags import STRING, Flag
 from petcd.cli.utl.snapshot import need_data_dir
-from petcd.lease.errors import LeaseRecordDamaged
+from petcd.lease.errors import LeaseRecordCorrupt
 from petcd.server.start.offline_checks import find_v2_content, verify
 from petcd.server.start.opening import DataUnusable
-from petcd.storage.datadir import is_etcds
+from petcd.storage.datadir import has_etcd_database
 from petcd.storage.errors import StorageError
 from petcd.wire.codec import DecodeError
 
 T = TypeVar("T")
-UNREADABLE = (DecodeError, IndexError, LeaseRecordDamaged, struct.error)
+UNREADABLE = (DecodeError, IndexError, LeaseRecordCorrupt, struct.error)
 """The exceptions raised by corrupt records in structurally valid database pages."""
 DIRECTORY_FLAGS = (
     Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
@@ -65,7 +65,7 @@ def run_verify(session: Session) -> None:
 def run_v2store(session: Session) -> None:
     data_dir = need_data_dir(session)
     in_store = in_log = False
-    if is_etcds(os.path.join(data_dir, "member")):
+    if has_etcd_database(os.path.join(data_dir, "member")):
         in_store, in_log = _inspect(find_v2_content, session)
     elif not os.path.isdir(os.path.join(data_dir, "member")):
         raise CommandError(ERROR, f"no member data found in {data_dir}")

@@ -35,7 +35,7 @@ from petcd.client.requests import cluster, leases, maintenance, users
 from petcd.client.requests.kv import lease_id
 from petcd.client.requests.view import View
 from petcd.client.settings import File
-from petcd.client.snapshot_file import SnapshotDamaged, SnapshotFile
+from petcd.client.snapshot_file import SnapshotCorrupt, SnapshotFile
 from petcd.client.transactions import HasId
 from petcd.wire.maintenance import SnapshotRequest, SnapshotResponse
 
@@ -369,7 +369,7 @@ class Maintenance(_Group):
                 while (message := await stream.receive()) is not None:
                     file.write(SnapshotResponse.decode(message).blob)
                 return file.finish()
-        except SnapshotDamaged as error:
+        except SnapshotCorrupt as error:
             raise Internal(str(error)).during("snapshot", where) from None
         except ClientError as error:
             raise error.during("snapshot", where) from None

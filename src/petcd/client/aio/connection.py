@@ -56,7 +56,7 @@ can start while more calls are created."""
 
 
 class Connection(asyncio.Protocol):
-    """An HTTP/2 connection, created by `connect`. The channel sets `endpoint` and `era`."""
+    """An HTTP/2 connection, created by `connect`. The channel sets `endpoint` and `generation`."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class Connection(asyncio.Protocol):
     ) -> None:
         self.engine = engine
         self.endpoint: Endpoint | None = None
-        self.era = 0
+        self.generation = 0
         self._keepalive_s = keepalive_s
         self._keepalive_timeout_s = keepalive_timeout_s
         self.is_left = False

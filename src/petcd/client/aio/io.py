@@ -64,7 +64,7 @@ class Io:
         """Return the monotonic time in seconds."""
         return time.monotonic()
 
-    def chance(self) -> float:
+    def random(self) -> float:
         """Return a random number in [0, 1)."""
         return random.random()
 

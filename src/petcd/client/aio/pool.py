@@ -16,11 +16,11 @@ Dial = Callable[[float | None], Awaitable[Connection]]
 
 
 class Pool:
-    """Holds the shared connection. `era` increases on failover; older connections get no new
+    """Holds the shared connection. `generation` increases on failover; older connections get no new
     requests."""
 
     def __init__(self, io: Io) -> None:
-        self.era = 0
+        self.generation = 0
         self._io = io
         self._current: Connection | None = None
         self._open: list[Connection] = []
@@ -50,14 +50,14 @@ class Pool:
 
     async def dial(self, make: Dial, until: float | None) -> Connection | None:
         """Start or join a connection attempt. Return None if the deadline passes first."""
-        dialling = self._dialling
-        if dialling is None or dialling.is_given_up:
-            dialling = self._dialling = _Dialling(self._io, self._done)
-            dialling.start(make)
-        return await dialling.wait(until)
+        dialing = self._dialling
+        if dialing is None or dialing.is_given_up:
+            dialing = self._dialling = _Dialling(self._io, self._done)
+            dialing.start(make)
+        return await dialing.wait(until)
 
-    def _done(self, dialling: _Dialling, connection: Connection | None) -> None:
-        if dialling is self._dialling:
+    def _done(self, dialing: _Dialling, connection: Connection | None) -> None:
+        if dialing is self._dialling:
             self._dialling = None
         if connection is not None:
             self._current = connection

@@ -276,7 +276,7 @@ class Channel:
     def _back_off(self, attempt: int, until: float | None) -> None:
         if attempt % (len(self.endpoints) // 2 + 1):
             return
-        pause = BACKOFF_S * (1 + BACKOFF_JITTER * (2 * self.io.chance() - 1))
+        pause = BACKOFF_S * (1 + BACKOFF_JITTER * (2 * self.io.random() - 1))
         if until is not None and self.io.now() + pause >= until:
             self.io.sleep(until - self.io.now())
             raise e.out_of_time(e.CONTEXT_DEADLINE, unprocessed=True)
@@ -316,7 +316,7 @@ class Channel:
     def _dial(self, until: float | None) -> Connection:
         pause, dial_s = REDIAL_FIRST_S, DIAL_FIRST_S
         while not self._closed:
-            era = self._pool.era
+            generation = self._pool.generation
             given_up = self.io.now() + dial_s
             given_up = given_up if until is None else min(until, given_up)
             try:
@@ -331,7 +331,7 @@ class Channel:
                 self._last_connection_error = _dial_text(error)
                 self._order = self._given or self._order
             else:
-                connection.era = era
+                connection.generation = generation
                 return connection
             self._pause(pause, until)
             pause = min(pause * REDIAL_GROWTH, REDIAL_MAX_S)
@@ -370,8 +370,8 @@ class Channel:
 
     def leave(self, connection: Connection) -> None:
         """Drop a connection and fail over, unless another request has already failed over."""
-        if connection.era == self._pool.era:
-            self._pool.era += 1
+        if connection.generation == self._pool.generation:
+            self._pool.generation += 1
             self._order = _rotated_after(self._order, connection.endpoint)
         self._pool.drop(connection)
 

@@ -4,7 +4,7 @@
 connection.unary(path, request, timeout_s)        -> response bytes, or ClientError
 stream = connection.stream(path)
 stream.send(message); stream.receive(timeout_s)   -> message, None at the end, or ClientError
-connection.turn(until, beside=fd)                 poll the socket once and process the input
+connection.poll_once(until, other_fd=fd)                 poll the socket once and process the input
 ```
 
 Every call drives the whole connection: while one call waits, messages for other calls are queued in
@@ -22,7 +22,7 @@ import time
 from collections.abc import Callable
 
 from petcd.client import sockets
-from petcd.client.busy_polling import QuickAnswers, may_look
+from petcd.client.busy_polling import BusyPoller, should_busy_poll
 from petcd.client.dialing import Clock
 from petcd.client.endpoint import Endpoint
 from petcd.client.errors import CONTEXT_DEADLINE, DeadlineExceeded, error_of, raise_end
@@ -48,25 +48,25 @@ KEEPALIVE_MIN_S: Final = 10.0
 class Connection:
     """An open socket and its HTTP/2 engine.
 
-    The channel sets `endpoint` and `era`. The pool sets `thread`, the current user, and `on_free`,
-    which is called when a stream is cancelled. A connection with open calls is pinged after
-    `keepalive_s` of silence (0 disables pings), and counts as lost if nothing arrives within
+    The channel sets `endpoint` and `generation`. The pool sets `thread`, the current user, and
+    `on_free`, which is called when a stream is cancelled. A connection with open calls is pinged
+    after `keepalive_s` of silence (0 disables pings), and counts as lost if nothing arrives within
     `keepalive_timeout_s`.
     """
 
     __slots__ = (
+        "_busy_poller",
         "_nowait_flag",
         "_pinged_at",
         "_poll",
-        "_quick",
         "_read_at",
         "_unsent",
         "_writing",
         "clock",
         "endpoint",
         "engine",
-        "era",
         "fault",
+        "generation",
         "heard",
         "keepalive_s",
         "keepalive_timeout_s",
@@ -88,7 +88,7 @@ class Connection:
         self.sock = sock
         self.clock = clock
         self.endpoint: Endpoint | None = None
-        self.era = 0
+        self.generation = 0
         self.thread = 0
         self.on_free: Callable[[Connection], None] | None = None
         name = authority.encode("utf-8", "surrogateescape")
@@ -107,8 +107,8 @@ class Connection:
         self._writing = False
         self._poll = select.poll()
         self._poll.register(sock.fileno(), select.POLLIN)
-        is_near = self._nowait_flag and may_look(sock)
-        self._quick = QuickAnswers(self._poll.poll, time.perf_counter) if is_near else None
+        is_near = self._nowait_flag and should_busy_poll(sock)
+        self._busy_poller = BusyPoller(self._poll.poll, time.perf_counter) if is_near else None
 
     @property
     def closed(self) -> bool:
@@ -133,7 +133,7 @@ class Connection:
         while not self.heard and not self.closed:
             if until is not None and self.clock() >= until:
                 return CONTEXT_DEADLINE
-            self.turn(until)
+            self.poll_once(until)
         return self.fault
 
     # -- calls -------------------------------------------------------------------------------------
@@ -154,8 +154,8 @@ class Connection:
         if call.status is None and (timeout_s is None or timeout_s > RECEIVE_S):
             self._write()
             if self._nowait_flag and not self._writing and not self.engine.closed:
-                if self._quick is not None:
-                    self._quick.wait()
+                if self._busy_poller is not None:
+                    self._busy_poller.wait()
                 self._read(0)  # usually returns the whole response
         if call.status is None:
             self._run(call, until)
@@ -178,29 +178,29 @@ class Connection:
 
     # -- the socket --------------------------------------------------------------------------------
 
-    def turn(self, until: float | None = None, beside: int = -1) -> bool:
+    def poll_once(self, until: float | None = None, other_fd: int = -1) -> bool:
         """Write pending output, wait for input until the deadline `until`, and process the input.
 
-        `beside` is another file descriptor to wait for. Returns whether it is readable.
+        `other_fd` is another file descriptor to wait for. Returns whether it is readable.
         """
-        ready = self._exchange(until, beside)
+        ready = self._exchange(until, other_fd)
         self._write()
         return ready
 
-    def _exchange(self, until: float | None, beside: int = -1) -> bool:
+    def _exchange(self, until: float | None, other_fd: int = -1) -> bool:
         self._write()
-        if beside < 0 and (self.engine.closed or self._receive(until)):
+        if other_fd < 0 and (self.engine.closed or self._receive(until)):
             return False
-        if beside >= 0:
-            self._poll.register(beside, select.POLLIN)
+        if other_fd >= 0:
+            self._poll.register(other_fd, select.POLLIN)
         try:
             events = self._poll.poll(self._timeout_ms(until))
         finally:
-            if beside >= 0:
-                self._poll.unregister(beside)
+            if other_fd >= 0:
+                self._poll.unregister(other_fd)
         ready = False
         for fd, _ in events:
-            if fd == beside:
+            if fd == other_fd:
                 ready = True
             else:
                 self._read(self._nowait_flag)
@@ -367,7 +367,7 @@ class Stream:
         while not self.call.messages and self.call.status is None:
             if until is not None and clock() >= until:
                 return False
-            self.connection.turn(until)
+            self.connection.poll_once(until)
         return True
 
     def receive(self, timeout_s: float | None = None) -> bytes | None:

@@ -64,7 +64,7 @@ class Io:
         """Identify the current thread, as the owner of a reentrant lock."""
         return _thread.get_ident()
 
-    def chance(self) -> float:
+    def random(self) -> float:
         """Return a random number in [0, 1)."""
         from random import random  # rarely needed, and slow to import
 

@@ -20,13 +20,14 @@ Dial = Callable[[float | None], Connection]
 
 
 class Pool:
-    """Holds the connections. `era` increases on failover; older connections get no new requests.
+    """Holds the connections. `generation` increases on failover; older connections get no new
+    requests.
 
     The pool is thread-safe without a lock, because single set and deque operations are atomic.
     """
 
     def __init__(self, io: Io) -> None:
-        self.era = 0
+        self.generation = 0
         self._free: deque[Connection] = deque()
         self._open: set[Connection] = set()
         self._process = os.getpid()
@@ -53,7 +54,7 @@ class Pool:
         """Return a connection to the pool after a request."""
         if connection not in self._open:  # The connection belongs to the parent process.
             connection.sock.close()
-        elif connection.era == self.era and not connection.closed:
+        elif connection.generation == self.generation and not connection.closed:
             self._free.append(connection)
         else:
             self.drop(connection)
@@ -77,7 +78,7 @@ class Pool:
 
     def close(self) -> None:
         """Close all connections. Requests in other threads are aborted and close their own."""
-        self.era += 1
+        self.generation += 1
         while (free := self.take()) is not None:
             self.drop(free)
         for connection in self._open.copy():

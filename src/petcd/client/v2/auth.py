@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from petcd.client.v2.cluster import Cluster, checked, json_object
-from petcd.client.v2.errors import InvalidAnswer, Refused, UnexpectedStatus
+from petcd.client.v2.errors import InvalidResponse, Refused, UnexpectedStatus
 from petcd.client.v2.exchange import Request, Response
 from petcd.client.v2.members import JSON, json_body, message, texts
 from petcd.client.v2.url import Url, clean_path, escape_path
@@ -56,7 +56,7 @@ class Auth:
         if response.status not in (200, 201):
             try:
                 reason = message(response.body)
-            except InvalidAnswer:
+            except InvalidResponse:
                 raise UnexpectedStatus(response.status) from None
             raise Refused(reason)
         return response
@@ -84,7 +84,7 @@ class Auth:
         fields = json_object(checked(self._ask("GET", f"users/{name}"), 200).body)
         found = fields.get("roles") or []
         if not isinstance(found, list):
-            raise InvalidAnswer
+            raise InvalidResponse
         return [str(item.get("role")) if isinstance(item, dict) else str(item) for item in found]
 
     def grant_roles(self, name: str, roles: Sequence[str]) -> None:
@@ -139,5 +139,5 @@ def _permission(path: str, read: bool, write: bool) -> Fields:
 def _names(response: Response, listed: str, named: str) -> list[str]:
     found = json_object(checked(response, 200).body).get(listed) or []
     if not isinstance(found, list):
-        raise InvalidAnswer
+        raise InvalidResponse
     return [str(item.get(named)) for item in found if isinstance(item, dict)]

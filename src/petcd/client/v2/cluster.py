@@ -22,7 +22,7 @@ from petcd.client.v2.errors import (
     ClusterUnavailable,
     DeadlinePassed,
     EndpointFailure,
-    InvalidAnswer,
+    InvalidResponse,
     NoEndpoints,
     UnexpectedStatus,
 )
@@ -74,15 +74,15 @@ class Dialer:
         self._tls: ClientTls | None = None
 
     def ask(
-        self, url: Url, request: Request, until: float | None, patient: bool = False
+        self, url: Url, request: Request, until: float | None, long_poll: bool = False
     ) -> Response:
         """Send a request to one endpoint and follow redirects.
 
-        `until` is the overall deadline. `patient` disables the header timeout, for long polls.
+        `until` is the overall deadline. `long_poll` disables the header timeout, for long polls.
         Raises EndpointFailure or DeadlinePassed.
         """
         for _ in range(REDIRECTS_MAX + 1):
-            response = self._ask_once(url, request, until, patient)
+            response = self._ask_once(url, request, until, long_poll)
             if response.status // 100 != 3:
                 return response
             location = response.headers.get("location", "")
@@ -91,12 +91,14 @@ class Dialer:
             url, request = _redirected(url, request, location)
         raise EndpointFailure("client: too many redirects")
 
-    def _ask_once(self, url: Url, request: Request, until: float | None, patient: bool) -> Response:
+    def _ask_once(
+        self, url: Url, request: Request, until: float | None, long_poll: bool
+    ) -> Response:
         settings = self._settings
         if settings.trace is not None:
             settings.trace(url, request)
         head_until = until
-        if settings.header_timeout_s > 0 and not patient:
+        if settings.header_timeout_s > 0 and not long_poll:
             own = time.monotonic() + settings.header_timeout_s
             head_until = own if until is None else min(own, until)
         if settings.credentials is not None:
@@ -193,7 +195,7 @@ class Cluster:
         request: Callable[[Url], Request],
         until: float | None,
         one_shot: bool = False,
-        patient: bool = False,
+        long_poll: bool = False,
     ) -> Response:
         """Try the endpoints in order and return the first response. Raises V2Failure.
 
@@ -206,7 +208,7 @@ class Cluster:
             position = (self._pinned + step) % len(self._urls)
             url = self._urls[position]
             try:
-                response = self.dialer.ask(url, request(url), until, patient)
+                response = self.dialer.ask(url, request(url), until, long_poll)
                 _check(url, response)
             except EndpointFailure as failure:
                 if one_shot:
@@ -254,11 +256,11 @@ def checked(response: Response, *wanted: int) -> Response:
 
 
 def json_object(body: bytes) -> dict[str, object]:
-    """Parse a response body as a JSON object. Raises InvalidAnswer."""
+    """Parse a response body as a JSON object. Raises InvalidResponse."""
     try:
         found = json.loads(body.decode("utf-8", "replace"))
     except (ValueError, RecursionError):
-        raise InvalidAnswer from None
+        raise InvalidResponse from None
     if not isinstance(found, dict):
-        raise InvalidAnswer
+        raise InvalidResponse
     return found

@@ -2,7 +2,7 @@
 
 ```
 V2Failure
-  NoEndpoints  DeadlinePassed  BadUrl  UnexpectedStatus  InvalidAnswer  Refused
+  NoEndpoints  DeadlinePassed  BadUrl  UnexpectedStatus  InvalidResponse  Refused
   EndpointFailure      one endpoint failed
   ClusterUnavailable   all endpoints failed
   KeysError            an error response from the keys API: code, message, cause, index
@@ -39,7 +39,7 @@ class UnexpectedStatus(V2Failure):
         super().__init__(f"unexpected status code {status}")
 
 
-class InvalidAnswer(V2Failure):
+class InvalidResponse(V2Failure):
     """The response is not the JSON that etcd sends."""
 
     def __init__(self) -> None:

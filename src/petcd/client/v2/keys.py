@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from petcd.client.v2.cluster import Cluster, json_object
-from petcd.client.v2.errors import InvalidAnswer, KeysError, Refused
+from petcd.client.v2.errors import InvalidResponse, KeysError, Refused
 from petcd.client.v2.exchange import Request, Response
 from petcd.client.v2.url import Url, clean_path, escape_form, escape_path
 from petcd.go_text.json_strings import json_string
@@ -28,7 +28,7 @@ class Node:
 
     def __init__(self, fields: object) -> None:
         if not isinstance(fields, dict):
-            raise InvalidAnswer
+            raise InvalidResponse
         self.key = _typed(fields.get("key", ""), str)
         self.is_dir = _typed(fields.get("dir", False), bool)
         self.value = _typed(fields.get("value", ""), str)
@@ -77,7 +77,7 @@ class Event:
 
 def _typed(value: object, kind: type[_Kind]) -> _Kind:
     if not isinstance(value, kind):
-        raise InvalidAnswer
+        raise InvalidResponse
     return value
 
 
@@ -166,7 +166,7 @@ class Keys:
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
         while True:
             response = self._cluster.ask(
-                lambda url: _of(url, "GET", key, query), None, patient=True
+                lambda url: _of(url, "GET", key, query), None, long_poll=True
             )
             if response.body:
                 return _event(response)

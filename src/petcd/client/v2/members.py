@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 from petcd.client.peer_urls import BadPeerUrl, checked_peer_urls
 from petcd.client.v2.cluster import Cluster, checked, json_object
-from petcd.client.v2.errors import BadUrl, InvalidAnswer, Refused
+from petcd.client.v2.errors import BadUrl, InvalidResponse, Refused
 from petcd.client.v2.exchange import Request
 from petcd.client.v2.url import Url, clean_path, escape_path
 from petcd.go_text.json_strings import replace_surrogates
@@ -49,7 +49,7 @@ def member_list(cluster: Cluster, until: float | None) -> list[Member]:
     response = checked(cluster.ask(lambda url: _request(url, "GET"), until), 200)
     found = json_object(response.body).get("members") or []
     if not isinstance(found, list):
-        raise InvalidAnswer
+        raise InvalidResponse
     return [Member(fields) for fields in found if isinstance(fields, dict)]
 
 
@@ -89,7 +89,7 @@ def member_remove(cluster: Cluster, member: str, until: float | None) -> None:
 
 
 def message(body: bytes) -> str:
-    """Extract the server's message from an error response. Raises InvalidAnswer."""
+    """Extract the server's message from an error response. Raises InvalidResponse."""
     return str(json_object(body).get("message", ""))
 
 

@@ -5,7 +5,7 @@ when the request was evaluated.
 """
 
 
-class V2Refused(Exception):
+class V2Rejected(Exception):
     """Base class of v2 rejections. A rejected request changes nothing and uses no revision."""
 
     def __init__(self, cause: str, index: int) -> None:
@@ -14,33 +14,33 @@ class V2Refused(Exception):
         self.index = index
 
 
-class NodeNotFound(V2Refused):
+class NodeNotFound(V2Rejected):
     """The node does not exist. `cause` is the path up to its first missing component."""
 
 
-class CompareFailed(V2Refused):
+class CompareFailed(V2Rejected):
     """prevValue or prevIndex does not match the node."""
 
 
-class NotAFile(V2Refused):
+class NotAFile(V2Rejected):
     """The request needs a file, but the node is a directory."""
 
 
-class NotADirectory(V2Refused):
+class NotADirectory(V2Rejected):
     """The request needs a directory, but found a file. `cause` is the file's path."""
 
 
-class NodeExists(V2Refused):
+class NodeExists(V2Rejected):
     """The node to create already exists."""
 
 
-class RootReadOnly(V2Refused):
+class RootReadOnly(V2Rejected):
     """The root cannot be replaced or removed."""
 
 
-class DirectoryNotEmpty(V2Refused):
+class DirectoryNotEmpty(V2Rejected):
     """A non-recursive delete named a directory that is not empty."""
 
 
-class HistoryCleared(V2Refused):
+class HistoryCleared(V2Rejected):
     """The events from the requested index have been compacted."""

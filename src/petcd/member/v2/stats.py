@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, TypeVar
 
-from petcd.member.v2.errors import V2Refused
+from petcd.member.v2.errors import V2Rejected
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ class StoreStats:
         """Run `work` and count its success or failure."""
         try:
             result = work()
-        except V2Refused:
+        except V2Rejected:
             self._fail[operation] += 1
             raise
         self._success[operation] += 1

@@ -2,7 +2,7 @@
 
     Raft entry -> Request -> checks on the tree -> store rows + note -> Event
                                    |
-                               V2Refused
+                               V2Rejected
 
     createdIndex, modifiedIndex   file: the revisions of the last `set` or `create` and of the
                                   last write; directory: the revision that created its marker
@@ -163,7 +163,7 @@ class V2View:
     def apply(self, body: bytes, now_s: float) -> object:
         """Apply an encoded Request. Return its Event, or None for SYNC.
 
-        `now_s` is used only by the leader's lessor. Raises V2Refused, DecodeError.
+        `now_s` is used only by the leader's lessor. Raises V2Rejected, DecodeError.
         """
         self._now_s = now_s
         plain = parse_plain_set(body)
@@ -368,7 +368,7 @@ class V2View:
         """Expire the nodes that are due by `cutoff_ns`, earliest first."""
         while (lease := self.expiries.pop_due(cutoff_ns)) is not None:
             self._expire(lease)
-            self.end_lost_leases()
+            self.revoke_orphaned_leases()
 
     def end_lease(self, lease: int, own_keys_only: bool) -> None:
         """Handle the direct revocation of a v2 lease: its node expires now, with all its children.
@@ -378,7 +378,7 @@ class V2View:
         self.expiries.discard(lease)
         self._expire(lease, own_keys_only)
 
-    def ends_for_etcd(self, cutoff_ns: int) -> Iterator[TxnRequest | LeaseRevokeRequest]:
+    def expiry_requests_for_etcd(self, cutoff_ns: int) -> Iterator[TxnRequest | LeaseRevokeRequest]:
         """Yield v3 requests that expire the due nodes in a cluster with etcd members.
 
         etcd members do not apply SYNC to the v3 store, but v3 requests have the same effect on all
@@ -395,14 +395,14 @@ class V2View:
                     yield TxnRequest(compare=[is_same], success=ops)
             yield LeaseRevokeRequest(ID=lease)
 
-    def end_lost_leases(self) -> None:
+    def revoke_orphaned_leases(self) -> None:
         """Revoke the v2 leases whose node was deleted or overwritten. Call after each change.
 
         A lease to which v3 clients attached keys becomes an ordinary v3 lease and expires normally.
         """
-        loosened = sorted(self._lessor.loosened)
-        self._lessor.loosened.clear()
-        for lease in loosened:
+        with_detached_keys = sorted(self._lessor.with_detached_keys)
+        self._lessor.with_detached_keys.clear()
+        for lease in with_detached_keys:
             if lease not in self.expiries or self._owned_keys(lease):
                 continue
             self.expiries.discard(lease)

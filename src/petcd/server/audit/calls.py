@@ -19,9 +19,9 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from petcd.api.errors import INTERNAL, OK
+from petcd.server.audit.large_responses import outline
 from petcd.server.audit.lines import Answered
 from petcd.server.audit.log import AuditLog
-from petcd.server.audit.long_answers import outline
 from petcd.transport.grpc_status import CANCELLED, status_message
 from petcd.transport.http2.call import Call
 from petcd.transport.router import UNARY, Method, Router

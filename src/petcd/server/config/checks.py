@@ -16,7 +16,7 @@ SAMPLING_RATE_MAX = 1_000_000
 COMPACTION_MODES = ("periodic", "revision")
 
 
-def refuse_unsupported(settings: Settings) -> list[str]:
+def reject_unsupported(settings: Settings) -> list[str]:
     """Raise ConfigError for an unsupported flag that is unsafe to ignore. Return warnings about the
     other unsupported flags."""
     notes = []

@@ -13,7 +13,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from petcd.server.config.auth_token import AuthConfig, auth_config, notes_on_tokens
-from petcd.server.config.checks import check, refuse_unsupported
+from petcd.server.config.checks import check, reject_unsupported
 from petcd.server.config.command_line import parse_arguments
 from petcd.server.config.config_file import read_file
 from petcd.server.config.environment import (
@@ -196,7 +196,7 @@ def load_config(arguments: Sequence[str], environment: Mapping[str, str]) -> Ser
         notes += apply_environment(settings, environment)
     notes += apply_gates(settings) + apply_fallbacks(settings)
     notes += notes_on_tokens(settings)
-    notes += refuse_unsupported(settings) + notes_on_tls(settings)
+    notes += reject_unsupported(settings) + notes_on_tls(settings)
     check(settings)
     return build(settings, notes)
 

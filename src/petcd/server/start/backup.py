@@ -55,7 +55,7 @@ class BackupFailed(Exception):
     """The source has no data or the target is already in use. The message is one line."""
 
 
-class Places(NamedTuple):
+class BackupPaths(NamedTuple):
     """Source and target directories. An empty WAL path means the default in the data directory."""
 
     data_dir: str
@@ -64,7 +64,7 @@ class Places(NamedTuple):
     backup_wal_dir: str
 
 
-def back_up(places: Places, member_id: int, cluster_id: int, report: Report) -> None:
+def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report) -> None:
     """Create the backup. The callback receives one line for each entry that is skipped.
 
     Raises BackupFailed, StorageError, OSError.

@@ -19,12 +19,12 @@ from petcd.member.meta import load_applied
 from petcd.server.config.settings import ServerConfig
 from petcd.server.log import Logger
 from petcd.server.start.first_start import FirstStart
-from petcd.server.start.initial_cluster import founders_of
+from petcd.server.start.initial_cluster import bootstrap_members_of
 from petcd.server.start.opening import DataUnusable as DataUnusable
 from petcd.server.start.opening import Opened, Opening, wal_start
 from petcd.server.start.repair import check_alarm
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import BackendDamaged
+from petcd.storage.errors import BackendCorrupt
 from petcd.storage.files import OsFiles, UnsyncedFiles
 from petcd.storage.lmdb_backend import LmdbBackend
 from petcd.storage.lmdb_pages import check_pages
@@ -36,7 +36,7 @@ from petcd.storage.wal_reader import valid_snapshots
 UNREADABLE = (ValueError, LookupError, AssertionError, struct.error)
 
 
-def start_anew(
+def create_member(
     config: ServerConfig,
     data_dir: DataDir,
     start: FirstStart,
@@ -56,8 +56,8 @@ def start_anew(
         )
     wal = Wal.create(data_dir.wal_path, identity.encode(), files=_files(config))
     data_dir.lock_wal()
-    if start.founders:
-        return opening.found(wal, backend, identity, start.founders)
+    if start.initial_members:
+        return opening.found(wal, backend, identity, start.initial_members)
     return opening.join(wal, backend, identity)
 
 
@@ -72,13 +72,13 @@ def restart(
     log: Logger,
     progress: Callable[[int], None],
     *,
-    heeds_alarm: bool = False,
+    checks_alarm: bool = False,
 ) -> Opened:
     """Open the files of a member that has run before.
 
     `progress` is called with the number of rows read while the key index is built. Raises
-    DataUnusable and StorageError. With `heeds_alarm`, raises Blamed if the CORRUPT alarm names this
-    member.
+    DataUnusable and StorageError. With `checks_alarm`, raises NamedByAlarm if the CORRUPT alarm
+    names this member.
     """
     opening = Opening(config, random.randrange, progress)
     wal_dir = data_dir.wal_path
@@ -89,17 +89,17 @@ def restart(
     with ExitStack() as open_files:
         backend = LmdbBackend(data_dir.db_path)
         open_files.callback(backend.close)
-        if heeds_alarm:
+        if checks_alarm:
             check_alarm(backend, wal_dir)
         start = wal_start(backend, wal_dir)
         wal, replay = Wal.open(wal_dir, start, files=_files(config))
         open_files.callback(wal.close)
         try:
             opened = opening.reopen(
-                wal, replay, start, backend, lambda identity: founders_of(config, identity)
+                wal, replay, start, backend, lambda identity: bootstrap_members_of(config, identity)
             )
         except UNREADABLE as error:
-            raise BackendDamaged(data_dir.db_path, f"{type(error).__name__}: {error}") from error
+            raise BackendCorrupt(data_dir.db_path, f"{type(error).__name__}: {error}") from error
         if replay.torn_bytes:
             log.warn(
                 "truncated a torn write at the end of the WAL",

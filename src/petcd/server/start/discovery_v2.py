@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from urllib.parse import quote, urlencode, urlsplit
 
 from petcd.client.v2.cluster import json_object
-from petcd.client.v2.errors import InvalidAnswer
+from petcd.client.v2.errors import InvalidResponse
 from petcd.client.v2.keys import Node
 from petcd.server.start.discovery_registry import (
     BAD_ENDPOINT,
@@ -102,7 +102,7 @@ class V2Registry:
         index = response.header(b"x-etcd-index") or b""
         try:
             return Node(fields.get("node")), int(index) if index.isdigit() else 0
-        except InvalidAnswer:
+        except InvalidResponse:
             raise DiscoveryFailed(BAD_ENDPOINT) from None
 
     async def _request(
@@ -136,7 +136,7 @@ def _name(node: Node) -> str:
 def _fields(response: Response) -> Mapping[str, object]:
     try:
         return json_object(response.body)
-    except InvalidAnswer:
+    except InvalidResponse:
         raise DiscoveryFailed(BAD_ENDPOINT) from None
 
 

@@ -22,7 +22,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from dataclasses import dataclass
 
-from petcd.cluster import ChangeRefused, Membership
+from petcd.cluster import ChangeRejected, Membership
 from petcd.cluster.v2_store import MemberRecords
 from petcd.member.apply import CLUSTER_MEMBER_ATTR_SET, CLUSTER_VERSION_SET
 from petcd.member.bare_requests import apply_bare_request
@@ -39,7 +39,7 @@ from petcd.server.start.member_directory import Position
 from petcd.server.start.opening import DataUnusable
 from petcd.server.start.versions import major_minor, newer_storage_version
 from petcd.storage.bbolt_reader import BoltFile
-from petcd.storage.datadir import is_etcds
+from petcd.storage.datadir import has_etcd_database
 from petcd.storage.errors import StorageError
 from petcd.storage.memory import MemoryBackend
 from petcd.storage.raft_snapshot_file import RaftSnapshot, newest_snapshot
@@ -90,7 +90,7 @@ def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
         wal = os.path.join(data_dir, ETCD_ORIGINAL_WAL)
         return member, wal if os.path.isdir(wal) else os.path.join(member, "wal")
     member = os.path.join(data_dir, "member")
-    if os.path.exists(os.path.join(member, "snap", "db")) and not is_etcds(member):
+    if os.path.exists(os.path.join(member, "snap", "db")) and not has_etcd_database(member):
         raise TakeOverError(
             f"no etcd data in {data_dir}: {member} belongs to petcd and there is no {ETCD_ORIGINAL}"
         )
@@ -106,7 +106,7 @@ def is_freshly_restored(data_dir: str, wal_dir: str) -> bool:
     member = os.path.join(data_dir, "member")
     wal = wal_dir or os.path.join(member, "wal")
     try:
-        if not is_etcds(member):
+        if not has_etcd_database(member):
             return False
         record = max(valid_snapshots(wal), key=lambda record: record.index)
         replay = read_wal(wal, (record.index, record.term))
@@ -216,7 +216,7 @@ def _apply_entry(membership: Membership, entry: Entry) -> None:
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
         assert isinstance(change, ConfChange), entry
-        with suppress(ChangeRefused):
+        with suppress(ChangeRejected):
             change_membership(membership, change)
         return
     number, body = request_in(entry)

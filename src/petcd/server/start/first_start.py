@@ -30,8 +30,8 @@ from petcd.server.config.settings import ServerConfig
 from petcd.server.log import LogLines
 from petcd.server.start.host_lookup import are_same_urls, look_up_urls
 from petcd.server.start.initial_cluster import (
+    bootstrap_members,
     check_advertised,
-    founding_members,
     identity_of,
     initial_members,
 )
@@ -55,12 +55,13 @@ class FirstStart:
     """The identity of a new member and the cluster that it starts in.
 
     Attributes:
-        founders: All initial members of a new cluster. Empty when joining an existing cluster.
+        initial_members: All initial members of a new cluster. Empty when joining an existing
+            cluster.
         hosts: The members of the existing cluster that this member joins.
     """
 
     identity: Metadata
-    founders: tuple[MemberInfo, ...]
+    initial_members: tuple[MemberInfo, ...]
     hosts: tuple[MemberInfo, ...]
 
 
@@ -68,7 +69,7 @@ async def first_start(config: ServerConfig, client: HttpClient, log: LogLines) -
     """Determine the identity of a member that has no WAL. Raises ConfigError."""
     if config.initial_cluster_state == "existing":
         return await _join(config, client, log)
-    members = founding_members(config)
+    members = bootstrap_members(config)
     local = next(member for member in members if member.name == config.name)
     await _check_advertised(config, local.peer_urls, log)
     identity = identity_of(config, members)

@@ -46,7 +46,7 @@ def initial_members(config: ServerConfig) -> dict[str, tuple[str, ...]]:
     return cluster
 
 
-def founding_members(config: ServerConfig) -> list[MemberInfo]:
+def bootstrap_members(config: ServerConfig) -> list[MemberInfo]:
     """Return the initial members of a new cluster, with their IDs. Raises ConfigError."""
     token = config.initial_cluster_token
     return [
@@ -91,9 +91,9 @@ def identity_of(config: ServerConfig, members: Sequence[MemberInfo]) -> Metadata
     return Metadata(NodeID=local, ClusterID=cluster_id(member.id for member in members))
 
 
-def founders_of(config: ServerConfig, identity: Metadata) -> list[MemberInfo]:
+def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[MemberInfo]:
     """Return the initial members if the flags produce `identity`, or else an empty list."""
     if config.initial_cluster_state != "new":
         return []
-    members = founding_members(config)
+    members = bootstrap_members(config)
     return members if identity_of(config, members) == identity else []

@@ -49,7 +49,7 @@ class Verified(NamedTuple):
 def hash_snapshot(path: str, revision: int) -> HashKV:
     """Return the HashKV that a member would report for a saved snapshot.
 
-    Raises BoltDamaged, StorageError, MvccError, OSError.
+    Raises BoltCorrupt, StorageError, MvccError, OSError.
     """
     with TemporaryDirectory(prefix="etcdutl-") as directory:
         database = os.path.join(directory, "db")

@@ -164,9 +164,9 @@ class Opening:
             wal.save(hard_state, added)
             wal.sync()
         is_new = not replay.entries and not conf_state.voters and held.is_empty()
-        founders = members(identity) if is_new else ()
-        if founders:
-            bootstrap(member, founders)
+        initial_members = members(identity) if is_new else ()
+        if initial_members:
+            bootstrap(member, initial_members)
         return Opened(member, wal, backend, quota, start[0], is_new)
 
     def _assemble(

@@ -87,11 +87,11 @@ STALL_S: Final = 60.0
 PREPARING_STALLS: Final = 30
 
 
-class Unrepaired(Exception):
+class RepairFailed(Exception):
     """The database was not repaired. The message says why."""
 
 
-class Blamed(Exception):
+class NamedByAlarm(Exception):
     """The CORRUPT alarm names this member.
 
     `applied_index` is the database's applied index, and `peer_urls` are the other members' URLs.
@@ -127,30 +127,31 @@ class IntactWal(NamedTuple):
         return 0 <= offset < len(entries) and entries[offset].term == term
 
 
-def is_blamed(member: Member) -> bool:
+def is_named_by_alarm(member: Member) -> bool:
     """Return whether the CORRUPT alarm names this member."""
     return any(alarm.memberID == member.id for alarm in member.alarms.get(AlarmType.CORRUPT))
 
 
 def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
-    """Raise Blamed if the database has a CORRUPT alarm for this member. Call before loading it."""
+    """Raise NamedByAlarm if the database has a CORRUPT alarm for this member. Call before loading
+    it."""
     alarms = AlarmStore(backend)
     alarms.load()
-    blamed = {alarm.memberID for alarm in alarms.get(AlarmType.CORRUPT)}
-    if not blamed:
+    named = {alarm.memberID for alarm in alarms.get(AlarmType.CORRUPT)}
+    if not named:
         return
     own = Metadata.decode(read_metadata(wal_path))
-    if own.NodeID in blamed:
+    if own.NodeID in named:
         membership = Membership(backend=backend, cluster_id=own.ClusterID, local_id=own.NodeID)
         with suppress(ValueError):  # The membership rows may be corrupt.
             membership.load()
         others = [member for member in membership.members() if member.id != own.NodeID]
         peer_urls = [url for member in others for url in member.peer_urls]
-        raise Blamed(peer_urls, load_applied(backend)[0])
+        raise NamedByAlarm(peer_urls, load_applied(backend)[0])
 
 
 def read_intact_wal(directory: str, applied_index: int = 0) -> IntactWal:
-    """Read the whole WAL. Raises Unrepaired if part of it may have been lost.
+    """Read the whole WAL. Raises RepairFailed if part of it may have been lost.
 
     `applied_index` is an index that the database is known to have reached.
     """
@@ -159,40 +160,40 @@ def read_intact_wal(directory: str, applied_index: int = 0) -> IntactWal:
         start = (records[-1].index, records[-1].term) if records else (0, 0)
         replay = read_wal(directory, start)
     except WalError as error:
-        raise Unrepaired(f"the WAL is unusable too: {error}") from None
+        raise RepairFailed(f"the WAL is unusable too: {error}") from None
     if replay.torn_bytes:
-        raise Unrepaired(
+        raise RepairFailed(
             "the WAL ends in a torn write, so this member may have lost a vote or an entry"
         )
     intact = IntactWal(start, replay)
     if intact.last_index < applied_index:
-        raise Unrepaired(f"the WAL has lost entries: it ends at index {intact.last_index}")
+        raise RepairFailed(f"the WAL has lost entries: it ends at index {intact.last_index}")
     return intact
 
 
 async def repair(
-    config: ServerConfig, data_dir: DataDir, client: HttpClient, blame: Blamed | None = None
+    config: ServerConfig, data_dir: DataDir, client: HttpClient, alarm: NamedByAlarm | None = None
 ) -> str:
     """Replace the database with the leader's, and return the new path of the corrupt file.
 
-    `blame` is given if the database is structurally intact but named by the CORRUPT alarm.
+    `alarm` is given if the database is structurally intact but named by the CORRUPT alarm.
 
-    Raises Unrepaired if nothing has been changed. StorageFailed or OSError means that files may
+    Raises RepairFailed if nothing has been changed. StorageFailed or OSError means that files may
     have changed, and they must not be used until the next start has recovered them.
     """
-    intact = read_intact_wal(data_dir.wal_path, blame.applied_index if blame else 0)
-    others = sorted({*(blame.peer_urls if blame else ()), *known_urls(config, intact)})
+    intact = read_intact_wal(data_dir.wal_path, alarm.applied_index if alarm else 0)
+    others = sorted({*(alarm.peer_urls if alarm else ()), *known_urls(config, intact)})
     if not others:
-        raise Unrepaired("no peer URL is known; list a running member in --initial-cluster")
+        raise RepairFailed("no peer URL is known; list a running member in --initial-cluster")
     path = os.path.join(data_dir.snap_path, "repair" + ARRIVED_SUFFIX)
     clock_s = asyncio.get_running_loop().time
-    until_s = clock_s() + ALARM_RETRY_TIMEOUT_S if blame else inf
+    until_s = clock_s() + ALARM_RETRY_TIMEOUT_S if alarm else inf
     try:
         for tries in range(1, TRIES + 1):
             try:
                 await _fetch(client, others, intact.identity, path)
                 break
-            except Unrepaired:
+            except RepairFailed:
                 if tries == TRIES or clock_s() >= until_s:
                     raise
                 await asyncio.sleep(PAUSE_S)
@@ -223,15 +224,15 @@ def known_urls(config: ServerConfig, intact: IntactWal) -> list[str]:
 
 
 async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: str) -> None:
-    """Download the leader's database to `path`. Raises Unrepaired."""
+    """Download the leader's database to `path`. Raises RepairFailed."""
     found = await clusters_at(client, urls, own.ClusterID)
     clusters = [cluster for cluster in found if cluster.cluster_id == own.ClusterID]
     if not clusters:
-        raise Unrepaired(
+        raise RepairFailed(
             "no other member responds; check that the peers are reachable, then restart"
         )
     if all(member.id != own.NodeID for member in clusters[0].members):
-        raise Unrepaired("this member was removed from the cluster")
+        raise RepairFailed("this member was removed from the cluster")
     why = "the cluster has no leader"
     for member in await _agreeing(client, clusters[0], own.NodeID):
         for url in member.peer_urls:
@@ -240,11 +241,12 @@ async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: s
                 return
             except (ExchangeFailed, OSError) as error:
                 why = str(error)
-    raise Unrepaired(f"no member sent its database: {why}")
+    raise RepairFailed(f"no member sent its database: {why}")
 
 
 async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> list[MemberInfo]:
-    """Return a majority of the voters that have the same hash. Raises Unrepaired if none exists."""
+    """Return a majority of the voters that have the same hash. Raises RepairFailed if none exists.
+    """
     voters = [member for member in cluster.members if not member.is_learner]
     others = [member for member in voters if member.id != own_id]
     peers = ClusterMembers(client, cluster.cluster_id)
@@ -259,7 +261,7 @@ async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> 
             ]
             if len(agreeing) > len(voters) // 2:
                 return agreeing
-    raise Unrepaired(
+    raise RepairFailed(
         "a majority of the voting members must be running and have the same hash; "
         "check with `etcdctl endpoint hashkv --cluster`, then restart"
     )
@@ -340,7 +342,7 @@ async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> N
 def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
     """Convert the downloaded snapshot at `path` to a staged database, and align the WAL with it.
 
-    Raises Unrepaired for any failure before the WAL is modified, including a full disk. Raises
+    Raises RepairFailed for any failure before the WAL is modified, including a full disk. Raises
     StorageFailed after that.
     """
     staged = os.path.join(data_dir.snap_path, STAGED)
@@ -351,7 +353,7 @@ def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
             write_database(staged, read_buckets(file))
         position, start = _align_with_wal(staged, intact)
     except (StorageError, OSError) as error:
-        raise Unrepaired(f"the leader's database cannot be copied: {error}") from error
+        raise RepairFailed(f"the leader's database cannot be copied: {error}") from error
     if start != intact.start:
         _restart_wal_at(data_dir.wal_path, intact, position)
 
@@ -359,13 +361,13 @@ def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
 def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int, int]]:
     """Record in the staged database where to start reading the WAL.
 
-    Returns the database's position and that starting point. Raises Unrepaired, StorageError.
+    Returns the database's position and that starting point. Raises RepairFailed, StorageError.
     """
     backend = LmdbBackend(staged)
     try:
         position = Position(*load_applied(backend), load_conf_state(backend))
         if position.index < intact.replay.hard_state.commit:
-            raise Unrepaired("the leader's database is older than this member's commit index")
+            raise RepairFailed("the leader's database is older than this member's commit index")
         is_there = intact.has(position.index, position.term)
         start = intact.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)

@@ -17,7 +17,7 @@ from petcd.cluster import MemberInfo
 from petcd.cluster.v2_store import MemberRecords
 from petcd.raft.types import ConfState
 from petcd.server.config.settings import ServerConfig
-from petcd.server.start.initial_cluster import check_advertised, founding_members, identity_of
+from petcd.server.start.initial_cluster import bootstrap_members, check_advertised, identity_of
 from petcd.server.start.member_directory import Position, write_member_dir
 from petcd.server.start.revision_bump import BumpTooLarge, bump_revision
 from petcd.server.start.versions import newer_storage_version
@@ -29,7 +29,7 @@ from petcd.storage.snapshot_file import Bucket, check_digest, read_buckets
 from petcd.wire.internal import Metadata
 
 
-class RestoreRefused(Exception):
+class RestoreRejected(Exception):
     """The target is not empty, the snapshot format is too new, or the revision bump is too large.
     """
 
@@ -43,15 +43,15 @@ def restore(
     advertised peer URLs. `bump` is added to the store's revision (`revision_bump`), and 0 leaves
     the revision unchanged.
 
-    Raises ConfigError, RestoreRefused, BoltDamaged, OSError and the errors of `write_member_dir`.
+    Raises ConfigError, RestoreRejected, BoltCorrupt, OSError and the errors of `write_member_dir`.
     """
-    members = sorted(founding_members(config), key=lambda member: member.id)
+    members = sorted(bootstrap_members(config), key=lambda member: member.id)
     local = next(member for member in members if member.name == config.name)
     check_advertised(config, local.peer_urls)
     if os.path.exists(config.data_dir) and not _is_empty(config.data_dir):
-        raise RestoreRefused(f'data-dir "{config.data_dir}" not empty or could not be read')
+        raise RestoreRejected(f'data-dir "{config.data_dir}" not empty or could not be read')
     if config.wal_dir and not _is_new(config.wal_dir):
-        raise RestoreRefused(f'wal-dir "{config.wal_dir}" exists')
+        raise RestoreRejected(f'wal-dir "{config.wal_dir}" exists')
     if not skip_digest:
         check_digest(snapshot)
     ids, identity = [member.id for member in members], identity_of(config, members)
@@ -66,18 +66,18 @@ def restore(
                 Position(len(ids), 1, ConfState(voters=ids)),
             )
         except BumpTooLarge as error:
-            raise RestoreRefused(str(error)) from None
+            raise RestoreRejected(str(error)) from None
     return identity, members
 
 
 @contextmanager
 def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
-    """Verify a file in etcd's format and yield its buckets. Raises RestoreRefused, BoltDamaged."""
+    """Verify a file in etcd's format and yield its buckets. Raises RestoreRejected, BoltCorrupt."""
     with BoltFile(path) as file:
         file.check()
         version = newer_storage_version(file)
         if version:
-            raise RestoreRefused(
+            raise RestoreRejected(
                 f"the snapshot has the format of etcd {version}, but petcd reads only up to 3.5; "
                 "run `etcdctl downgrade enable 3.5` on the source cluster and save a new snapshot"
             )

@@ -38,7 +38,7 @@ from petcd.server.start.etcd_directory import (
 from petcd.server.start.member_directory import write_state
 from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.data_format import write_format
-from petcd.storage.datadir import UNFINISHED, is_etcds, make_directory
+from petcd.storage.datadir import UNFINISHED, has_etcd_database, make_directory
 from petcd.storage.errors import DataDirLocked, DataDirUnusable
 from petcd.storage.files import OsFiles, sync_directory
 from petcd.storage.name_swap import exchange
@@ -69,10 +69,10 @@ class Plan:
 def needs_take_over(data_dir: str) -> bool:
     """Return whether the directory holds etcd's data. Recovers from an interrupted take-over."""
     member, kept = os.path.join(data_dir, "member"), os.path.join(data_dir, ETCD_ORIGINAL)
-    if not os.path.exists(member) and is_etcds(kept):
+    if not os.path.exists(member) and has_etcd_database(kept):
         os.rename(kept, member)
         sync_directory(data_dir)
-    if is_etcds(member):
+    if has_etcd_database(member):
         return True
     if os.path.exists(os.path.join(data_dir, _WAL_COPY)):
         _keep_wal_copy(data_dir)

@@ -20,7 +20,7 @@ from petcd.member.meta import (
     save_conf_state,
 )
 from petcd.raft.types import ConfState, Entry, EntryType, HardState
-from petcd.server.start.backup import BackupFailed, Places, back_up
+from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
 from petcd.storage.bbolt_writer import write_bolt
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import DataDirForeign, WalExists
@@ -35,7 +35,7 @@ from petcd.wire.v2request import Request
 OLD, NEW_MEMBER, NEW_CLUSTER = 0xA1, 0xB2, 0xC3
 APPLIED = 3
 
-MakeSource = Callable[..., Places]
+MakeSource = Callable[..., BackupPaths]
 
 
 def put(index: int) -> Entry:
@@ -63,7 +63,7 @@ def entries() -> list[Entry]:
 def source(tmp_path: Path) -> MakeSource:
     """`source(voters)`: a stopped member that applied three of eight entries; seven committed."""
 
-    def make(voters: tuple[int, ...] = (OLD,)) -> Places:
+    def make(voters: tuple[int, ...] = (OLD,)) -> BackupPaths:
         data_dir = tmp_path / "data"
         with closing(DataDir(path=str(data_dir))) as made:
             metadata = Metadata(NodeID=OLD, ClusterID=1).encode()
@@ -77,18 +77,18 @@ def source(tmp_path: Path) -> MakeSource:
                 save_applied(backend, APPLIED, 2)
                 save_conf_state(backend, ConfState(voters=list(voters)))
                 backend.commit()
-        return Places(str(data_dir), "", str(tmp_path / "backup"), "")
+        return BackupPaths(str(data_dir), "", str(tmp_path / "backup"), "")
 
     return make
 
 
-def made_backup(places: Places) -> list[str]:
+def made_backup(places: BackupPaths) -> list[str]:
     told: list[str] = []
     back_up(places, NEW_MEMBER, NEW_CLUSTER, told.append)
     return told
 
 
-def replay_of(places: Places) -> Replay:
+def replay_of(places: BackupPaths) -> Replay:
     return read_wal(places.backup_wal_dir or f"{places.backup_dir}/member/wal", (APPLIED, 2))
 
 

@@ -9,7 +9,7 @@ from stored_data import unpack
 from petcd.go_text.json_strings import replace_surrogates
 from petcd.server.start.etcd_v2_keys import tree_of
 from petcd.server.start.etcd_v2_tree import KEYS, Rejected, Tree
-from petcd.storage.errors import WalDamaged
+from petcd.storage.errors import WalCorrupt
 from petcd.storage.wal_reader import valid_snapshots
 from petcd.storage.wal_segment import SegmentWalk
 from petcd.wire.v2request import Request
@@ -67,7 +67,7 @@ def test_a_lost_frame_behind_records_of_23_is_damage(tmp_path: Path) -> None:
     assert lost % 8
     data[lost : lost + 8] = bytes(8)
     log.write_bytes(data)
-    with pytest.raises(WalDamaged, match="valid records follow at offset"):
+    with pytest.raises(WalCorrupt, match="valid records follow at offset"):
         valid_snapshots(str(log.parent))
 
 

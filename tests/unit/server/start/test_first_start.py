@@ -22,8 +22,8 @@ from petcd.server.start.first_start import (
 )
 from petcd.server.start.force_new_cluster import force_single_member
 from petcd.server.start.initial_cluster import (
-    founders_of,
-    founding_members,
+    bootstrap_members,
+    bootstrap_members_of,
     identity_of,
     parse_initial_cluster,
 )
@@ -81,7 +81,7 @@ def test_a_founder_asks_on_when_another_cluster_answers_first(tmp_path):
     """It lost its disk, and a member of its cluster knows; at another's URL an old cluster runs."""
     named = "default=http://localhost:2380,b=http://h:1,c=http://h:2"
     config = default_config(str(tmp_path), initial_cluster=named)
-    identity = identity_of(config, founding_members(config))
+    identity = identity_of(config, bootstrap_members(config))
     client = FakeClient()
 
     def answer(url, target, body):
@@ -100,12 +100,12 @@ def test_a_founder_asks_on_when_another_cluster_answers_first(tmp_path):
 
 def test_only_a_founder_founds_again_what_it_began(tmp_path):
     config = default_config(str(tmp_path), initial_cluster="default=http://localhost:2380")
-    identity = identity_of(config, founding_members(config))
-    assert len(founders_of(config, identity)) == 1
+    identity = identity_of(config, bootstrap_members(config))
+    assert len(bootstrap_members_of(config, identity)) == 1
     other = default_config(str(tmp_path), initial_cluster_token="other")
-    assert founders_of(other, identity) == []
+    assert bootstrap_members_of(other, identity) == []
     joining = default_config(str(tmp_path), initial_cluster_state="existing")
-    assert founders_of(joining, identity) == []
+    assert bootstrap_members_of(joining, identity) == []
 
 
 # -- alone ------------------------------------------------------------------------------------

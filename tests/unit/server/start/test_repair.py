@@ -19,8 +19,8 @@ from petcd.server.config.settings import default_config
 from petcd.server.start import repair
 from petcd.server.start.bootstrap import restart
 from petcd.server.start.repair import (
-    Blamed,
-    Unrepaired,
+    NamedByAlarm,
+    RepairFailed,
     check_alarm,
     known_urls,
     read_intact_wal,
@@ -28,7 +28,7 @@ from petcd.server.start.repair import (
     update_waiter,
 )
 from petcd.storage.datadir import DataDir
-from petcd.storage.errors import BackendDamaged, StorageFailed
+from petcd.storage.errors import BackendCorrupt, StorageFailed
 from petcd.storage.lmdb_backend import LOCK, LmdbBackend
 from petcd.storage.snapshot_store import SnapshotFiles
 from petcd.storage.wal import Wal
@@ -112,7 +112,7 @@ def test_a_state_that_the_disk_does_not_take_changes_nothing(
 
     monkeypatch.setattr(repair, "write_database", write_database)
     log, state = read_intact_wal(data_dir.wal_path), state_at(tmp_path, 7, 5)
-    with pytest.raises(Unrepaired, match=r"cannot be copied: .*No space left on device"):
+    with pytest.raises(RepairFailed, match=r"cannot be copied: .*No space left on device"):
         stage(data_dir, log, state)
     assert read_wal(data_dir.wal_path).hard_state == VOTED
 
@@ -126,21 +126,21 @@ def test_of_many_damaged_databases_the_first_is_kept(data_dir: DataDir, tmp_path
     assert list(Path(data_dir.snap_path).glob("db.damaged-*")) == [Path(first)]
 
 
-@pytest.mark.parametrize(("blame", "tries"), [(Blamed(["http://m2"], 0), 1), (None, 10)])
+@pytest.mark.parametrize(("blame", "tries"), [(NamedByAlarm(["http://m2"], 0), 1), (None, 10)])
 def test_a_member_that_is_only_blamed_does_not_ask_for_long(
-    data_dir: DataDir, monkeypatch: pytest.MonkeyPatch, blame: Blamed | None, tries: int
+    data_dir: DataDir, monkeypatch: pytest.MonkeyPatch, blame: NamedByAlarm | None, tries: int
 ) -> None:
     asked: list[Any] = []
 
     async def fetch(client: Any, urls: Any, own: Metadata, path: str) -> None:
         asked.append(urls)
-        raise Unrepaired("nobody leads")
+        raise RepairFailed("nobody leads")
 
     monkeypatch.setattr(repair, "_fetch", fetch)
     monkeypatch.setattr(repair, "PAUSE_S", 0.0)
     monkeypatch.setattr(repair, "ALARM_RETRY_TIMEOUT_S", 0.0)
     config = default_config("", initial_cluster="m2=http://m2:2380")
-    with pytest.raises(Unrepaired, match="nobody leads"):
+    with pytest.raises(RepairFailed, match="nobody leads"):
         asyncio.run(repair.repair(config, data_dir, cast(Any, None), blame))
     assert len(asked) == tries
 
@@ -179,7 +179,7 @@ def test_a_leader_may_take_long_before_the_first_byte_and_not_after_it(
 
 
 def test_a_state_that_lacks_committed_entries_is_refused(data_dir: DataDir, tmp_path: Path) -> None:
-    with pytest.raises(Unrepaired, match="older than this member's commit index"):
+    with pytest.raises(RepairFailed, match="older than this member's commit index"):
         stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, 1, 1))
 
 
@@ -200,7 +200,7 @@ def test_a_member_without_its_whole_log_is_not_repaired(
     data_dir: DataDir, cut: bool, why: str
 ) -> None:
     harm_log(data_dir, cut)
-    with pytest.raises(Unrepaired, match=why):
+    with pytest.raises(RepairFailed, match=why):
         read_intact_wal(data_dir.wal_path)
 
 
@@ -213,9 +213,9 @@ def test_a_torn_log_stays_torn_while_the_database_cannot_be_read(data_dir: DataD
     backend.commit()
     backend.close()
     for _ in range(2):
-        with pytest.raises(BackendDamaged):
+        with pytest.raises(BackendCorrupt):
             restart(default_config(data_dir.path), data_dir, cast(Any, Lines()), lambda rows: None)
-        with pytest.raises(Unrepaired, match="torn write"):
+        with pytest.raises(RepairFailed, match="torn write"):
             read_intact_wal(data_dir.wal_path)
 
 
@@ -224,8 +224,8 @@ def test_a_log_that_lost_what_the_database_had_applied_is_not_gone_on_with(
 ) -> None:
     """Though the leader's state has it all: what else was acknowledged is lost as well."""
     assert read_intact_wal(data_dir.wal_path, 3).last_index == 3
-    blame = Blamed(["http://m2"], 4)
-    with pytest.raises(Unrepaired, match="the WAL has lost entries: it ends at index 3"):
+    blame = NamedByAlarm(["http://m2"], 4)
+    with pytest.raises(RepairFailed, match="the WAL has lost entries: it ends at index 3"):
         asyncio.run(repair.repair(default_config(""), data_dir, cast(Any, None), blame))
 
 
@@ -257,7 +257,7 @@ def test_a_member_that_the_alarm_names_knows_the_others(data_dir: DataDir) -> No
     check_alarm(backend, data_dir.wal_path)
     alarms.activate(1, AlarmType.CORRUPT)
     save_applied(backend, 4, 1)
-    with pytest.raises(Blamed) as blamed:
+    with pytest.raises(NamedByAlarm) as blamed:
         check_alarm(backend, data_dir.wal_path)
     assert blamed.value.peer_urls == ["http://m2:2380", "http://m3:2380"]
     assert blamed.value.applied_index == 4
@@ -285,5 +285,5 @@ def test_the_state_comes_from_the_majority(hashes: tuple[int, ...], agreeing: li
     if agreeing:
         assert [member.id for member in asyncio.run(finding)] == agreeing
     else:
-        with pytest.raises(Unrepaired, match="must be running and have the same hash"):
+        with pytest.raises(RepairFailed, match="must be running and have the same hash"):
             asyncio.run(finding)

@@ -204,7 +204,7 @@ class Queue(Generic[V]):
                 # After a conflict, choose at random so that workers do not collide again.
                 chosen = free[
                     int(
-                        self._context.io.chance() * min(len(free), 1 + conflicts * EXTRA_CANDIDATES)
+                        self._context.io.random() * min(len(free), 1 + conflicts * EXTRA_CANDIDATES)
                     )
                 ]
                 job = await self._claim(chosen)

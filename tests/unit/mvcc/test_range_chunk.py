@@ -2,7 +2,7 @@
 
 import pytest
 
-from petcd.mvcc import range_piece
+from petcd.mvcc import range_chunk as range_chunk
 from petcd.mvcc.errors import Compacted
 from petcd.wire.kv import DeleteRangeRequest, KeyValue, RangeRequest, RangeResponse
 
@@ -12,7 +12,7 @@ ALL = RangeRequest(key=b"\0", range_end=b"\0")
 @pytest.fixture
 def filled(store, monkeypatch):
     """With 40 keys, of which a piece has four."""
-    monkeypatch.setattr(range_piece, "SLICE_KEYS", 4)
+    monkeypatch.setattr(range_chunk, "SLICE_KEYS", 4)
     for number in range(40):
         store.put_plain(b"k%02d" % number, b"v")
     return store
@@ -25,7 +25,7 @@ def test_all_pieces_are_of_one_revision(filled, keys_only):
     wanted = [KeyValue.decode(kv) for kv in filled.range(request).kvs]
     found, behind = [], b""
     while True:
-        piece = filled.range_piece(request, revision, behind, 100)
+        piece = filled.range_chunk(request, revision, behind, 100)
         kvs = RangeResponse.decode(piece.kvs).kvs
         assert len(kvs) == piece.count <= 4
         found += kvs
@@ -40,16 +40,16 @@ def test_all_pieces_are_of_one_revision(filled, keys_only):
 
 def test_a_compaction_ends_a_reader_that_takes_its_time(filled):
     revision = filled.revision
-    behind = filled.range_piece(ALL, revision, b"", 100).last_key
+    behind = filled.range_chunk(ALL, revision, b"", 100).last_key
     filled.put_plain(b"k00", b"changed")
     filled.compact(revision)
-    behind = filled.range_piece(ALL, revision, behind, 100).last_key  # still readable itself
+    behind = filled.range_chunk(ALL, revision, behind, 100).last_key  # still readable itself
     filled.compact(revision + 1)
     with pytest.raises(Compacted):
-        filled.range_piece(ALL, revision, behind, 100)
+        filled.range_chunk(ALL, revision, behind, 100)
 
 
 def test_a_long_value_ends_a_piece(filled, monkeypatch):
-    monkeypatch.setattr(range_piece, "SLICE_BYTES", 10)
-    assert filled.range_piece(ALL, filled.revision, b"", 100).count == 1
-    assert filled.range_piece(ALL, filled.revision, b"", 1).last_key == b"k00"
+    monkeypatch.setattr(range_chunk, "SLICE_BYTES", 10)
+    assert filled.range_chunk(ALL, filled.revision, b"", 100).count == 1
+    assert filled.range_chunk(ALL, filled.revision, b"", 1).last_key == b"k00"

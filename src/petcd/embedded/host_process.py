@@ -71,7 +71,7 @@ class PausableLoop(EndingLoop):
             self._held.append((callback, args))
 
 
-class Guest:
+class EmbeddedHost:
     """The host environment for one run of a member. `died` is called on a fatal error."""
 
     processors = 1.0  # Leave the other CPUs to the application.
