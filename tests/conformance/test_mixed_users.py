@@ -91,7 +91,7 @@ def test_petcd_neither_stays_nor_starts_beside_an_old_etcd(world: World) -> None
 
 def test_members_that_check_all_rights_have_the_same_data(world: World) -> None:
     world.late.spawn()
-    ctl(world.late, f"get a --command-timeout {WAIT_S}s")  # waits until it serves
+    ctl(world.late, f"get a --dial-timeout {WAIT_S}s --command-timeout {WAIT_S}s")  # await startup
     everyone = [*world.members, world.late]
     for member in everyone:
         assert ctl(member, f"put a {member.name}", "ann:p") == "OK\n"
