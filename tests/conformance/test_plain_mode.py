@@ -100,4 +100,4 @@ def test_a_watch_without_rights_is_refused_alike(both) -> None:
             answer = ask("POST", f"/v3/auth/{path}", json.dumps(body).encode())
             assert answer.status == 200, answer.body
         reply = ask("GET", "/v3/keys/a?watch", Authorization="Basic YW5uOmE=")
-        assert (reply.status, reply.body[:26]) == (403, b"this user has no right to ")
+        assert (reply.status, reply.body[:22]) == (403, b"permission denied: ask")

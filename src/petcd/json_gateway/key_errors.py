@@ -27,32 +27,44 @@ SAFE: Final[list[Header]] = [
     (b"cache-control", b"no-cache"),
 ]
 
-_LOG_IN: Final = "log in, with curl -u NAME:PASSWORD or a token of /v3/auth/authenticate"
-_TOO_LONG: Final = (413, "the value is too long: see --max-request-bytes")
+_LOG_IN: Final = "log in with curl -u NAME:PASSWORD, or send a token from /v3/auth/authenticate"
+_TOO_LONG: Final = (
+    413,
+    "the request is too large: send a smaller value or raise --max-request-bytes",
+)
 _KNOWN_ERRORS: Final[dict[str, tuple[int, str]]] = {
-    "user name is empty": (401, f"this cluster has users: {_LOG_IN}"),
+    "user name is empty": (401, f"authentication is required: {_LOG_IN}"),
     "invalid auth token": (401, f"the token is invalid or has expired: {_LOG_IN}"),
-    "authentication failed, invalid user ID or password": (401, "wrong name or password"),
-    "permission denied": (403, "this user has no right to that: root grants it to a role of his"),
+    "authentication failed, invalid user ID or password": (
+        401,
+        "authentication failed: invalid user name or password",
+    ),
+    "permission denied": (
+        403,
+        "permission denied: ask an administrator to grant this user's role access to the key",
+    ),
     "mvcc: required revision has been compacted": (
-        *(410, "that revision is compacted: leave out ?rev to read the present"),
+        410,
+        "the revision has been compacted: omit ?rev to read the current revision",
     ),
     "mvcc: required revision is a future revision": (
-        *(404, "that revision is still to come: leave out ?rev to read the present"),
+        404,
+        "the revision does not exist yet: omit ?rev to read the current revision",
     ),
-    "requested lease not found": (404, "there is no such lease: use ?ttl=SECONDS to make one"),
-    "too large lease TTL": (400, "?ttl is too large: it may be 9000000000 seconds"),
+    "requested lease not found": (404, "lease not found: use ?ttl=SECONDS to create a lease"),
+    "too large lease TTL": (400, "?ttl is too large: the maximum is 9000000000 seconds"),
     "request is too large": _TOO_LONG,
     "mvcc: database space exceeded": (
-        *(507, "the database is full: compact, defragment, then disarm the alarm"),
+        507,
+        "database quota exceeded: compact, defragment, then disarm the NOSPACE alarm",
     ),
-    "too many requests": (429, "too many requests: try again in a moment"),
+    "too many requests": (429, "too many requests: retry after a short delay"),
 }
 INDETERMINATE: Final = frozenset((CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE))
 """Status codes after which a write may have been applied. Interrupted calls also return these."""
 # The "rpc error" prefix appears in the cancel reasons of etcd's watches.
 _PREFIX: Final = re.compile(r"(rpc error: code = \w+ desc = )?(etcdserver: )?")
-_MAYBE_APPLIED: Final = "; the write may have happened: look before you repeat it"
+_MAYBE_APPLIED: Final = "; the write may have been applied: read the key before you retry"
 
 
 def error_response(status: int, text: str) -> HttpResponse:

@@ -52,7 +52,9 @@ class KeyRequest:
         self.method = request.method
         known = PARAMETERS.get(self.method)
         if known is None:
-            raise KeyRequestError(f"{self.method} is not for keys: use GET, PUT or DELETE", 405)
+            raise KeyRequestError(
+                f"method {self.method} is not allowed: use GET, PUT or DELETE", 405
+            )
         self.headers = request
         self.value = request.body
         self._options = _parameters(query)
@@ -60,12 +62,14 @@ class KeyRequest:
         self.names_key = named is not None
         rest = path[len(PATH) :]
         if named is not None and len(rest) > 1:
-            raise KeyRequestError("the key stands in the path and in ?key=: use one of them")
+            raise KeyRequestError(
+                "the key is given both in the path and in ?key=: use only one of them"
+            )
         self.key = _unescaped(rest[1:]) if named is None else named
         for name in self._options:
             if name not in known:
                 listed = ", ".join(sorted({"key", *known}))
-                raise KeyRequestError(f"{self.method} has no parameter {name!r}; it has {listed}")
+                raise KeyRequestError(f"unknown parameter {name!r}: {self.method} accepts {listed}")
 
     def reject_parameters(self, why: str, *names: str) -> None:
         """Raise `KeyRequestError` with the reason `why` if any named parameter is present."""
@@ -79,7 +83,7 @@ class KeyRequest:
             return False
         text = self._options[name].decode("latin-1").lower()
         if text not in _TRUTH:
-            raise KeyRequestError(f"?{name} is true or false, not {text!r}")
+            raise KeyRequestError(f"?{name} must be true or false, not {text!r}")
         return _TRUTH[text]
 
     def number(self, name: str, least: int = 1) -> int:
@@ -96,7 +100,9 @@ class KeyRequest:
         except ValueError:
             found = -1
         if not least <= found < SIGN_64:
-            raise KeyRequestError(f"?{name} is a whole number from {least} on, not {text!r}")
+            raise KeyRequestError(
+                f"?{name} must be a 64-bit integer of at least {least}, not {text!r}"
+            )
         return found
 
     def text(self, name: str) -> bytes:
@@ -114,7 +120,7 @@ class KeyRequest:
         if not text:
             return 0
         if not _REVISION.fullmatch(text):
-            raise KeyRequestError("Last-Event-ID is the id of a message, which is a revision")
+            raise KeyRequestError("invalid Last-Event-ID: expected a revision number")
         return int(text)
 
     def has_seen(self, revision: int) -> bool:
@@ -139,7 +145,7 @@ class KeyRequest:
             return 0
         found = _ETAG.fullmatch(text.strip())
         if found is None:
-            raise KeyRequestError(f"{name.decode()} takes the ETag of one answer, or *")
+            raise KeyRequestError(f"invalid {name.decode()} header: expected a single ETag or *")
         return int(found[1])
 
 
@@ -148,7 +154,7 @@ def _parameters(query: str) -> dict[str, bytes]:
     for part in query.split("&"):
         name, _, text = part.partition("=")
         if name in found:
-            raise KeyRequestError(f"?{name} is there twice")
+            raise KeyRequestError(f"?{name} is given more than once")
         if part:
             found[name] = _unescaped(text.replace("+", " "))
     return found
@@ -159,6 +165,6 @@ def _unescaped(text: str) -> bytes:
         return text.encode()
     if _BAD_ESCAPE.search(text):
         raise KeyRequestError(
-            "% begins the code of a byte, as %2F for a slash: write %25 for itself"
+            "invalid percent-encoding: expected %XX, such as %2F; write a literal % as %25"
         )
     return unquote_to_bytes(text)

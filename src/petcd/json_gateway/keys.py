@@ -83,16 +83,16 @@ def _etag(revision: int) -> Header:
 def _get(request: KeyRequest) -> Waits:
     if request.is_on("watch"):
         return (yield from _watch(request))
-    request.reject_parameters("is for changes: add ?watch", "prev_kv")
+    request.reject_parameters("requires ?watch", "prev_kv")
     if request.is_on("prefix"):
         return (yield from _list(request))
-    request.reject_parameters("is for many keys: add ?prefix", "limit", "after", "keys_only")
+    request.reject_parameters("requires ?prefix", "limit", "after", "keys_only")
     key = _one_key(request)
     response = yield RANGE, RangeRequest(key=key, revision=request.number("rev"))
     pairs = read_range(response)[1]
     if not pairs:
         raise KeyRequestError(
-            f"there is no key {_shown(key)}; ?prefix lists those that begin so", 404
+            f"key {_shown(key)} not found; add ?prefix to list keys with this prefix", 404
         )
     return _one_pair(request, pairs[0])
 
@@ -138,9 +138,7 @@ def _list(request: KeyRequest) -> Waits:
 
 
 def _watch(request: KeyRequest) -> Waits:
-    request.reject_parameters(
-        "is for keys as they are: leave out ?watch", "limit", "after", "keys_only"
-    )
+    request.reject_parameters("cannot be used with ?watch", "limit", "after", "keys_only")
     prefix = request.is_on("prefix")
     key = request.key or b"\0" if prefix else _one_key(request)
     end = prefix_end(request.key) if prefix else b""
@@ -188,7 +186,9 @@ def _long_page(start: bytes, slices: Slices) -> Slices:
 
 def _one_key(request: KeyRequest) -> bytes:
     if not request.key:
-        raise KeyRequestError("name a key: /v3/keys/KEY, or ?key=KEY; ?prefix lists all of them")
+        raise KeyRequestError(
+            "no key given: use /v3/keys/KEY or ?key=KEY, or ?prefix to list all keys"
+        )
     return request.key
 
 
@@ -200,9 +200,11 @@ def _condition(request: KeyRequest, key: bytes) -> Compare | None:
     """Return the comparison for a conditional write, or None for an unconditional write."""
     seen, unseen = request.revision_in(b"if-match"), request.revision_in(b"if-none-match")
     if seen is not None and unseen is not None:
-        raise KeyRequestError("If-Match and If-None-Match exclude each other")
+        raise KeyRequestError("If-Match and If-None-Match cannot be used together")
     if unseen:
-        raise KeyRequestError("If-None-Match takes only * here: write if there is no such key")
+        raise KeyRequestError(
+            "If-None-Match on a write must be *, which requires that the key does not exist"
+        )
     if unseen == 0:
         return Compare(key=key, target=CompareTarget.CREATE, create_revision=0)
     if seen == 0:
@@ -232,10 +234,10 @@ def _run_if(
     assert done.response_range is not None
     kvs, shown = done.response_range.kvs, _shown(condition.key)
     if not kvs:
-        raise KeyRequestError(f"there is no key {shown} now; If-None-Match: * makes it", 412)
+        raise KeyRequestError(f"key {shown} does not exist; use If-None-Match: * to create it", 412)
     revision = kvs[0].mod_revision
     raise KeyRequestError(
-        f'{shown} is at revision {revision} now: read it, then write with If-Match: "{revision}"',
+        f'key {shown} is at revision {revision}: read it, then retry with If-Match: "{revision}"',
         412,
     )
 
@@ -245,7 +247,7 @@ def _put(request: KeyRequest) -> Waits:
     condition = _condition(request, key)
     lease, ttl_s = request.number("lease"), request.number("ttl")
     if lease and ttl_s:
-        raise KeyRequestError("?ttl makes a lease of its own: use it or ?lease, not both")
+        raise KeyRequestError("?ttl creates a new lease: use ?ttl or ?lease, not both")
     if ttl_s:
         lease = LeaseGrantResponse.decode((yield GRANT, LeaseGrantRequest(TTL=ttl_s))).ID
     put = PutRequest(key=key, value=request.value, lease=lease)
@@ -276,14 +278,12 @@ def _revoke_unused(lease: int) -> Generator[Wait, bytes, None]:
 def _delete(request: KeyRequest) -> Waits:
     prefix = request.is_on("prefix")
     if prefix and not request.key and not request.names_key:
-        raise KeyRequestError(
-            "this would delete every key: if you mean that, write /v3/keys?key=&prefix"
-        )
+        raise KeyRequestError("this would delete every key: to confirm, use /v3/keys?key=&prefix")
     key = request.key or b"\0" if prefix else _one_key(request)
     wanted = DeleteRangeRequest(key=key, range_end=prefix_end(request.key) if prefix else b"")
     condition = _condition(request, key)
     if condition is not None and prefix:
-        raise KeyRequestError("If-Match and If-None-Match are for one key, not for ?prefix")
+        raise KeyRequestError("If-Match and If-None-Match cannot be used with ?prefix")
     if condition is not None:
         operation = RequestOp(request_delete_range=wanted)
         revision, done = yield from _run_if(condition, operation)
@@ -292,6 +292,6 @@ def _delete(request: KeyRequest) -> Waits:
         done = DeleteRangeResponse.decode((yield DELETE, wanted))
         revision = 0 if done.header is None else done.header.revision
     if not (done.deleted or prefix):
-        raise KeyRequestError(f"there is no key {_shown(key)}", 404)
+        raise KeyRequestError(f"key {_shown(key)} not found", 404)
     body = b'{"revision":"%d","deleted":"%d"}\n' % (revision, done.deleted)
     return HttpResponse(200, [JSON, *SAFE], body)

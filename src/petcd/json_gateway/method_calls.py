@@ -144,7 +144,7 @@ class CallSequence:
     def _call(self, path: bytes, message: Message) -> None:
         method = self._router.find(path)
         if method is None:
-            self.resume(MethodError(UNIMPLEMENTED, f"there is no method {path.decode()} here"))
+            self.resume(MethodError(UNIMPLEMENTED, f"method {path.decode()} is not available"))
             return
         call = _MethodCall(self._request, method, self._loop, self.resume)
         self._respond.on_close = call.cancel

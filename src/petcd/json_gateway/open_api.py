@@ -23,14 +23,15 @@ API_VERSION: Final = "3.5"
 Part = dict[str, Any]
 
 _ABOUT: Final = (
-    "API 3 of etcd as JSON, as its gateway has it, and keys as paths. Fields that are zero or empty"
-    " are left out, unless `plain` is asked for. Requests may have 64-bit numbers as numbers."
+    "The etcd v3 API as JSON, compatible with etcd's gRPC gateway, plus keys as URL paths under"
+    " `/v3/keys`. Responses omit zero and empty fields unless `plain` is set. Requests may encode"
+    " 64-bit integers as JSON numbers or strings."
 )
 _TOKEN: Final[Part] = {
     "type": "apiKey",
     "in": "header",
     "name": "Authorization",
-    "description": f"A token of {PREFIX}auth/authenticate, while there are users.",
+    "description": f"A token from {PREFIX}auth/authenticate. Needed if authentication is enabled.",
 }
 
 
@@ -59,10 +60,10 @@ def describe_api(router: Router) -> bytes:
 
 def _operation(path: str, service: str, entry: Entry, is_stream: bool) -> Part:
     name, request, response = entry
-    schema, description = _reference(response.__name__), "The answer."
+    schema, description = _reference(response.__name__), "The response."
     if is_stream:
         schema = {"type": "object", "properties": {"result": schema, "error": {"type": "object"}}}
-        description = "A line for each answer; the last one has the error, if there is one."
+        description = "One JSON line per response. On failure, the last line holds the error."
     return {
         "operationId": path.replace("/", "_").replace("-", "_"),
         "tags": [service.rpartition(".")[2]],
@@ -72,7 +73,7 @@ def _operation(path: str, service: str, entry: Entry, is_stream: bool) -> Part:
         "requestBody": _content(_reference(request.__name__)),
         "responses": {
             "200": {"description": description, **_content(schema)},
-            "default": {"description": "It failed.", **_content(_reference("Error"))},
+            "default": {"description": "The request failed.", **_content(_reference("Error"))},
         },
     }
 

@@ -36,10 +36,12 @@ def _error_response(about: str) -> Part:
     return _response(about, "text/plain", _TEXT)
 
 
-PLAIN: Final = _parameter("plain", "Keys and values as text, and every field.", _FLAG)
+PLAIN: Final = _parameter(
+    "plain", "Use text for keys and values, and include zero and empty fields.", _FLAG
+)
 SCHEMAS: Final[Part] = {
     "Bytes": {
-        "description": "Base64. In plain answers text, or an object for what is not UTF-8.",
+        "description": "Base64. In plain mode: text, or an object if the data is not UTF-8.",
         "oneOf": [
             _TEXT,
             {
@@ -62,17 +64,22 @@ SCHEMAS: Final[Part] = {
     },
     "Deleted": _object(revision=_REVISION, deleted=_REVISION),
 }
-_PREFIX: Final = _parameter("prefix", "All keys that begin with this one.", _FLAG)
+_PREFIX: Final = _parameter("prefix", "Select all keys that start with the given key.", _FLAG)
 _IF_MATCH: Final = _parameter(
-    "If-Match", "The ETag that the key must have, or `*`: it must exist.", _TEXT, "header"
+    "If-Match",
+    "The ETag that the key must have, or `*` to require that it exists.",
+    _TEXT,
+    "header",
 )
 _IF_NONE_MATCH: Final = _parameter(
-    "If-None-Match", "`*`: there must be no such key.", _TEXT, "header"
+    "If-None-Match", "Set to `*` to require that the key does not exist.", _TEXT, "header"
 )
 _ETAG: Final[Part] = {
-    "headers": {"ETag": {"description": "The key's revision, in quotes.", "schema": _TEXT}}
+    "headers": {"ETag": {"description": "The key's mod revision, in quotes.", "schema": _TEXT}}
 }
-_CHANGED: Final = _error_response("The key has changed; the line says to which revision.")
+_CHANGED: Final = _error_response(
+    "The precondition failed. If the key exists, the body gives its revision."
+)
 
 
 def _reference(name: str) -> Part:
@@ -80,21 +87,21 @@ def _reference(name: str) -> Part:
 
 
 _GET: Final[Part] = {
-    "summary": "Read a key, all that begin so, or their changes",
+    "summary": "Get a key, list a prefix, or watch for changes",
     "parameters": [
         _PREFIX,
-        _parameter("rev", "The store at this revision; changes from it on.", _NUMBER),
-        _parameter("limit", "So many keys at most.", _NUMBER),
-        _parameter("after", "Only keys behind this one: the last one of the page before.", _TEXT),
-        _parameter("keys_only", "Without values.", _FLAG),
-        _parameter("watch", "Changes as they happen, as server-sent events.", _FLAG),
-        _parameter("prev_kv", "Changes with the key as it was before.", _FLAG),
-        _parameter("plain", "A key with its revisions and lease, as JSON.", _FLAG),
-        _parameter("Last-Event-ID", "Go on behind this message.", _TEXT, "header"),
+        _parameter("rev", "Read at this revision, or start the watch at this revision.", _NUMBER),
+        _parameter("limit", "The maximum number of keys to return.", _NUMBER),
+        _parameter("after", "For pagination: return only the keys after this key.", _TEXT),
+        _parameter("keys_only", "Omit the values.", _FLAG),
+        _parameter("watch", "Stream changes as Server-Sent Events.", _FLAG),
+        _parameter("prev_kv", "Include the previous key-value pair in each watch event.", _FLAG),
+        _parameter("plain", "Return the key as JSON, with its revisions and lease.", _FLAG),
+        _parameter("Last-Event-ID", "Resume the watch after this revision.", _TEXT, "header"),
     ],
     "responses": {
         "200": {
-            "description": "The value as it is, unless something else is asked for.",
+            "description": "The raw value by default; otherwise JSON or an event stream.",
             **_ETAG,
             "content": {
                 "text/plain": {"schema": _TEXT},
@@ -105,9 +112,9 @@ _GET: Final[Part] = {
                 "text/event-stream": {"schema": _TEXT},
             },
         },
-        "404": _error_response("There is no such key."),
-        "410": _error_response("That revision is compacted."),
-        "default": _error_response("It failed; the line says what to do."),
+        "404": _error_response("The key does not exist."),
+        "410": _error_response("The revision has been compacted."),
+        "default": _error_response("The request failed. The body explains why in one line."),
     },
 }
 _PUT: Final[Part] = {
@@ -115,30 +122,35 @@ _PUT: Final[Part] = {
     "parameters": [
         _IF_MATCH,
         _IF_NONE_MATCH,
-        _parameter("ttl", "Seconds after which the key goes by itself.", _NUMBER),
-        _parameter("lease", "The lease that the key goes with.", _TEXT),
+        _parameter(
+            "ttl", "Create a lease so that the key expires after this many seconds.", _NUMBER
+        ),
+        _parameter("lease", "The ID of an existing lease to attach the key to.", _TEXT),
     ],
     "requestBody": {
         "description": "The value.",
         "content": {"*/*": {"schema": {"type": "string", "format": "binary"}}},
     },
     "responses": {
-        "200": {**_response("Written.", "application/json", _reference("Written")), **_ETAG},
+        "200": {
+            **_response("The key was written.", "application/json", _reference("Written")),
+            **_ETAG,
+        },
         "412": _CHANGED,
-        "default": _error_response("It failed; the line says what to do."),
+        "default": _error_response("The request failed. The body explains why in one line."),
     },
 }
 _DELETE: Final[Part] = {
-    "summary": "Delete a key, or all that begin so",
+    "summary": "Delete a key or a prefix",
     "parameters": [_PREFIX, _IF_MATCH],
     "responses": {
-        "200": _response("Deleted.", "application/json", _reference("Deleted")),
-        "404": _error_response("There is no such key."),
+        "200": _response("The keys were deleted.", "application/json", _reference("Deleted")),
+        "404": _error_response("The key does not exist."),
         "412": _CHANGED,
-        "default": _error_response("It failed; the line says what to do."),
+        "default": _error_response("The request failed. The body explains why in one line."),
     },
 }
-_KEY: Final = "The key. Slashes may stand as they are."
+_KEY: Final = "The key. Slashes do not need to be escaped."
 
 
 def _operations(suffix: str) -> Part:
@@ -155,7 +167,9 @@ KEY_PATHS: Final[Part] = {
         **_operations("key"),
     },
     "/v3/keys": {
-        "parameters": [_parameter("key", "The key, whatever is in it.", _TEXT)],
+        "parameters": [
+            _parameter("key", "The key. Use this form for keys that are not valid paths.", _TEXT)
+        ],
         **_operations("any_key"),
     },
 }

@@ -59,7 +59,9 @@ class OriginPolicy:
         host = (request.header(b"host") or b"").decode("latin-1")
         if host and not self._is_ours(host):
             raise OriginError(
-                421, f"host {host!r} may be a stranger's: use an address, or see --host-whitelist"
+                421,
+                f"host {host!r} is not allowed (DNS rebinding protection):"
+                " use an IP address or add the host to --host-whitelist",
             )
         if ANY in self._origins:
             return [*more, *_MORE]
@@ -75,7 +77,7 @@ class OriginPolicy:
             or request.header(b"sec-fetch-mode") == b"navigate"  # the page cannot read the response
         ):
             return own
-        raise OriginError(403, "pages of other sites may not use this: name theirs with --cors")
+        raise OriginError(403, "cross-origin request denied: add the origin to --cors")
 
     def _is_ours(self, host: str) -> bool:
         name = _PORT.sub("", host.lower())

@@ -81,9 +81,7 @@ class PlainMode:
         self, request: HttpRequest, respond: HttpResponder, more: Sequence[Header]
     ) -> None:
         if request.method not in ("GET", "HEAD"):
-            _send_error(
-                respond, 405, "this is only to be read: use GET", [*more, (b"allow", b"GET")]
-            )
+            _send_error(respond, 405, "method not allowed: use GET", [*more, (b"allow", b"GET")])
             return
         if not self._description:
             self._description = describe_api(self._router)

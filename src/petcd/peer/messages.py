@@ -158,7 +158,7 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
     if message is None:
         message = _decode_any(data)
     if message.type not in NETWORK_TYPES:
-        raise MalformedPeerData(f"a message of type {message.type} from outside")
+        raise MalformedPeerData(f"message type {message.type} is not allowed from a peer")
     return message
 
 
@@ -225,7 +225,7 @@ def decode_entry(data: bytes) -> Entry:
     try:
         kind, term, index, payload = parse_raft_entry(data)
     except DecodeError as error:
-        raise MalformedPeerData(f"entry: {error}") from None
+        raise MalformedPeerData(f"invalid entry: {error}") from None
     return Entry(kind, term, index, payload)
 
 
@@ -233,7 +233,7 @@ def _decode_any(data: bytes) -> Message:
     try:
         m = raftpb.Message.decode(data)
     except DecodeError as error:
-        raise MalformedPeerData(f"message: {error}") from None
+        raise MalformedPeerData(f"invalid message: {error}") from None
     return Message(
         m.type,
         m.to,

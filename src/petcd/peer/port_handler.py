@@ -121,7 +121,7 @@ class PortHandler:
         if (why := self._incompatible(request)) is not None:
             sink.reject(412, why)
         elif self._snapshots > SNAPSHOTS_MAX:
-            sink.reject(503, "too many snapshots at a time")
+            sink.reject(503, "too many concurrent snapshots")
         else:
             self._record_sender(request)
         return sink
@@ -137,7 +137,7 @@ class PortHandler:
             self._context.identity.check(request)
         except (IncompatibleVersion, ClusterIdMismatch) as error:
             self._context.log.warn(
-                "refused a request of another member",
+                "rejected request from incompatible peer",
                 error=str(error),
                 remote_peer_id=(request.header(b"x-server-from") or b"").decode("latin-1"),
                 remote_peer_cluster_id=(request.header(b"x-etcd-cluster-id") or b"").decode(

@@ -96,5 +96,5 @@ def parse_probe(status: int, body: bytes) -> float:
         raise ValueError(f"unhealthy: status {status}")
     now = response.get("Now")
     if not isinstance(now, str):
-        raise ValueError("no time")
+        raise ValueError("probe response has no timestamp")
     return datetime.fromisoformat(_FRACTION.sub(r"\1", now, count=1)).timestamp()

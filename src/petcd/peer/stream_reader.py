@@ -122,7 +122,7 @@ class StreamReader:
             self._close()
             self._schedule_dial()
         else:
-            assert self._head is not None, "an answer without a head"
+            assert self._head is not None, "response ended before its headers"
             cluster_id = self._context.identity.cluster_id
             self.failed(response_error(self._head, self._error_body, cluster_id, STREAM_OF_REMOVED))
 

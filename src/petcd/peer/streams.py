@@ -135,7 +135,7 @@ class MessageReader:
         while size - pos >= 8:
             length = int.from_bytes(whole[pos : pos + 8], "big")
             if length > self._limit:
-                raise MalformedPeerData(f"a message of {length} bytes")
+                raise MalformedPeerData(f"message of {length} bytes exceeds the size limit")
             end = pos + 8 + length
             if end > size:
                 wanted = 8 + length
@@ -211,12 +211,12 @@ class AppendReader:
         if kind == _HEARTBEAT:
             return pos + 1, 0
         if kind > _MESSAGE:
-            raise MalformedPeerData(f"kind {kind} in an append stream")
+            raise MalformedPeerData(f"unknown message kind {kind} in append stream")
         if size - pos < 9:
             return pos, 9
         length = int.from_bytes(data[pos + 1 : pos + 9], "big")
         if length > self._limit:
-            raise MalformedPeerData(f"{length} bytes or entries in one message")
+            raise MalformedPeerData(f"message of {length} bytes or entries exceeds the size limit")
         pos += 9
         if kind == _ENTRIES:
             self._entries = []
@@ -238,14 +238,14 @@ class AppendReader:
             return pos, 8
         length = int.from_bytes(data[pos : pos + 8], "big")
         if length > self._bytes_left:
-            raise MalformedPeerData(f"an entry of {length} bytes")
+            raise MalformedPeerData(f"entry of {length} bytes exceeds the message size limit")
         end = pos + 8 + length
         if end > size:
             return pos, 8 + length
         entry = decode_entry(data[pos + 8 : end])
         self._index += 1
         if entry.index != self._index:
-            raise MalformedPeerData(f"entry {entry.index} where {self._index} should be")
+            raise MalformedPeerData(f"expected entry {self._index}, received entry {entry.index}")
         assert self._entries is not None
         self._entries.append(entry)
         self._left -= 1

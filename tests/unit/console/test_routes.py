@@ -76,7 +76,7 @@ def test_pages_from_elsewhere_get_nothing(petcd_server: petcd.Server) -> None:
         assert answer.status == 403 and b"cross-origin" in data
     stranger = {"host": "evil.example:2379", "origin": "http://evil.example:2379"}
     answer, data = ask(petcd_server, "POST", "/console/api/children", WHOLE, **stranger)
-    assert answer.status == 421 and b"see --host-whitelist" in data
+    assert answer.status == 421 and b"to --host-whitelist" in data
     own = f"http://127.0.0.1:{petcd_server.port}"
     answer, _ = ask(petcd_server, "POST", "/console/api/children", WHOLE, origin=own)
     assert answer.status == 200

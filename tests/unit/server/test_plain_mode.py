@@ -69,7 +69,7 @@ def test_a_write_can_depend_on_what_was_seen(curl) -> None:
     assert curl("GET", "/v3/keys/a").body == b"3"
     assert curl("DELETE", "/v3/keys/a", If_Match=changed.headers["etag"]).status == 200
     gone = curl("PUT", "/v3/keys/a", b"5", If_Match="*")
-    assert (gone.status, b"no key" in gone.body) == (412, True)
+    assert (gone.status, b"does not exist" in gone.body) == (412, True)
 
 
 def test_many_keys_come_in_pages_and_from_the_past(curl) -> None:
@@ -111,7 +111,7 @@ def test_a_key_can_go_by_itself(member, curl) -> None:
         ("GET", "/v3/keys/a?prefx", {}, 400, "prefix"),
         ("GET", "/v3/keys/a?limit=5", {}, 400, "?prefix"),
         ("GET", "/v3/keys/a?prefix=5", {}, 400, "true or false"),
-        ("GET", "/v3/keys/a?rev=-1", {}, 400, "whole number"),
+        ("GET", "/v3/keys/a?rev=-1", {}, 400, "integer of at least 1"),
         ("GET", "/v3/keys/a?rev=99999", {}, 404, "?rev"),
         ("GET", "/v3/keys/a?key=b", {}, 400, "one of them"),
         ("GET", "/v3/keys/100%", {}, 400, "%25"),
@@ -119,7 +119,7 @@ def test_a_key_can_go_by_itself(member, curl) -> None:
         ("PUT", "/v3/keys/a?ttl=5&lease=5", {}, 400, "not both"),
         ("PUT", "/v3/keys/a?lease=5", {}, 404, "?ttl"),
         ("PUT", "/v3/keys/a", {"If_Match": "W/x"}, 400, "ETag"),
-        ("PUT", "/v3/keys/a", {"If_Match": "5", "If_None_Match": "*"}, 400, "exclude"),
+        ("PUT", "/v3/keys/a", {"If_Match": "5", "If_None_Match": "*"}, 400, "together"),
         ("DELETE", "/v3/keys/?prefix", {}, 400, "?key=&prefix"),
         ("GET", "/v3/keys/a", {"Origin": "http://page.example"}, 403, "--cors"),
         ("POST", "/v3/kv/range?plain=true", {"Origin": "http://page.example"}, 403, "--cors"),
