@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 from petcd_commands import run_petcd
 
-from petcd.cli.compiling.build import TOOLS, complaint, share_done
+from petcd.cli.compiling.build import TOOLS, error_message, share_done
 from petcd.cli.compiling.hot_modules import HOT, HOTTEST, hot_paths
 from petcd.cli.compiling.platform_tag import platform_tag
 from petcd.cli.compiling.wheel import pack
@@ -70,7 +70,7 @@ def test_the_bar_follows_the_units() -> None:
 
 def test_a_failure_is_told_by_its_first_error() -> None:
     log = "gcc -c x.c\nx.c:1: fatal error: Python.h: No such file\nerror: command failed\n"
-    assert complaint(log) == "cannot compile: x.c:1: fatal error: Python.h: No such file"
+    assert error_message(log) == "cannot compile: x.c:1: fatal error: Python.h: No such file"
 
 
 def test_users_get_the_mypy_that_the_project_is_checked_with() -> None:

@@ -37,11 +37,11 @@ def check_compiler() -> None:
     names = [os.environ.get("CC", "").partition(" ")[0], "cc", "gcc", "clang"]
     if not any(name and shutil.which(name) for name in names):
         how = "xcode-select --install" if sys.platform == "darwin" else "apt-get install gcc"
-        where = "" if sys.platform == "darwin" else "on Debian or Ubuntu: "
-        raise CannotCompile(f"no C compiler; {where}{how}")
+        where = "" if sys.platform == "darwin" else "on Debian or Ubuntu, "
+        raise CannotCompile(f"no C compiler found; {where}run {how}")
     if not os.path.exists(os.path.join(sysconfig.get_paths()["include"], "Python.h")):
         raise CannotCompile(
-            "the header files of Python are missing; on Debian or Ubuntu: apt-get install "
+            "Python's header files are missing; on Debian or Ubuntu, run apt-get install "
             "python3-dev"
         )
 
@@ -55,7 +55,7 @@ def compile_copy(source: Path, work: Path) -> None:
     (work / "build").mkdir()
     tools = work / "build" / "tools"
     if not tools_installed():
-        sys.stderr.write("petcd: fetching mypy, which translates to C\n")
+        sys.stderr.write("petcd: downloading mypy, which includes the mypyc compiler\n")
         pip_install("--target", str(tools), *TOOLS)
     with open(work / "log", "wb") as log:
         process = subprocess.Popen(
@@ -74,7 +74,7 @@ def compile_copy(source: Path, work: Path) -> None:
             os.killpg(process.pid, signal.SIGKILL)
             process.wait()
     if process.returncode:
-        raise CannotCompile(complaint((work / "log").read_text(errors="replace")))
+        raise CannotCompile(error_message((work / "log").read_text(errors="replace")))
     shutil.rmtree(work / "build")
     (work / "log").unlink()
 
@@ -99,7 +99,7 @@ def pip_install(*arguments: str) -> None:
     if done.returncode:
         errors = [line for line in done.stderr.splitlines() if line.startswith("ERROR: ")]
         reason = (errors or done.stderr.splitlines() or ["no reason given"])[-1]
-        raise CannotCompile(f"pip cannot install: {reason.removeprefix('ERROR: ')}")
+        raise CannotCompile(f"pip install failed: {reason.removeprefix('ERROR: ')}")
 
 
 def watch(process: subprocess.Popen[bytes], log: Path) -> None:
@@ -137,7 +137,7 @@ def draw(share: float, seconds: float, end: str) -> None:
     sys.stderr.flush()
 
 
-def complaint(log: str) -> str:
+def error_message(log: str) -> str:
     """Returns an error message with the log's first error line, or else its first line."""
     lines = [line.strip() for line in log.splitlines() if line.strip()]
     errors = [line for line in lines if re.search(r"\berror\b", line, re.IGNORECASE)]

@@ -70,7 +70,7 @@ HOTTEST: dict[str, tuple[str, ...]] = {
 
 def hot_paths(package: str) -> list[str]:
     """Returns the paths of the hot modules under the directory `package`."""
-    return [f"{package}/{package}/{name}.py" for package, names in HOT.items() for name in names]
+    return [f"{package}/{inner}/{name}.py" for inner, names in HOT.items() for name in names]
 
 
 def are_compiled() -> bool:

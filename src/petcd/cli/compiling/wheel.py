@@ -26,15 +26,17 @@ def installed() -> Distribution:
     try:
         found = distribution("petcd")
     except PackageNotFoundError:
-        raise CannotCompile("this petcd was not installed by pip; --into DIR compiles it") from None
+        raise CannotCompile(
+            "petcd was not installed with pip; use --into DIR to create a compiled copy"
+        ) from None
     origin = json.loads(found.read_text("direct_url.json") or "{}")
     if origin.get("dir_info", {}).get("editable"):
-        raise CannotCompile("this petcd runs from a checkout; call ./dev compile there")
+        raise CannotCompile("petcd is running from a checkout; run ./dev compile there")
     place = str(found.locate_file("petcd"))
     if not os.access(place, os.W_OK):
-        raise CannotCompile(f"cannot write to {place}; call this as the user who installed petcd")
+        raise CannotCompile(f"cannot write to {place}; run this as the user who installed petcd")
     if find_spec("pip") is None:
-        raise CannotCompile("there is no pip to install with; python -m ensurepip adds it")
+        raise CannotCompile("pip is not installed; run python -m ensurepip to install it")
     return found
 
 
@@ -54,7 +56,11 @@ def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
     kind = f"Wheel-Version: 1.0\nGenerator: petcd\nRoot-Is-Purelib: false\nTag: {tag}\n"
     modules = (path for pattern in ("petcd/**/*", "*__mypyc.*") for path in tree.glob(pattern))
     files = {
-        **{path.relative_to(tree).as_posix(): path.read_bytes() for path in modules if kept(path)},
+        **{
+            path.relative_to(tree).as_posix(): path.read_bytes()
+            for path in modules
+            if belongs_in_wheel(path)
+        },
         **described,
         f"{info}/WHEEL": kind.encode(),
     }
@@ -66,7 +72,7 @@ def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
     return wheel
 
 
-def kept(path: Path) -> bool:
+def belongs_in_wheel(path: Path) -> bool:
     """Returns whether `path` belongs in the wheel. pip regenerates bytecode on installation."""
     return path.is_file() and path.suffix != ".pyc"
 
