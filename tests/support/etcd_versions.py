@@ -84,8 +84,11 @@ NEWER_OUTPUT_DIFFERS = {
     r"lease revoke .*-w protobuf": "etcdctl 3.7 prints a memory address",
 }
 
-# Command lines of etcdctl's v2 mode, recognized by its flags. They fail with etcd 3.6 and 3.7.
-V2_COMMAND_LINE = r"--ca-file "
+# Command lines whose exit code differs as well.
+NEWER_EXIT_CODE_DIFFERS = {
+    r"--ca-file ": "this flag belongs to etcdctl's v2 mode; " + NO_V2,
+    r"auth status$": "3.7 does not require a login for it",
+}
 
 # If a write is invalid in several of these ways, 3.6 and 3.7 may report another error than 3.5
 # does: they check a transaction's operations in order, and 3.7 checks a put's lease before its key.

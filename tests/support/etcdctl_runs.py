@@ -77,7 +77,7 @@ class Seen:
 def is_same(wanted: Seen, seen: Seen) -> bool:
     """Compares two results of one command line, except for the known differences of newer etcd."""
     if etcd_versions.is_newer():
-        if re.match(etcd_versions.V2_COMMAND_LINE, wanted.line):
+        if any(re.match(pattern, wanted.line) for pattern in etcd_versions.NEWER_EXIT_CODE_DIFFERS):
             return True
         if any(re.match(pattern, wanted.line) for pattern in etcd_versions.NEWER_OUTPUT_DIFFERS):
             return wanted.code == seen.code
