@@ -1,22 +1,22 @@
 """Streams an exported snapshot file sequentially, at the speed of the receiver.
 
-    host --read one slice--> send(bytes, left) ... send(digest, 0) --> finish()
+    host --read one chunk--> send(bytes, left) ... send(digest, 0) --> finish()
            ^------ whenever fewer than QUEUE_BYTES are queued for the receiver
 
-If the host aborts the export, the next read calls `fail`.
+If the server aborts the export, the next read calls the `fail` callback.
 """
 
 from collections.abc import Callable
 
 from petcd.api.service_host import Export, Maintenance
 
-# Bytes read and sent per step. One step occupies the event loop for about 0.3 ms.
+# The size of each chunk that is read and sent. One chunk occupies the event loop for about 0.3 ms.
 SLICE_BYTES = 256 * 1024
 QUEUE_BYTES = 1024 * 1024
 
 
 class ExportReader:
-    """Reads one export, and releases it after the last callback or when `close` is called."""
+    """Reads one exported snapshot, and releases its file after the last callback or on `close`."""
 
     def __init__(
         self,
@@ -28,7 +28,8 @@ class ExportReader:
         finish: Callable[[], None],
         fail: Callable[[Exception], None],
     ) -> None:
-        """`send` receives each chunk and the number of bytes after it, and finally the SHA-256."""
+        """`send` receives each chunk with the number of bytes that remain. The last chunk is the
+        file's SHA-256."""
         self._maintenance = maintenance
         self._export: Export | None = export
         self._left_bytes = export.size_bytes
@@ -39,7 +40,7 @@ class ExportReader:
         self._reading = False
 
     def go(self) -> None:
-        """Read the next slice, unless a read is in progress or the send queue is full."""
+        """Read the next chunk, unless a read is in progress or the send queue is full."""
         export = self._export
         if export is not None and not self._reading and self._queued_bytes() < QUEUE_BYTES:
             self._reading = True

@@ -295,7 +295,8 @@ class Origins:
         else:
             origin = (request.header(b"origin") or b"").decode("latin-1")
             found = cors_headers(origin) if origin in self._origins else []
-        # /v3/keys, a petcd extension, also allows conditional headers. Repeated headers are merged.
+        # /v3/keys, a petcd extension, also allows If-Match and If-None-Match. Browsers merge
+        # repeated Access-Control-Allow-Headers headers.
         return [*found, _CONDITIONS] if found and request.target.startswith("/v3/keys") else found
 
 

@@ -22,7 +22,10 @@ class PermissionChanges:
         self._is_checking = False
 
     def refresh(self) -> None:
-        """Start a check if users or roles have changed. Call this after every Raft cycle."""
+        """Start a check of the open streams if users or roles have changed.
+
+        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        """
         users = self._users
         is_known = users.revision == self._revision and users.enabled == self._enabled
         if is_known or self._is_checking:

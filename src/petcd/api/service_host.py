@@ -1,8 +1,8 @@
 """The interfaces that the services need from the server process.
 
-The services only translate requests. The host owns the event loop, the Raft log and the member. The
-interfaces use callbacks instead of coroutines because results arrive in batches of hundreds, and a
-plain call per result is much cheaper than resuming a task.
+The services only translate requests. The server process (the `Host`) owns the event loop, the Raft
+log and the member. The interfaces use callbacks instead of coroutines because results arrive in
+batches of hundreds, and a plain call per result is much cheaper than resuming a task.
 """
 
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -56,7 +56,10 @@ class Maintenance(Protocol):
         ...
 
     def export(self, finish: Finish, context: Any) -> None:
-        """Create a snapshot off the event loop. The outcome is an Export, for `end_export`."""
+        """Create a snapshot off the event loop.
+
+        The outcome is an `Export`, which the caller must release with `end_export`.
+        """
         ...
 
     def read_export(self, export: Any, size: int, finish: Finish, context: Any) -> None:
@@ -147,7 +150,8 @@ class Logins(Protocol):
         ...
 
     def batch_proposal(self, propose: Callable[[], None]) -> None:
-        """Call `propose` now or in the next batch. Each login is one Raft entry."""
+        """Call `propose`, which proposes one login's Raft entry, now or with the next batch of
+        logins."""
         ...
 
     def pace_response(self, respond: Callable[[], None]) -> None:
@@ -155,7 +159,10 @@ class Logins(Protocol):
         ...
 
     def random_part(self) -> str:
-        """Return the random part of a new token for the Raft entry; empty for signed tokens."""
+        """Return the random part of a new simple token, which goes into the login's Raft entry.
+
+        Returns an empty string if the server issues JWTs.
+        """
         ...
 
     def issue(self, user: str, login: Login) -> str:
@@ -165,8 +172,8 @@ class Logins(Protocol):
     def identity(self, token: str) -> Identity:
         """Return the user that a token belongs to. Raises InvalidToken.
 
-        A simple token issued by another member is known here once a linearizable read can be
-        served.
+        This member recognizes a simple token issued by another member once it has caught up far
+        enough to serve a linearizable read.
         """
         ...
 
@@ -198,7 +205,10 @@ class Callers(Protocol):
         proceed: Callable[[], None],
         reject: Callable[[Exception], None],
     ) -> None:
-        """Call `proceed` or `reject`, immediately or after this member has caught up."""
+        """Call `proceed` if the user passes `check`, and `reject` otherwise.
+
+        Before rejecting, a member that has a leader catches up with it and checks again.
+        """
         ...
 
 
@@ -223,9 +233,10 @@ class Host(Protocol):
     header_prefix: bytes
     max_request_bytes: int
     max_txn_ops: int
-    # The remaining quota, refreshed once per Raft cycle. Writes that cost this much are rejected.
+    # The remaining quota in bytes, refreshed once per Raft cycle (one batch of messages, proposals
+    # and reads). A write that needs at least this many bytes is rejected.
     headroom_bytes: int
-    # The quota on bytes in use. A negative value disables the quota.
+    # The quota for the bytes in use in the backend. A negative value disables the quota.
     quota_bytes: int
 
     @property

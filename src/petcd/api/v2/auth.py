@@ -1,11 +1,11 @@
 """/v2/auth: v2 access control, backed by the users and roles of the v3 API.
 
     /v2/auth/enable                        enables or disables authentication; anyone may GET it
-    /v2/auth/users, /v2/auth/users/NAME    `auth_users`
-    /v2/auth/roles, /v2/auth/roles/NAME    `auth_roles`
+    /v2/auth/users, /v2/auth/users/NAME    handled by the `auth_users` module
+    /v2/auth/roles, /v2/auth/roles/NAME    handled by the `auth_roles` module
 
-While authentication is enabled, all other requests require the root role. Every request first waits
-for a linearizable read.
+While authentication is enabled, every request except GET /v2/auth/enable requires the root role.
+Every request first waits for a linearizable read.
 """
 
 from collections.abc import Sequence

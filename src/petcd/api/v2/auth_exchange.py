@@ -1,7 +1,8 @@
 """One /v2/auth request: parses its JSON body, proposes its changes and sends its response.
 
-Changes are proposed one at a time as v3 auth entries, because etcd members and snapshots know no
-other kind. A request is not atomic: if one entry is rejected, the earlier entries stay applied.
+Changes are proposed one at a time as v3 auth entries, because etcd members and snapshots support
+only v3 auth data. A request is not atomic: if one entry is rejected, the earlier entries stay
+applied.
 """
 
 import json
@@ -31,7 +32,7 @@ class Failure(Exception):
 
 
 class Exchange:
-    """A request that the user `who` is authorized to make."""
+    """A /v2/auth request and the means to respond to it. `who` is the authorized user."""
 
     def __init__(
         self,

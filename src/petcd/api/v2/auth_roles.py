@@ -1,4 +1,4 @@
-"""/v2/auth/roles: the v3 roles, with key ranges shown as path patterns (`patterns`)."""
+"""/v2/auth/roles: the v3 roles, whose key ranges the `patterns` module shows as path patterns."""
 
 from collections.abc import Callable
 
@@ -111,7 +111,10 @@ def _update(exchange: Exchange, name: str, grant: Patterns, revoke: Patterns) ->
 
 
 def guest_with_full_access() -> list[Change]:
-    """Return the entries that create the guest role, as etcd does when v2 auth is enabled."""
+    """Return the Raft entries that create a guest role with full access.
+
+    etcd creates this role when v2 authentication is enabled.
+    """
     everything = _NO_ACCESS.granted({READ: _EVERYTHING, WRITE: _EVERYTHING})
     made = log_fields.ROLE_ADD, a.AuthRoleAddRequest(name=GUEST)
     return [made, *changes(GUEST, [], everything)]

@@ -27,12 +27,12 @@ from petcd.auth.errors import LoginFailed, NotEnabled, OldRevision
 from petcd.auth.identity import NOBODY
 from petcd.transport.http import Header, HttpRequest, HttpResponder
 
-# Returns if the user has permission, and raises AuthError otherwise.
+# A permission check. It returns normally if the user is allowed, and raises AuthError otherwise.
 Check = Callable[[Identity], None]
 
 
 class V2Callers:
-    """Checks callers for the v2 handlers. `with_certificates` is --client-cert-auth."""
+    """Authenticates and authorizes v2 requests. `with_certificates` is --client-cert-auth."""
 
     def __init__(self, host: Host, with_certificates: bool) -> None:
         self.host = host
@@ -47,9 +47,10 @@ class V2Callers:
         proceed: Callable[[Identity], None],
         reject: Callable[[Exception], None],
     ) -> None:
-        """Call `proceed` or `reject`, immediately or later.
+        """Call `proceed` if the user passes `check`, and `reject` otherwise, immediately or later.
 
-        While authentication is disabled, nothing is checked and every caller is NOBODY.
+        While authentication is disabled, nothing is checked, and `proceed` receives the empty
+        identity `NOBODY`.
         """
         if self.users.enabled:
             access_check = _AccessCheck(

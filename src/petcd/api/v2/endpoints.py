@@ -1,4 +1,4 @@
-"""Routes each request under /v2/ to its handler.
+"""Routes each request under /v2/ to the module that handles it.
 
     /v2/keys, /v2/keys/...        keys
     /v2/members, /v2/members/...  members
@@ -9,8 +9,9 @@
 Paths are decoded as in Go. A path with empty or dot segments is redirected to its cleaned form, as
 Go's router does before etcd sees the request.
 
-While authentication is enabled, keys require permissions (`keys`). Users, roles and membership
-changes require the root role. As in etcd, the member list and the statistics are public.
+While authentication is enabled, the `keys` module checks permissions for each key request. Users,
+roles and membership changes require the root role. As in etcd, the member list and the statistics
+are public.
 """
 
 from collections.abc import Callable, Sequence
@@ -58,10 +59,10 @@ class V2Endpoints:
     ) -> None:
         """Create the handlers.
 
-        `watchers` and `listings` must be notified of every change to the store. `clock_ns` returns
-        Unix time. `appends` provides Raft append statistics, and is None if there are no peers.
-        `with_certificates` is --client-cert-auth: the CN of a client certificate identifies the
-        user.
+        The caller must notify `watchers` and `listings` of every change to the store. `clock_ns`
+        returns Unix time. `appends` provides Raft append statistics, and is None if there are no
+        peers. `with_certificates` is --client-cert-auth: the CN of a client certificate identifies
+        the user.
         """
         self._callers = V2Callers(host, with_certificates)
         self._keys = KeysHandler(

@@ -17,9 +17,9 @@ from petcd.go_text.quoting import quote
 from petcd.transport.http import HttpRequest
 
 URLENCODED: Final = b"application/x-www-form-urlencoded"
-# A form with more pairs is not split; each name is searched for on demand. The API has only 14
-# parameters, so only a malicious client sends this many. Go parses all pairs (since 1.25.6, up to
-# 10,000).
+# A form with more name=value pairs than this is not split up front; each name is searched for on
+# demand. The API has only 14 parameters, so only a malicious client sends this many. Go parses all
+# pairs (since 1.25.6, up to 10,000).
 PAIRS_MAX: Final = 100
 # `_ZEROS` maps every hexadecimal digit to 0, so that every valid escape becomes %00.
 _PERCENT: Final = 0x25

@@ -31,19 +31,19 @@ def node_json(node: Node, now_ns: int) -> bytes:
 
 
 def text_at(fragment: Fragment, now_ns: int) -> bytes:
-    """Return the bytes of a fragment, with any TTL computed from `now_ns`."""
+    """Return the bytes of a piece of JSON, with any remaining TTL computed from `now_ns`."""
     return fragment if isinstance(fragment, bytes) else fragment.at(now_ns)
 
 
 def leaf_of(node: Node) -> Fragment:
-    """Return the fragment for a node without its children. Any TTL is filled in later."""
+    """Return the JSON fragment for a node without its children. `text_at` fills in any TTL."""
     if node.value is not None and not node.expiration_ns:
         return file_json(node.path, node.value, node.modified, node.created)
     return _fragment(node, closing_of(node))
 
 
 def opening_of(node: Node) -> Fragment:
-    """Return the fragment with the fields that precede a directory's children."""
+    """Return the JSON fragment with the fields that precede a directory's children."""
     return _fragment(node, b"")
 
 

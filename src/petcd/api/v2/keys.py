@@ -1,15 +1,15 @@
-"""/v2/keys: reads from the v2 view, writes through the Raft log, and watches.
+"""/v2/keys: reads v2 nodes from the v3 store, writes through the Raft log, and serves watches.
 
     GET, HEAD             reads local state; with quorum=true, after a linearizable read barrier
     GET wait=true         sends headers immediately, then one event (all events with stream=true)
     PUT, POST, DELETE     proposes one Raft entry
 
 The two most common requests have a fast path: a plain GET of a file, and a PUT with only a value.
-`keys_request` parses all other requests.
+The `keys_request` module parses all other requests.
 
 While authentication is enabled, permissions (`petcd.member.v2.access`) are checked immediately
-before data is returned or an operation starts, and again when a write is applied. A write that
-fails on apply because users or roles changed in the meantime is retried.
+before data is returned or an operation starts, and again when a write is applied. The handler
+retries a write that fails on apply because users or roles changed in the meantime.
 """
 
 import re
@@ -44,7 +44,7 @@ from petcd.wire.v2hot import plain_set
 
 PREFIX: Final = "/v2/keys"
 _METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")
-# Matches a target that has no query and whose path needs neither decoding nor cleaning.
+# Matches a request URL that has no query and whose path needs neither decoding nor cleaning.
 _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
 # A path up to this length cannot exceed the limit on path segments.
 PLAIN_PATH_BYTES_MAX: Final = 2 * paths.PARTS_MAX
@@ -254,7 +254,10 @@ class KeysHandler:
         self._propose_now(request_id, body, context)
 
     def _propose_if_allowed(self, write: tuple[int, bytes, Context], rejection: object) -> None:
-        """Check again after catching up, when all committed petcd announcements are applied."""
+        """Propose a v2 write if the cluster allows v2 writes now that this member has caught up.
+
+        By now, this member has applied every committed entry that identifies a member as petcd.
+        """
         request_id, body, context = write
         is_refused = self._host.member.membership.v2_writes == REFUSED
         if not isinstance(rejection, Exception) and not is_refused:

@@ -1,19 +1,19 @@
 """The cached listing of one v2 directory, updated incrementally from the store.
 
     walk       reads every key under the directory once, in time slices, at its current value
-    changes    marks each changed key as due; a later step reads the key again
-    join       rejoins the chunks whose fragments changed
+    changes    marks each changed key as "due", which means that it must be read again
+    join       rebuilds the JSON of each chunk of the listing whose contents changed
 
-When no work remains, the listing matches the store's current revision, regardless of the writes in
-between. Neither the first listing of a huge directory nor a listing after many changes blocks the
-event loop for long, and a listing after a few changes is cheap.
+When no work remains, the listing matches the store's current revision, even if keys were written
+during the work. Neither the first listing of a huge directory nor a listing after many changes
+blocks the event loop for long, and a listing after a few changes is cheap.
 
 The listing omits names that start with an underscore, keys that are not valid paths, and keys under
 a path that is a file. Source: the behavior of etcd's v2 store.
 
-Invariant: when a key is read, no smaller key that the walk has passed is due. Due keys are
-therefore processed in order and before the walk continues, so that a file is known before the keys
-that it hides.
+Invariant: when a key is read, every smaller key that the walk has already visited is up to date.
+Due keys are therefore processed in key order and before the walk continues, so that a file is seen
+before the keys under its path, which the listing must omit.
 """
 
 from __future__ import annotations
@@ -32,24 +32,29 @@ from petcd.slices import SLICE_BYTES
 
 # Keys processed per time slice, at 4 to 8 us each.
 SLICE_KEYS: Final = 250
-# Each slice also processes as many keys as became due since the last slice, so that the backlog
-# cannot grow. This limit is the most puts that one event-loop iteration can bring.
+# Each time slice also processes as many keys as were changed since the previous one, up to this
+# limit, so that the backlog cannot grow. The limit equals the maximum number of puts in one
+# event-loop iteration.
 ARRIVED_KEYS_MAX: Final = 1_000
-# The budget for joining chunks in one time slice: about half a millisecond.
+# The work budget for rebuilding the chunks' JSON in one time slice: about half a millisecond.
 JOIN_COST_MAX: Final = 5_000
-# A listing is stale when its due keys exceed both this number and half of its fragments.
+# Rebuilding a listing is cheaper than updating it once the number of changed keys exceeds both this
+# number and half the number of its JSON fragments.
 DUE_KEYS_MIN: Final = 1_000
 # A key shorter than this cannot exceed the limit on path segments.
 PLAIN_KEY_BYTES_MAX: Final = 2 * paths.PARTS_MAX
 _UNDERSCORE: Final = 0x5F
-# Matches a name that is not hidden, needs no escaping, and is its own sort order.
+# Matches a name that is not hidden, needs no escaping, and can serve as its own sort key.
 _plain_name: Final = re.compile(rb"[0-9A-Za-z][!-.0-~]*").fullmatch
 
 Done = Callable[[Any, "Listing"], None]
 
 
 class Listing:
-    """Base class of flat and recursive listings. `waiters` wait for it to become up to date."""
+    """Base class of flat and recursive listings.
+
+    `waiters` holds the requests that wait for the listing to become up to date.
+    """
 
     __slots__ = (
         "_arrived",
@@ -72,7 +77,7 @@ class Listing:
         self.prefix = paths.below(path)
         self._start = len(self.prefix)
         self._end = self.prefix[:-1] + b"0"
-        self.asked = True  # whether it was requested since the last sweep
+        self.asked = True  # whether a client requested it since the last `Listings.sweep`
         self.waiters: list[tuple[Done, Any, int]] = []  # (callback, context, request time in ns)
         self._now_ns = 0
         self._full_at_bytes = 0
@@ -82,7 +87,7 @@ class Listing:
         """Discard the contents and restart the walk."""
         self._fragments = Fragments()
         self._cursor: bytes | None = self.prefix  # where the walk resumes
-        self._due: list[bytes] = []  # a heap
+        self._due: list[bytes] = []  # a heap of the changed keys that must be read again
         self._due_keys: set[bytes] = set()
         self._arrived = 0
 
@@ -105,11 +110,11 @@ class Listing:
 
     @property
     def fragments(self) -> Fragments:
-        """The fragments built so far."""
+        """The JSON fragments of the listing that have been built so far."""
         return self._fragments
 
     def begin(self, now_ns: int) -> None:
-        """Compute remaining TTLs from `now_ns` (Unix time) until the next call."""
+        """Set the Unix time from which remaining TTLs are computed until the next `begin`."""
         self._now_ns = now_ns
         self._arrived = 0
         self._fragments.forget_times()
@@ -141,7 +146,7 @@ class Listing:
     # -- internals----------------------------------------------------------------------------
 
     def _is_slice_full(self) -> bool:
-        """Return whether this step has reached its limit on value bytes."""
+        """Return whether the current call of `step` has reached its limit on added bytes."""
         return self._fragments.memory_bytes >= self._full_at_bytes
 
     def _make_due(self, key: bytes) -> None:
@@ -160,10 +165,10 @@ class Listing:
 
 
 class LevelListing(Listing):
-    """Lists a directory's direct children. The due keys are the children's paths."""
+    """Lists a directory's direct children. Changes are tracked by the path of the child."""
 
     def note(self, key: bytes) -> None:
-        """Mark the child that contains a changed key as due."""
+        """Mark the direct child that contains a changed key as needing to be read again."""
         self._make_due(self._child_of(key))
 
     def _child_of(self, key: bytes) -> bytes:
@@ -191,7 +196,7 @@ class LevelListing(Listing):
 
 
 class TreeListing(Listing):
-    """Lists a directory recursively. The due keys are keys of the store."""
+    """Lists a directory recursively. Changes are tracked by store key."""
 
     __slots__ = ("_open", "_open_order")
 
@@ -201,7 +206,7 @@ class TreeListing(Listing):
         self._enter(self.prefix[:-1])
 
     def _enter(self, path: bytes) -> None:
-        """Cache an open directory and its order prefix, since the next key is likely inside it."""
+        """Remember a listed directory and its sort key, since the next key is likely inside it."""
         inside = len(path) > self._start
         self._open = path if inside else self.prefix[:-1]
         self._open_order = self._order_of(path) + b"\0" if inside else b""
@@ -252,7 +257,10 @@ class TreeListing(Listing):
             self._drop_if_empty(paths.parent_of(path))
 
     def _show_marker(self, path: bytes, node: Node | None) -> None:
-        """Update a directory after its marker key was written, or deleted (`node` is None)."""
+        """Update a directory after its marker (the key `path` + "/") was written or deleted.
+
+        `node` is None if the marker was deleted.
+        """
         if node is not None:
             if not self._view.store.has(path) and self._is_open(paths.parent_of(path)):
                 self._put_directory(node)
@@ -269,7 +277,10 @@ class TreeListing(Listing):
         self._fragments.put(close_order(order), CLOSE, closing_of(node))
 
     def _is_open(self, path: bytes) -> bool:
-        """Add a directory and its ancestors to the listing. Returns False if one is a file."""
+        """Add a directory and its ancestors to the listing.
+
+        Returns False, and adds nothing, if any of these paths is a file.
+        """
         if path == self._open:
             return True
         missing = []
@@ -285,7 +296,10 @@ class TreeListing(Listing):
         return True
 
     def _drop_if_empty(self, path: bytes) -> None:
-        """Remove directories that have neither children nor a marker, from `path` upwards."""
+        """Remove empty directories from the listing, from `path` upwards.
+
+        A directory that was created explicitly (the store has the key `path` + "/") is kept.
+        """
         while len(path) > self._start and not self._view.store.has(path + b"/"):
             order = self._order_of(path)
             if not self._fragments.is_empty_directory(order):

@@ -27,9 +27,9 @@ NONE: Final = -1
 # A chunk with several fragments is split in two when it exceeds either limit.
 CHUNK_FRAGMENTS_MAX: Final = 512
 CHUNK_BYTES_MAX: Final = 256 << 10
-# A fragment's memory overhead, in addition to its order and two copies of its bytes.
+# A fragment's memory overhead, in addition to its sort key and two copies of its bytes.
 _FRAGMENT_OVERHEAD_BYTES: Final = 80
-# Joining costs one unit per fragment, plus one unit per this many bytes.
+# The estimated cost of joining a chunk is one unit per fragment, plus one per this many bytes.
 _BYTES_PER_COST: Final = 1024
 
 # The separator between two fragments, indexed by first kind * 3 + second kind.
@@ -41,7 +41,10 @@ _BETWEEN: Final = (
 
 
 class Timed:
-    """A fragment with a TTL that counts down. `before` ends with the expiration field."""
+    """A JSON fragment with a TTL that counts down.
+
+    The TTL field goes between `before`, which ends with the expiration field, and `after`.
+    """
 
     __slots__ = ("after", "before", "expiration_ns")
 
@@ -77,7 +80,7 @@ def close_order(order: bytes) -> bytes:
 
 
 class Chunk:
-    """A run of consecutive fragments, stored as three parallel lists."""
+    """A sequence of consecutive JSON fragments, stored as three parallel lists."""
 
     __slots__ = ("fragments", "joined", "kinds", "memory_bytes", "orders", "timed")
 
@@ -97,7 +100,10 @@ class Chunk:
             self.timed += times
 
     def set(self, order: bytes, kind: int, fragment: Fragment) -> int:
-        """Insert or replace the fragment at `order`. Returns the replaced kind, or NONE."""
+        """Insert or replace the fragment with the sort key `order`.
+
+        Returns the kind of the replaced fragment, or NONE if the fragment is new.
+        """
         at = bisect_left(self.orders, order)
         before = NONE
         if at < len(self.orders) and self.orders[at] == order:
@@ -123,7 +129,7 @@ class Chunk:
         return gone
 
     def join(self, now_ns: int) -> int:
-        """Build `joined`, and return the cost."""
+        """Concatenate the fragments into `joined`, and return the estimated cost of that work."""
         fragments, kinds = self.fragments, self.kinds
         texts: list[bytes] = []
         for fragment in fragments:
@@ -140,7 +146,7 @@ class Chunk:
 
 
 class Fragments:
-    """The fragments of one listing, sorted by order and divided into chunks."""
+    """The JSON fragments of one listing, sorted by their sort keys and divided into chunks."""
 
     __slots__ = ("_chunks", "_firsts", "memory_bytes")
 
@@ -152,7 +158,10 @@ class Fragments:
     # -- changing -----------------------------------------------------------------------------
 
     def put(self, order: bytes, kind: int, fragment: Fragment) -> int:
-        """Insert or replace the fragment at `order`. Returns the replaced kind, or NONE."""
+        """Insert or replace the fragment with the sort key `order`.
+
+        Returns the kind of the replaced fragment, or NONE if the fragment is new.
+        """
         at = bisect_right(self._firsts, order) - 1
         chunk = self._chunks[at]
         self.memory_bytes -= chunk.memory_bytes
@@ -166,11 +175,11 @@ class Fragments:
         return before
 
     def discard(self, order: bytes) -> None:
-        """Remove the fragment at `order`, if there is one."""
+        """Remove the fragment with the sort key `order`, if there is one."""
         self.discard_range(order, order + b"\0")
 
     def discard_range(self, start: bytes, end: bytes) -> None:
-        """Remove the fragments with start <= order < end."""
+        """Remove the fragments whose sort keys are in the range [start, end)."""
         chunks, firsts = self._chunks, self._firsts
         at = bisect_right(firsts, start) - 1
         while at < len(chunks) and firsts[at] < end:
@@ -192,7 +201,7 @@ class Fragments:
     # -- reading ------------------------------------------------------------------------------
 
     def kind_at(self, order: bytes) -> int:
-        """Return the kind of the fragment at `order`, or NONE if there is no fragment."""
+        """Return the kind of the fragment with the sort key `order`, or NONE if there is none."""
         chunk = self._chunks[bisect_right(self._firsts, order) - 1]
         at = bisect_left(chunk.orders, order)
         return chunk.kinds[at] if at < len(chunk.orders) and chunk.orders[at] == order else NONE

@@ -24,11 +24,11 @@ from petcd.mvcc.revision import Change
 LISTINGS_MAX: Final = 16
 # The memory limit for all listings together. 100,000 files with short values use a third of it.
 MEMORY_BYTES_MAX: Final = 96 << 20
-# A listing that was not requested between two sweeps is dropped.
+# A sweep runs at this interval and drops each listing that was not requested since the last one.
 SWEEP_INTERVAL_S: Final = 60.0
-# Chunks of a dropped listing freed per step: about 10,000 fragments, or half a millisecond.
+# Chunks of a dropped listing freed per time slice: about 10,000 fragments, or half a millisecond.
 FREED_CHUNKS: Final = 24
-# The number of requests waiting for one listing that are served per step.
+# The maximum number of waiting requests that receive a finished listing in one time slice.
 RESPONSES_MAX: Final = 8
 
 
@@ -73,7 +73,7 @@ class Listings:
         listing.asked = True
         if not listing.waiters:
             listing.begin(now_ns)
-            # The cache is stale from when changes are applied until `forget` reports them.
+            # After the store applies changes, the cache is stale until `forget` is called.
             if self._revision == self._view.store.revision and not listing.step():
                 done(context, listing)
                 self._keep_bounds()
@@ -106,7 +106,7 @@ class Listings:
     # -- changes ------------------------------------------------------------------------------
 
     def forget(self, changes: Sequence[Change]) -> None:
-        """Invalidate the changed keys. `changes` must extend to the current revision."""
+        """Invalidate the changed keys. `changes` must end at the store's current revision."""
         self._revision = changes[-1].revision
         if not self._listings:
             return
@@ -121,7 +121,7 @@ class Listings:
                 self._drop(known)
 
     def forget_all(self, revision: int) -> None:
-        """Invalidate all listings after the store jumped to `revision` by unknown changes."""
+        """Invalidate all listings when the store is at `revision` and its changes are unknown."""
         self._revision = revision
         for known, listing in list(self._listings.items()):
             if listing.waiters:

@@ -43,7 +43,7 @@ _NOTHING: frozenset[str] = frozenset()
 Keys = tuple[bytes, bytes]
 # A Raft entry to propose: its field number and its request.
 Change = tuple[int, Message]
-# Maps READ and WRITE to lists of patterns. A list is None if the request has null.
+# Maps READ and WRITE to lists of patterns. A list is None if it is null in the request's JSON.
 Patterns = Mapping[str, Sequence[str] | None]
 
 
@@ -102,11 +102,11 @@ def access_of(permissions: Iterable[Permission]) -> RoleAccess:
 
 
 def changes(role: str, held: Sequence[Permission], after: RoleAccess) -> list[Change]:
-    """Return the entries that change a role's permissions from `held` to `after`.
+    """Return the Raft entries that change a role's permissions from `held` to `after`.
 
-    A grant replaces the permission on the same range only if no earlier permission starts with the
-    same key (`AuthStore.grant_permission`). Otherwise the old permission would remain, so it is
-    revoked first whenever access is reduced.
+    A grant replaces the role's existing permission for the granted range only if no earlier
+    permission in the role's list starts with the same key (`AuthStore.grant_permission`). Otherwise
+    the old permission would remain, so it is revoked first whenever access is reduced.
     """
     before = access_of(held).of
     found: list[Change] = []

@@ -31,7 +31,8 @@ from petcd.mvcc.store import Store
 from petcd.transport.http import Header, HttpResponder
 
 QUEUED_BYTES_MAX = 1024 * 1024
-# The limit on connections tracked as having undelivered events. Most clients poll again promptly.
+# The maximum number of connections for which the server remembers that an index has undelivered
+# events. Most clients poll again promptly.
 LEFT_MAX = 1_000
 # Watches checked per time slice after users or roles have changed.
 WATCHES_PER_SLICE = 250
@@ -108,14 +109,16 @@ class Watching:
         return parsed.wait_index, 0
 
     def _leave(self, parsed: KeysRequest, index: int, told: int) -> None:
-        """Record how many events the client received, for its next request."""
+        """Remember how many events at `index` the client has, so that its next poll gets the rest.
+        """
         if parsed.peer:  # Unix socket clients have no address to identify them
             self._left[parsed.peer, parsed.path, parsed.recursive] = index, told
             if len(self._left) > LEFT_MAX:
                 del self._left[next(iter(self._left))]
 
     def _json(self, event: Event) -> bytes:
-        """Return an event's JSON. It is encoded, and its TTLs computed, for the first watcher."""
+        """Return an event's JSON. All watchers share the bytes and TTLs computed for the first one.
+        """
         if event is not self._encoded:
             self._encoded_json = event_json(event, self._clock_ns())
             self._encoded = event

@@ -1,6 +1,6 @@
 """etcdserverpb.Auth: changes users and roles through the Raft log, and reads them from the store.
 
-The Authenticate method is in `login`.
+The Authenticate method is in the `login` module.
 """
 
 import base64

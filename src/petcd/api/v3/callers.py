@@ -1,8 +1,8 @@
 """Identifies the user of each call and checks permissions while authentication is enabled.
 
 A handler checks permissions after all waiting, immediately before it returns data or acts. The
-check therefore uses the permissions at the moment that the response describes. The user's identity
-is cached on the call, and is resolved again if users or roles have changed.
+permissions are therefore as current as the data in the response. The user's identity is cached on
+the call, and is resolved again if users or roles have changed.
 
 A lagging member may not know the latest users and permissions. Before denying a request, the member
 therefore waits for a linearizable read and checks again, unless there is no leader.
@@ -18,12 +18,12 @@ from petcd.transport.http2.call import UnaryCall
 
 # Returns the user of a call, or None if the call has no credentials. Raises InvalidToken.
 Identify = Callable[[Any], Identity | None]
-# Returns if the user has permission, and raises AuthError otherwise.
+# A permission check. It returns normally if the user is allowed, and raises AuthError otherwise.
 Check = Callable[[Identity], None]
 
 
 class Callers:
-    """Checks callers for the services. Use it only while `are_checked` is true."""
+    """Authenticates and authorizes gRPC calls. Use it only while `are_checked` is true."""
 
     def __init__(self, host: Host, identify: Identify) -> None:
         self._identify = identify

@@ -1,7 +1,7 @@
-"""v3electionpb.Election: leader election built on `lock_queue`.
+"""v3electionpb.Election: leader election built on the waiter queue of the `lock_queue` module.
 
-The leader is the first waiter in the queue for a name. The value of its key is the value that it
-proclaims.
+The leader is the first waiter in the queue for an election name. The leader's key holds the value
+that the leader has proclaimed.
 """
 
 from typing import Final

@@ -2,10 +2,10 @@
 
     call -> steps -> request -> handler -> response -> steps -> ... -> response to the call
 
-The steps are a generator that yields each operation to wait for. The generator resumes with the
-operation's result, or the operation's error is raised inside it. The inner handlers see the
-caller's credentials, so they check permissions as usual. The steps continue after the client
-disconnects, because they may need to clean up.
+Such a service implements each call as a generator (`steps`) that yields each operation to wait for.
+The generator resumes with the operation's result, or the operation's error is raised inside it. The
+KV and Lease handlers see the caller's credentials, so they check permissions as usual. The
+generator keeps running after the client disconnects, because it may need to clean up.
 """
 
 from __future__ import annotations
@@ -25,7 +25,8 @@ Waits = Generator[Wait, Any, Any]
 """A generator of the operations that one call waits for. Unlike time-sliced work, it does not
 advance until the current operation completes."""
 
-# etcd returns inner errors with the code Unknown. petcd keeps the codes that clients act on.
+# etcd's Lock and Election services report errors from KV and Lease requests with the code Unknown.
+# petcd preserves these codes, because clients act on them.
 _CODES_KEPT: Final = frozenset((UNAVAILABLE, PERMISSION_DENIED, UNAUTHENTICATED))
 
 

@@ -49,8 +49,8 @@ class Renewals:
         except DecodeError as error:
             self._call.finish(*status_of(error))
             return
-        # Build the header before renewing, so that its revision is never higher than the revision
-        # at which a lease that expires now is revoked.
+        # Build the header before renewing. If the lease expires at this moment, the header's
+        # revision is then never higher than the revision of the revocation.
         renewal = _Renewal(request.ID, header_message(host, host.member.store.revision))
         self._pending.append(renewal)
         if len(self._pending) == PENDING_MAX:

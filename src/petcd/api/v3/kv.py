@@ -1,9 +1,11 @@
-"""etcdserverpb.KV: Range, Put, DeleteRange, Txn and Compact. RangeStream is in `range_stream`.
+"""etcdserverpb.KV: Range, Put, DeleteRange, Txn and Compact.
+
+RangeStream is in the `range_stream` module.
 
 Three kinds of request have a fast path. A Put body is validated and then proposed unchanged. A
 plain single-key read is served from the index and the backend without building a request object. A
-transaction of plain puts is also proposed without building one. All other requests are fully
-decoded.
+transaction of plain puts is also proposed without building a request object. All other requests are
+fully decoded.
 """
 
 from collections.abc import Callable
@@ -59,13 +61,15 @@ _SERVICE: Final = b"/etcdserverpb.KV/"
 SLASH: Final = 0x2F  # hidden keys end with a slash
 # The maximum size of the tag and length that precede a key accepted by `parse_range_key`.
 KEY_HEAD_BYTES_MAX: Final = 3
-# Up to this many runs of key-value pairs are joined into one buffer. More are sent unjoined.
+# A Range result is a list of buffers of encoded key-value pairs. Up to this many buffers are
+# concatenated before sending. A longer list is sent without concatenating.
 RUNS_JOINED: Final = 4
-# Transaction responses are joined up to this size instead, because their runs may be small.
+# A transaction response may consist of many small buffers, so its limit for concatenating is a
+# total size instead of a count.
 JOINED_BYTES_MAX: Final = 256 << 10
-# Encodings of an explicitly empty range end, in a range or delete and in a comparison. etcd members
-# read it as "all keys from here on" in a Raft entry, but as absent in a client request. It must
-# therefore never reach the Raft log.
+# The encodings of an explicitly empty `range_end`: first in a range or delete, then in a
+# comparison. etcd members read such a field as "all keys from `key` onwards" in a Raft entry, but
+# as absent in a client request. The field must therefore never reach the Raft log.
 EMPTY_RANGE_ENDS: Final = (b"\x12\0", b"\x82\x04\0")
 
 
@@ -121,7 +125,7 @@ class KvService:
         except (DecodeError, MvccError) as error:
             call.fail(*status_of(error))
             return
-        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # the only extra field
+        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # the only optional field
         if is_serializable or self._member.read_is_confirmed():
             self._respond_key(call, key)
         else:
@@ -145,7 +149,7 @@ class KvService:
             call.reply(key_response(self._header_now(), kv))
 
     def _may_read_key(self, call: UnaryCall, key: bytes) -> bool:
-        """Check read permission. Like `_may_put`, this keeps a closure off the hot path."""
+        """Check read permission for a key. The separate method keeps a closure off the hot path."""
         return self._authorize(
             call, lambda: self._respond_key(call, key), self._rules.check_range, key
         )
@@ -195,7 +199,7 @@ class KvService:
         RangeStreamSender(self._host, call)
 
     def _read_denial(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
-        """Check again after a read, because permission can be revoked between time slices."""
+        """Recheck permission after a long read, during which it may have been revoked."""
         if not self._users.enabled:
             return None
         return self._host.callers.denial(call, self._check_read, request)

@@ -1,11 +1,13 @@
-"""Rejects calls that a learner or a leaderless member cannot serve, then applies `access_gate`.
+"""Rejects calls that a learner or a leaderless member cannot serve.
 
     learner      only Status, serializable Range and Snapshot are served
     no leader    calls with the metadata `hasleader: true` are rejected, except during a leadership
                  transfer; open streams with that metadata are closed after three election timeouts
 
-In the normal state, unary methods use their own handlers and the gate costs nothing: it swaps the
-handlers when the state changes. Only new streams always pass through the gate.
+Unary calls that pass then go through the permission checks of the `access_gate` module.
+
+The checks add no cost to unary calls in the normal state, because the gate installs its wrappers
+around the handlers only while they are needed. Only new streams are always checked.
 
 Source: etcd 3.5's interceptors.
 """
@@ -32,7 +34,10 @@ _STREAMS_MIN = 64
 
 
 class Gate:
-    """Guards the methods of a router. Call `refresh` after every Raft cycle."""
+    """Guards a router's methods according to the member's role, leader and authentication state.
+
+    Call `refresh` after every Raft cycle (one batch of messages, proposals and reads).
+    """
 
     def __init__(self, host: Host, router: Router, election_timeout_s: float) -> None:
         self._host = host

@@ -141,7 +141,7 @@ class LeaseService:
         else:
             assert isinstance(outcome, tuple), outcome
             (response.TTL, response.grantedTTL), response.keys = outcome
-        if response.keys:  # from the leader; catch up before checking permissions
+        if response.keys:  # the keys came from the leader; catch up before checking permissions
             self._host.read(self._respond_with_keys, (call, response))
         else:
             call.reply(response.encode())

@@ -1,4 +1,7 @@
-"""v3lockpb.Lock: the lock holder is the first waiter in the `lock_queue` for the lock's name."""
+"""v3lockpb.Lock: distributed locks built on the waiter queue of the `lock_queue` module.
+
+The lock holder is the first waiter in the queue for the lock's name.
+"""
 
 from typing import Final
 

@@ -8,11 +8,12 @@ The algorithm and the keys match etcd's, so client-side locks and server-side lo
 Each waiter watches only its predecessor, so deleting a key wakes one client.
 
 Invariants
-* A client is told that it holds the lock only if a linearizable read found its key unchanged after
-  all older keys were deleted.
+* The server grants the lock to a client only if a linearizable read found the client's key
+  unchanged after all older keys were deleted.
 * A key that may already hold the lock is not deleted when its client disconnects, because the
   client may retry on another member with the same lease and be granted the lock. The key expires
-  with its lease. A lease that was granted for the call is unknown to any client and is revoked.
+  with its lease. If the request had no lease, the server revokes the lease that it created for the
+  call, because no client knows that lease.
 
 This module does not keep leases alive.
 
@@ -155,7 +156,7 @@ class Waiter:
             resume(None)
 
     def _join(self, value: bytes | None, lost: str) -> Waits:
-        """Create the key, unless the lease is already in the queue. Returns the predecessor."""
+        """Create the waiter key, unless this lease already has one. Returns the predecessor."""
         self.key = waiter_key(self._name, self.lease_id)
         put = PutRequest(key=self.key, value=value or b"", lease=self.lease_id)
         joined: TxnResponse = yield from self._queues.txn(self._call, join_request(put))
@@ -182,10 +183,10 @@ class Waiter:
             self._queues.waiting.discard(self)
 
     def _predecessor(self, lost: str) -> Waits:
-        """Return the predecessor's (key, create revision, store revision), or None.
+        """Return the next older waiter's (key, create revision, store revision), or None.
 
-        A local read is sufficient: the local store has this waiter's key, so any older key that it
-        lacks has been deleted.
+        A local read is sufficient: the local store has this waiter's key, so any older key that the
+        store lacks has been deleted.
         """
         if self._end is not None:
             raise self._end

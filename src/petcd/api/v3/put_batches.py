@@ -46,7 +46,11 @@ class PutBatches:
         return True
 
     def _finish(self, context: tuple[Any, ...], outcome: object) -> None:
-        """Respond to a put. If the whole batch was applied, its first put gets all revisions."""
+        """Respond to one put, or to a whole batch.
+
+        If the batch was applied contiguously, the outcome of its first put has the revisions of all
+        its puts.
+        """
         if not isinstance(outcome, Revisions):
             self._finish_one(context[:2], outcome)
             return

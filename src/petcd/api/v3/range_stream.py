@@ -155,7 +155,7 @@ class RangeStreamSender:
     def _send_last(self, kvs: bytes, revision: int, more: bool, count: int) -> None:
         host = self._host
         header = header_bytes(host.header_prefix, revision, host.member.node.raft.term)
-        response = range_response(header, [], more, count) + kvs  # field order is free
+        response = range_response(header, [], more, count) + kvs  # fields may be in any order
         self._is_open = False
         self._call.send(_RANGE_RESPONSE + uvarint(len(response)) + response)
         self._call.finish()

@@ -1,11 +1,12 @@
 """etcdserverpb.Watch: a stream that carries many watches.
 
-The watch hub routes the events. This module writes them to the call and reports backpressure to the
-hub. A stream buffers at most STREAM_QUEUE_BYTES that the client has not accepted. Beyond that, its
-watchers pause in the hub and catch up from history once the buffer has drained.
+The store's `WatchHub` routes the events. This module writes them to the call and reports
+backpressure to the hub. A stream buffers at most STREAM_QUEUE_BYTES that the client has not
+accepted. Beyond that, the hub pauses the stream's watchers, which catch up from history once the
+buffer has drained.
 
-While authentication is enabled, a watch requires read permission for its range, and is canceled
-when the user loses that permission (`watch_permissions`).
+While authentication is enabled, a watch requires read permission for its range. The
+`watch_permissions` module cancels the watch when the user loses that permission.
 """
 
 from collections import deque
