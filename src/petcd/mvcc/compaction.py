@@ -14,21 +14,21 @@ when the compaction is applied, and ``finishedCompactRev`` when the last row is 
 differ after a crash, the compaction resumes at the next start. A new compaction that arrives while
 one is running raises the target revision of the running one.
 
-The index's two revision queues serve as the work list, so the cost depends on the number of deleted
-rows, not on the number of keys. A key's rows are deleted oldest first, so a crash never leaves an
-old value without its tombstone.
+The key index's queues of superseded revisions and of tombstones serve as the work list, so the cost
+depends on the number of deleted rows, not on the number of keys. A key's rows are deleted oldest
+first, so a crash never leaves an old value without its tombstone.
 
 If the previous compaction has finished, a compaction first hashes the history between the two
 compact revisions. etcd members compute this hash too, to compare their data with each other.
-``hashes`` holds the last ten hashes. Hashing reads every row up to C once;
+``Compactor.hashes`` holds the last ten hashes. Hashing reads every row up to C once;
 ``hash_compactions=False`` disables it.
 
 Invariant: trimming never goes past ``space.trim_revision()``, so a reader that has pinned a
 revision is safe. A pin delays a compaction only until the reader releases it.
 
-A failed step leaves rows that are no longer in the index. Every later step therefore raises the
-same error. Otherwise the error could be lost in whichever caller happened to run the step, such as
-a hash request.
+A failed call of ``Compactor.step`` leaves rows that are no longer in the index. Every later call
+therefore raises the same error. Otherwise the error could be lost in whichever caller happened to
+run the step, such as a hash request.
 
 The caller decides when to call ``step``. Compaction does not return disk space to the file system.
 
@@ -58,7 +58,8 @@ from petcd.mvcc.revision import (
 
 # Work per time slice, counted as queue entries plus rows. Each costs 2 to 4 us.
 SLICE_WORK: Final = 400
-# Maximum rows of one key deleted per queue entry. This is enough because each row has an entry.
+# Maximum rows of one key deleted per compaction queue entry. The limit leaves no rows behind,
+# because each row has its own queue entry.
 KEY_ROWS_MAX: Final = 64
 # The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10
@@ -76,7 +77,7 @@ class Compactor:
         self._hashes_on = hash_compactions
         self._hashing: Generator[None, None, HashKV] | None = None
         self._failure: Exception | None = None
-        # The last finished compaction. A compaction is running while this is below
+        # The revision of the last finished compaction. A compaction is running while this is below
         # compact_revision.
         self.finished = read_mark(space.backend, FINISHED_COMPACT)
         self.hashes: list[HashKV] = []  # ascending by revision
@@ -108,9 +109,9 @@ class Compactor:
     def step(self) -> bool:
         """Run one time slice of the compaction. Return False if no work is left.
 
-        A step that is blocked by a reader's pin returns True without making progress. If the
-        backend raises an exception, every later call raises it again; only a restart retries the
-        work.
+        While a reader has pinned the revisions to be deleted, this returns True without making
+        progress. If the backend raises an exception, every later call raises it again; only a
+        restart retries the work.
         """
         if self._failure is not None:
             raise self._failure
@@ -176,7 +177,7 @@ class Compactor:
 
 
 def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, None, HashKV]:
-    """Compute the hash of a compaction at ``revision`` that follows one at ``before``."""
+    """Compute the hash for a compaction at ``revision``, after a previous one at ``before``."""
     keeps_any = yield from exists_any_steps(space, revision)
     if not keeps_any:
         low, high = main_bound(revision), main_bound(revision + 1)

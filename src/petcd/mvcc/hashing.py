@@ -8,10 +8,10 @@ excluded, so that the hash does not depend on whether a member has finished comp
   before R. If no key at all exists at R, these rows are included, as in etcd.
 * A tombstone exactly at C, which older etcd versions delete and newer versions retain.
 
-The hash is a pure function of a view of the key bucket. It is computed in time slices and may run
-on a database snapshot in another thread. The view must contain all rows up to R and none of the
-rows that the compaction at C deletes. It is scanned twice: first the rows above C, to find the
-rewritten keys, and then all rows.
+The hash is a pure function of the rows in the key bucket. It is computed in time slices and may run
+on a database snapshot in another thread. The bucket must contain all rows up to R and none of the
+rows that the compaction at C deletes. The bucket is scanned twice: first the rows above C, to find
+the rewritten keys, and then all rows.
 
 The Hash RPC, which covers all buckets, is implemented elsewhere.
 
@@ -48,7 +48,10 @@ class HashKV:
 
 
 class HashJob:
-    """The parameters of a hash. ``keeps_any``: a compaction at ``revision`` would retain a row."""
+    """The parameters of a HashKV computation.
+
+    ``keeps_any`` is true if a compaction at ``revision`` would retain at least one row.
+    """
 
     __slots__ = ("compact_revision", "keeps_any", "revision")
 

@@ -12,7 +12,8 @@ Invariants: a hidden row is a put, or the tombstone that directly follows a hidd
 visible unless ``hide`` is called for it, even if it overwrites a hidden value. If there are no
 hidden rows, the only cost is a check for an empty dictionary.
 
-The v2 view decides which rows to hide, and hides them again after a restart.
+The v2 API layer (``petcd.member.v2``) decides which rows to hide, and hides them again after a
+restart.
 """
 
 from __future__ import annotations

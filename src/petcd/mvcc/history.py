@@ -34,7 +34,7 @@ def read_history(space: KeySpace, start: int, end: int, with_prev: bool) -> Iter
     low, high = main_bound(start), main_bound(end)
     for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, CHUNK_ROWS):
         for row, kv in rows:
-            if kv:  # an empty row is a placeholder for a bumped revision; see `loading`
+            if kv:  # a placeholder from --bump-revision is empty (see the `loading` module)
                 yield _change(space, row, kv, with_prev)
 
 

@@ -16,9 +16,9 @@ Invariants:
   All are older than the live revision. The last record of a deleted key is a tombstone.
 * ``ordered`` = sorted(live) and ``dead`` = sorted(history - live).
 * The garbage collector tracks no per-key object. Entries are bytearrays, or tuples of ints and
-  bytes, which the collector untracks on its first pass. The fifth tuple element is the dict's own
-  key object, so that all other structures can share that object. The extra element is free: tuples
-  of four and five elements both take 80 bytes.
+  bytes, which the collector untracks on its first pass. The fifth element of a ``live`` tuple is
+  the dict's own key object, so that all other structures can share that object. The extra element
+  is free: tuples of four and five elements both take 80 bytes.
 * ``superseded`` lists (main, key) for each revision that was superseded at ``main``, and
   ``tombstones`` lists (main, key) for each tombstone, both in revision order. A compaction at C
   therefore finds its work without scanning other keys: the revisions superseded at or below C, and
@@ -55,7 +55,7 @@ _unpack_from: Final = Struct(">QQ").unpack_from
 
 # Keys sorted per time slice. A key costs 1 to 2 us.
 SLICE_KEYS: Final = 1000
-# A queue frees memory once this many entries at its front have been popped.
+# A RevisionQueue frees memory once this many entries have been popped from its front.
 QUEUE_TRIM: Final = 65536
 
 
@@ -182,12 +182,15 @@ class KeyIndex:
         self.tombstones.push(main, key)
 
     def finish_load(self) -> None:
-        """Build the sorted lists."""
+        """Build the sorted lists of live and deleted keys after all rows are loaded."""
         self.ordered = SortedKeys(self.live)
         self.dead = SortedKeys(key for key in self.history if key not in self.live)
 
     def finish_load_steps(self) -> Generator[None, None, None]:
-        """Build the sorted lists in time slices of a few milliseconds. Slower overall."""
+        """Build the sorted key lists in time slices, which takes longer than ``finish_load``.
+
+        Each time slice lasts a few milliseconds.
+        """
         self.ordered, self.dead = SortedKeys(), SortedKeys()
         for count, key in enumerate(self.live, 1):
             self.ordered.add(key)
@@ -227,7 +230,10 @@ class KeyIndex:
         return found if entry is None else [*found, entry[2]]
 
     def deleted_at(self, key: bytes, main: int) -> int:
-        """Return when the value put at ``main`` was deleted, or 0 if it is live or overwritten."""
+        """Return the revision that deleted the value put at ``main``.
+
+        Returns 0 if that value is still live or was overwritten.
+        """
         records = self.history.get(key)
         n = 0 if records is None else _records_until(records, main)
         if records is None or n * RECORD_BYTES == len(records):
@@ -241,7 +247,7 @@ class KeyIndex:
         return high - low
 
     def ranks(self, start: bytes, end: bytes) -> tuple[int, int]:
-        """Return the half-open range of ranks of the live keys in [start, end)."""
+        """Return the positions [low, high) in ``ordered`` of the live keys in [start, end)."""
         ordered = self.ordered
         high = ordered.rank(end) if end else len(ordered)
         low = ordered.rank(start) if start else 0
@@ -274,8 +280,9 @@ class KeyIndex:
     def known_keys(self, start: bytes, end: bytes, limit: int, after: bool) -> list[bytes]:
         """Return the first ``limit`` live or deleted keys in [start, end), in ascending order.
 
-        With ``after``, ``start`` itself is excluded. Each of the two lists contributes up to
-        ``limit`` keys before the merged result is truncated, so no key is skipped.
+        With ``after``, ``start`` itself is excluded. The list of live keys and the list of deleted
+        keys each contribute up to ``limit`` keys before the merged result is truncated, so no key
+        is skipped.
         """
         if after:
             start += b"\0"

@@ -120,7 +120,10 @@ class KeySpace:
         self.changes.append(Change(main, sub, PUT, key, kv, prev))
 
     def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
-        """Put each key at its own revision, starting at ``first``. No key has or gets a lease."""
+        """Put each key at its own revision, starting at revision ``first``.
+
+        The keys must not currently have a lease, and none is attached.
+        """
         index, changes, hidden = self.index, self.changes, self.hidden.revisions
         live, encoder = index.live, self._encoder
         rows: list[bytes] = []
@@ -194,7 +197,7 @@ class KeySpace:
         return None if entry is None else self.row(entry[2], entry[3])
 
     def shown(self, keys: list[bytes]) -> list[bytes]:
-        """Return the given live keys, except those whose value is hidden."""
+        """Return the given live keys, except those whose value is hidden from v3 clients."""
         hidden = self.hidden
         return [k for k in keys if not hidden.has_live(k)] if hidden.revisions else keys
 
@@ -203,7 +206,7 @@ class KeySpace:
         self.pins.append(revision)
 
     def unpin(self, revision: int) -> None:
-        """Undo one ``pin``."""
+        """Release a revision that ``pin`` protected from compaction."""
         self.pins.remove(revision)
 
     def trim_revision(self) -> int:

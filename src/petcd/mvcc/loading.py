@@ -103,8 +103,9 @@ def created_key(kv: bytes, varint_bytes: int) -> bytes:
     length of the mod revision's varint. The result is also b"" for keys of 128 bytes or more and
     for values of 16 KiB or more.
     """
-    # A create revision with a shorter varint cannot match by accident. The check for the tag 0x18
-    # then falls inside the mod revision's varint, where every byte but the last is above 127.
+    # A create revision whose varint is shorter than the mod revision's cannot be mistaken for an
+    # equal one. The check for the tag 0x18 then falls inside the mod revision's varint, where every
+    # byte but the last is above 127.
     if not kv:
         return b""
     create = kv[1] + 3  # offset of the create revision (field 2), if the key is short

@@ -62,7 +62,8 @@ class RangeResult:
     """The result of a range request.
 
     Attributes:
-        kvs: The encoded KeyValues. In a framed result, each element is a run of KeyValues with
+        kvs: The encoded KeyValues. If the caller requested a framed result, each element holds
+            several KeyValues with
             their RangeResponse tags and lengths, so the elements can be copied into the response.
         more: Whether the limit truncated the result.
         count: The number of keys in the whole range.
@@ -131,7 +132,10 @@ def range_steps(space: KeySpace, request: RangeRequest, current: int, framed: bo
 def range_later(
     space: KeySpace, request: RangeRequest, current: int, tag: bytes = RANGE_KVS
 ) -> Steps:
-    """Read a framed range in time slices. The first step only pins the revision."""
+    """Read a range in time slices, prefixing each KeyValue with ``tag`` and its length.
+
+    The first ``next`` only pins the revision, which protects it from compaction.
+    """
     revision = resolve_revision(request.revision, current, space.compact_revision)
     space.pin(revision)
     try:
@@ -164,7 +168,10 @@ def walk(space: KeySpace, start: bytes, end: bytes, revision: int) -> Iterator[l
 
 
 def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]:
-    """Return the entries of the keys that exist at ``revision``, in the same form as `walk`."""
+    """Return the index entries of the given keys that exist at ``revision``.
+
+    Entries from the history have only their (main, sub); their create revision and version are 0.
+    """
     index = space.index
     live = index.live
     entries: list[Entry] = []
@@ -190,8 +197,9 @@ def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
 class _Reader:
     """Executes one range request. ``_kvs`` and ``_read`` grow with each time slice.
 
-    ``_count`` is the number of keys in the range if the list of live keys provides it when the
-    reader is created, and -1 otherwise. ``_hides`` is true if that range contains hidden keys.
+    For a read at the latest revision, the constructor sets ``_count`` to the number of keys in the
+    range. For an older revision or a single key, ``_count`` is -1. ``_hides`` is true if that range
+    contains hidden keys.
     """
 
     __slots__ = (
@@ -230,7 +238,7 @@ class _Reader:
                 self._count -= hidden
 
     def _is_newest(self) -> bool:
-        """Return whether the read is at the latest revision, so that the live keys are valid."""
+        """Return whether the read is at the latest revision, so that it can use the live keys."""
         return self._revision == self._current >= self._space.revision
 
     def _ranks(self) -> tuple[int, int]:
@@ -241,7 +249,7 @@ class _Reader:
         return RangeResult(self._kvs, more, count, self._current)
 
     def steps(self) -> Steps:
-        """Choose one of the strategies in the module docstring and run it."""
+        """Choose the cheapest read strategy (listed in the module docstring) and run it."""
         request = self._request
         if not request.range_end:
             return self._one_key()
@@ -266,7 +274,8 @@ class _Reader:
     def _by_turnover(self) -> Generator[None, None, RangeResult | None]:
         """Read a recent revision in key order, using the recently created and deleted keys.
 
-        Returns None without yielding if that record is too short or if any rows are hidden.
+        Returns None without yielding if ``index.turnover`` does not reach back to that revision, or
+        if any rows are hidden from v3 clients.
         """
         request, index = self._request, self._space.index
         start, end = request.key, open_end(request.range_end)
@@ -325,7 +334,7 @@ class _Reader:
             yield
 
     def _by_walk(self) -> Steps:
-        """Scan and count the whole range, retaining only the entries needed; then sort and read."""
+        """Scan and count the whole range, then sort the needed entries and read their rows."""
         request = self._request
         limit = max(request.limit, 0)
         early = limit and request.sort_order == SortOrder.NONE and not self._filtered
@@ -388,7 +397,10 @@ class _Reader:
         return completed
 
     def _passes(self, entry: Entry) -> bool:
-        """Return whether a completed entry passes the revision filters. A bound of 0 is unset."""
+        """Return whether an entry passes the revision filters. A filter of 0 is unset.
+
+        The entry's create revision must already be filled in.
+        """
         request = self._request
         create, mod = entry[0], entry[2]
         return not (

@@ -21,10 +21,12 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-# The size of a run after a split. Sorting a run of twice this size takes about 0.3 ms.
+# The number of keys in a run (a block of adjacent keys) after a split. Sorting a run of twice this
+# size takes about 0.3 ms.
 RUN_KEYS: Final = 512
 GROUP_RUNS: Final = 32
-# Up to this many fresh keys are inserted by binary search, because a sort reads the whole run.
+# Up to this many newly added keys are inserted by binary search, because a sort reads every key of
+# the run.
 FEW_KEYS: Final = 32
 # A prime that staggers the sizes at which runs split. Otherwise runs that grow at the same rate
 # would all be sorted in the same event-loop iteration.
@@ -32,7 +34,7 @@ _SCATTER: Final = 197
 
 
 class Run:
-    """A run of adjacent keys. It is split when it grows beyond ``keys_max``."""
+    """A block of adjacent keys. It is split when it grows beyond ``keys_max``."""
 
     __slots__ = ("fresh", "keys", "keys_max")
 
@@ -42,7 +44,7 @@ class Run:
         self.keys_max = keys_max
 
     def in_order(self) -> list[bytes]:
-        """Sort the fresh keys in and return the run's own list of keys (not a copy)."""
+        """Sort the newly added keys into the run's key list, and return that list (not a copy)."""
         keys, fresh = self.keys, self.fresh
         if fresh:
             self.fresh = []
@@ -118,7 +120,7 @@ class SortedKeys:
         return found
 
     def following(self, start: bytes) -> Iterator[bytes]:
-        """Iterate over the keys from ``start`` on, for callers that have no limit in advance."""
+        """Iterate over the keys from ``start`` on, for callers without a known limit."""
         for n in range(bisect_right(self._bounds, start), len(self._runs)):
             keys = self._runs[n].in_order()
             for at in range(bisect_left(keys, start), len(keys)):
@@ -163,7 +165,10 @@ class SortedKeys:
             at = stop
 
     def _next_of_one_run(self, keys: list[bytes], at: int) -> tuple[int, int]:
-        """Return the run for ``keys[at]`` and the index of the first key for a later run."""
+        """Return the number of the run that ``keys[at]`` belongs to, and a position in ``keys``.
+
+        The position is that of the first key that belongs to a later run.
+        """
         bounds = self._bounds
         n = bisect_right(bounds, keys[at])
         return n, bisect_left(keys, bounds[n], at) if n < len(bounds) else len(keys)

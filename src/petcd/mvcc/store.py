@@ -68,8 +68,8 @@ class DeleteOutcome:
     """The result of a delete.
 
     ``revision`` is the store's revision after the delete. ``prevs`` holds the deleted KeyValues,
-    encoded, if they were requested. If they are too many to read at once, ``unread`` reads them
-    later.
+    encoded, if they were requested. If there are too many to read in one time slice, ``unread`` is
+    a generator that reads them later.
     """
 
     __slots__ = ("deleted", "prevs", "revision", "unread")
@@ -139,8 +139,8 @@ class Store:
     def adopt(self, space: KeySpace) -> None:
         """Switch to a keyspace that `read_steps` loaded.
 
-        This store's backend and lessor must already hold the same data. Incremental reads in
-        progress fail with StoreReplaced.
+        This store's backend and lessor must already hold the keys and leases of the backend that
+        `space` was loaded from. Incremental reads in progress fail with StoreReplaced.
         """
         space.backend = self._space.backend
         space.counts = self._space.counts
@@ -148,7 +148,7 @@ class Store:
         self._attach(space)
 
     def _while_current(self, steps: Generator[None, None, _T]) -> Generator[None, None, _T]:
-        """Run ``steps``, raising StoreReplaced if another keyspace is adopted between two steps."""
+        """Run the generator ``steps``, and raise StoreReplaced if `adopt` is called meanwhile."""
         space = self._space
         while True:
             try:
@@ -266,8 +266,8 @@ class Store:
     def range_steps(self, request: RangeRequest, framed: bool = False) -> Steps:
         """Read a range in a generator that yields about every 2 ms and returns the RangeResult.
 
-        With ``framed``, the KeyValues are already framed for a RangeResponse (see ``RangeResult``),
-        so the caller does not have to loop over a large result in a single step.
+        With ``framed``, each KeyValue already has its RangeResponse tag and length (see
+        ``RangeResult``), so the caller does not have to loop over a large result without yielding.
 
         The result reflects the store at the first ``next``, regardless of later writes.
         FutureRevision and Compacted are raised by the first ``next``, which also completes a small
@@ -354,7 +354,7 @@ class Store:
             self._space.hidden.hide(key, self._space.revision)
 
     def hide_loaded(self, key: bytes, revision: int) -> None:
-        """Hide from v3 clients a value put at ``revision``, before the store was loaded."""
+        """Hide from v3 clients a value that was put at ``revision`` and loaded from the backend."""
         self._space.hidden.hide_loaded(self._space.index, key, revision)
 
     def delete_range(self, request: DeleteRangeRequest) -> DeleteOutcome:
@@ -429,7 +429,10 @@ class Store:
 
     @property
     def finished_compact_revision(self) -> int:
-        """The last compaction whose rows are all deleted. The deletes may not be committed yet."""
+        """The revision of the last compaction that has deleted all its rows.
+
+        The backend may not have committed those deletes yet.
+        """
         return self._compactor.finished
 
     @property
@@ -495,8 +498,8 @@ class Store:
         try:
             while not self._compactor.is_trimmed(compacted):
                 if not self._compactor.step():
-                    # already finished: the remaining rows are corruption, which the hash will
-                    # reveal
+                    # The compaction has already finished, so the remaining rows indicate
+                    # corruption, which the hash will reveal.
                     break
                 yield
             exists_any = yield from exists_any_steps(space, revision)
@@ -516,6 +519,6 @@ class Store:
 
 
 def _read_deleted(revision: int, unread: Steps) -> Generator[None, None, TxnReading]:
-    yield  # the step that applied the delete has already used a time slice
+    yield  # applying the delete has already used up the current time slice
     found = yield from unread
     return TxnReading(revision, deleted_parts(found))

@@ -5,7 +5,7 @@ remain. Without this record, every page would have to look up every live and del
 range.
 
 Invariant: the records are in revision order and are complete after the revision of the first
-record, which may be a marker without a key.
+record, which may be a placeholder with an empty key.
 
 Overwrites of existing keys are not recorded, and the records are not persisted.
 """
@@ -25,7 +25,7 @@ class Turnover:
     __slots__ = ("_records",)
 
     def __init__(self, revision: int) -> None:
-        """Start a record that covers all changes after `revision`."""
+        """Start recording key creations and deletions after `revision`."""
         # (main revision, key, True if created and False if deleted)
         self._records: deque[tuple[int, bytes, bool]] = deque([(revision, b"", False)], RECORDS_MAX)
 

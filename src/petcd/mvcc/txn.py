@@ -17,8 +17,8 @@ because the KeyValues in it are already encoded.
 A read-only transaction runs in time slices (``read_steps``). It may read any amount of data, and
 sees the state at the moment its comparisons were evaluated.
 
-A write transaction is a single step of the state machine on every member. That step reads at most
-one time slice of data; longer ranges are read afterwards, for the response (``txn_response``).
+Every member applies a write transaction without yielding. Applying it reads at most one time slice
+of data; longer ranges are read afterwards, for the response (see the ``txn_response`` module).
 Three kinds of reads cannot be deferred and, as in etcd, are limited only by the size of the store.
 The times are for 100 values of 1 MB::
 
@@ -26,9 +26,9 @@ The times are for 100 values of 1 MB::
     ranges between two changes        0.6 s   a pinned revision would show both changes
     previous values of a delete       0.8 s   only after another change, for the same reason
 
-Because of gaps in the duplicate-key rule (see ``validation``), a put with ``ignore_*`` can name a
-key that an earlier operation of the same transaction deletes. The transaction then fails in step 2
-with KeyNotFound, as for a missing key. etcd panics in this case.
+Because of gaps in the duplicate-key rule (see the ``validation`` module), a put with ``ignore_*``
+can name a key that an earlier operation of the same transaction deletes. The transaction then fails
+in step 2 with KeyNotFound, as for a missing key. etcd panics in this case.
 
 The callers validate the request, check permissions and decide whether the transaction must go
 through Raft.
@@ -131,7 +131,7 @@ def execute(space: KeySpace, request: TxnRequest) -> TxnResult:
 
 
 def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
-    """Execute a transaction that consists only of puts. LeaseNotFound leaves no changes."""
+    """Execute a transaction of puts only. If it raises LeaseNotFound, nothing has changed."""
     for _, _, lease in puts:
         if lease and not space.leases.exists(lease):
             raise LeaseNotFound(lease)
@@ -311,9 +311,9 @@ def _is_write(op: RequestOp) -> bool:
 class _Run:
     """Executes a transaction whose branches are chosen and checked.
 
-    ``sub`` counts the changes and ``done`` counts the operations started. The remaining budget of
-    this step is tracked in keys and in bytes. Ranges that exceed the budget are added to ``unread``
-    and read later.
+    ``sub`` counts the changes and ``done`` counts the operations started. ``budget_keys`` and
+    ``budget_bytes`` are how much the transaction may still read while it is applied. Ranges that
+    exceed the budget are added to ``unread`` and read later.
     """
 
     __slots__ = (
@@ -412,7 +412,7 @@ class _Run:
         return self.unread[-1]
 
     def _writes_again(self) -> bool:
-        """Return whether more writes follow in this revision, which a range must not see."""
+        """Return whether the transaction has later writes, which the current range must not see."""
         return any(_is_write(op) for op in self._ops[self.done :])
 
     def delete(self, request: DeleteRangeRequest) -> bytes | Unread:
@@ -435,7 +435,7 @@ class _Run:
 
 
 def read_prev_kvs(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
-    """Return the encoded KeyValues of live keys, or None if they exceed one time slice."""
+    """Return the encoded KeyValues of live keys, or None if that takes more than one time slice."""
     if len(keys) > SLICE_KEYS:
         return None
     pairs: list[bytes] = []
@@ -449,7 +449,7 @@ def read_prev_kvs(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
 
 
 def defer_prev_kvs(space: KeySpace, request: DeleteRangeRequest) -> Steps:
-    """Pin the current revision and return a generator that reads the range after its deletion."""
+    """Pin the current revision and return a generator that reads the keys about to be deleted."""
     same_range = RangeRequest(key=request.key, range_end=request.range_end)
     steps = range_later(space, same_range, space.revision, _PREV_KVS)
     next(steps)

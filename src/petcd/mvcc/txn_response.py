@@ -6,12 +6,12 @@
         delete       bytes, or an Unread until `steps` has read the previous values
         txn          a nested TxnResponse
 
-A transaction is a single step of the state machine, but its response can be as large as the store.
-Only short reads therefore happen in that step. For longer reads, the revision is pinned and the
-data is read later in time slices. Only the member that received the request does so; the other
-members discard the response.
+A transaction is applied without yielding, but its response can be as large as the store. Only short
+reads therefore happen while it is applied. For longer reads, the revision is pinned and the data is
+read later in time slices. Only the member that received the request does so; the other members
+discard the response.
 
-``txn`` decides which reads can be deferred.
+The ``txn`` module decides which reads can be deferred.
 """
 
 from __future__ import annotations
@@ -47,7 +47,10 @@ class Unread:
 
 
 class Message:
-    """A protobuf field that contains a deferred read. With an empty tag, a plain concatenation."""
+    """A protobuf field that contains a deferred read.
+
+    If `tag` is empty, the pieces are only concatenated, without a tag or length.
+    """
 
     __slots__ = ("pieces", "tag")
 
@@ -74,12 +77,15 @@ def joined(tag: bytes, pieces: list[Piece]) -> Piece:
 
 
 def range_parts(header: bytes, found: RangeResult) -> list[bytes]:
-    """Return the parts of an encoded RangeResponse for a framed result."""
+    """Return the parts of an encoded RangeResponse. ``found.kvs`` must have tags and lengths."""
     return [range_response(header, [], found.more, found.count), *found.kvs]
 
 
 def delete_parts(header: bytes, found: RangeResult) -> list[bytes]:
-    """Return the parts of an encoded DeleteRangeResponse, given its framed previous values."""
+    """Return the parts of an encoded DeleteRangeResponse.
+
+    ``found.kvs`` holds the previous values, each with its protobuf tag and length.
+    """
     return [field(_HEADER, header), *deleted_parts(found)]
 
 
@@ -100,7 +106,7 @@ def _parts(piece: Piece) -> list[bytes]:
 
 
 class TxnReading:
-    """A fully read response. Joined, ``parts`` are the TxnResponse without its header."""
+    """A response whose reads are complete. ``parts`` encode all fields except the header."""
 
     __slots__ = ("parts", "revision")
 
@@ -133,7 +139,7 @@ class TxnResult:
     def steps(self) -> Generator[None, None, TxnReading]:
         """Complete the deferred reads, in time slices."""
         for each in self.unread:
-            yield  # the preceding step has already used a time slice
+            yield  # the preceding work has already used up the current time slice
             each.found = yield from each.steps
         self.unread = []
         return TxnReading(self.revision, _parts(self._response))

@@ -1,13 +1,13 @@
 r"""Request validation: the checks that do not depend on the contents of the store.
 
-Each check is a pure function that returns None or raises an exception from ``errors``. The checks
-run in the same order as in etcd, because clients see the first failure. For a transaction, the
-order is: list lengths, each operation's keys and options, duplicate keys in ``success``, and
-duplicate keys in ``failure``.
+Each check is a pure function that returns None or raises an exception from ``petcd.mvcc.errors``.
+The checks run in the same order as in etcd, because clients see the first failure. For a
+transaction, the order is: list lengths, each operation's keys and options, duplicate keys in
+``success``, and duplicate keys in ``failure``.
 
 The duplicate-key rule: a branch may not put a key twice, or put a key that it also deletes. A
-delete also applies to the transactions nested in its branch. The two branches of a nested
-transaction are mutually exclusive, so both may put the same key.
+delete also conflicts with the puts of transactions nested in its branch. The two branches of a
+nested transaction are mutually exclusive, so both may put the same key.
 
 etcd's rule has two gaps, which petcd reproduces because the log of a mixed cluster contains
 whatever the etcd members accepted. First, an unbounded delete (range end ``\0``) is not considered
@@ -66,8 +66,8 @@ def check_range_stream(request: RangeRequest) -> None:
     """Validate a RangeStream request, which must not be sorted or filtered.
 
     Raises the errors of ``check_range``, and StreamSorted or StreamFiltered for options that need
-    the whole result before anything can be sent. A sort target without a sort order also sorts.
-    etcd 3.7 sorts each chunk separately in that case, and loses keys.
+    the whole result before anything can be sent. A request with a sort target but no sort order
+    also counts as sorted. etcd 3.7 sorts each chunk separately in that case, and loses keys.
     """
     check_range(request)
     if request.sort_target != SortTarget.KEY or request.sort_order == SortOrder.DESCEND:

@@ -41,7 +41,7 @@ def sort_by_value(
 def _ascending(
     entries: list[Entry], value_of: ValueOf, wanted: slice
 ) -> Generator[None, None, list[Entry]]:
-    """Sort by ascending value. Each run is trimmed to ``wanted``, the part the caller needs."""
+    """Sort by ascending value, keeping only the slice ``wanted`` of each sorted batch."""
     runs: list[Run] = []
     firsts: list[tuple[bytes, int]] = []  # a heap of (first value, run number)
     read: list[tuple[bytes, Entry]] = []

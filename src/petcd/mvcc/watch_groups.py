@@ -9,8 +9,8 @@ watchers are grouped by their options, so that a response is encoded once for al
 
 Invariants:
 
-* Every watcher in a group has been sent all its events below the group's position, and none at or
-  above it. Delivery therefore needs no per-watcher revision check.
+* Every watcher in a group has been sent all its events below the group's position (its next
+  revision), and none at or above it. Delivery therefore needs no per-watcher revision check.
 * A watcher belongs to at most one group (`watcher.group`), in the topic for its range.
 * A topic's `hits` list is empty except between `match` and the following delivery.
 
@@ -25,7 +25,7 @@ from petcd.mvcc.revision import Change
 from petcd.mvcc.watch_ranges import RangeIndex
 from petcd.wire.hot import watch_response
 
-# Watcher option bits. The two filters equal 1 << (the kind of change that they exclude).
+# Watcher option bits. NO_PUT equals 1 << PUT, and NO_DELETE equals 1 << DELETE.
 NO_PUT: Final = 1
 NO_DELETE: Final = 2
 PREV_KV: Final = 4
@@ -81,7 +81,8 @@ class Watcher:
     """A watch on the range [key, end), or on the single ``key`` if ``end`` is None.
 
     An ``end`` of b"" means no upper bound. The hub tracks whether the watcher is in a group, is
-    waiting for its outlet (``parked``) or its start revision, or has been cancelled.
+    waiting for its blocked stream to drain (``parked``), is waiting for its start revision, or has
+    been cancelled.
     """
 
     __slots__ = (
@@ -116,7 +117,7 @@ class Watcher:
         self.options = options
         self.outlet = outlet
         self.wants_progress = wants_progress
-        self.quiet = True  # no event was sent since the last progress tick
+        self.quiet = True  # no event was sent in the current progress notification interval
         self.ended = False
         # All events below this revision were sent. Valid only while the watcher is in no group.
         self.next_revision = start_revision
@@ -201,8 +202,8 @@ class WatcherGroup:
     def match(self, changes: list[Change], deliveries_max: int) -> tuple[list[Topic], int]:
         """Match changes to topics. Return (topics with hits, first unprocessed revision or 0).
 
-        Matching stops at a revision boundary once the number of deliveries (hits times watchers)
-        exceeds `deliveries_max`. An unwatched change costs one dictionary lookup.
+        Matching stops at a revision boundary once the number of deliveries (matching changes times
+        watchers) exceeds `deliveries_max`. An unwatched change costs one dictionary lookup.
         """
         exact = self._exact
         ranges = self._ranges if len(self._ranges) else None

@@ -26,8 +26,8 @@ bookmarkable):
   delivers at most about DELIVERIES_MAX events.
 
 The hub has no timers or loops: after the `on_unsynced` callback, the server calls `catch_up_step`
-until it returns False. Flow control is up to the sink. As in etcd, events are sent as soon as they
-are applied, without waiting for the backend commit.
+until it returns False. Each stream's sink (`WatchSink`) handles flow control. As in etcd, events
+are sent as soon as they are applied, without waiting for the backend commit.
 
 Source: the behaviour follows server/mvcc/watchable_store.go of etcd 3.5.33. Cohorts are specific to
 petcd.
@@ -55,13 +55,13 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import watch_response
 
-# Changes read per step, which takes 1 to 3 ms. Lower than history.CHUNK_ROWS, so that a step reads
-# only one chunk.
+# Changes read per `catch_up_step`, which takes 1 to 3 ms. The number is lower than
+# history.CHUNK_ROWS, so that each call reads the backend only once.
 SLICE_CHANGES: Final = 250
-# Deliveries (events times watchers) per step. A delivery costs 0.1 to 0.3 us.
+# Deliveries (events times watchers) per `catch_up_step`. A delivery costs 0.1 to 0.3 us.
 DELIVERIES_MAX: Final = 10_000
 DELIVERIES_UNLIMITED: Final = 1 << 62
-# Watchers cancelled per step because of a compaction. Each costs about 1 us.
+# Watchers cancelled per `catch_up_step` because of a compaction. Each costs about 1 us.
 ENDED_MAX: Final = 1_000
 # Bytes buffered for one stream before its sink's readiness is checked again.
 FLUSH_BYTES: Final = 64 * 1024
@@ -155,9 +155,10 @@ class WatchHub:
         self._wake_future(0, revision)
 
     def catch_up_step(self) -> bool:
-        """Advance one cohort by one time slice of history. Return whether work remains.
+        """Send one time slice of history to one cohort. Return whether work remains.
 
-        Cohorts are served round-robin, so a cohort that lags far behind does not delay the others.
+        A cohort is a group of unsynced watchers at the same revision. Cohorts are served
+        round-robin, so a cohort that lags far behind does not delay the others.
         """
         if self._cohorts:
             index = self._cohorts.bisect_right(self._last_served)
@@ -196,7 +197,7 @@ class WatchHub:
 
     @property
     def slow_watcher_count(self) -> int:
-        """The number of watchers that are catching up or parked."""
+        """The number of watchers that are catching up or waiting for a blocked stream."""
         waiting = sum(map(len, self._future.values()))
         return self.watcher_count - self._synced.size - waiting
 
@@ -229,7 +230,7 @@ class WatchHub:
         return watcher.group is self._synced
 
     def drained(self, outlet: Outlet) -> None:
-        """Unblock an outlet and resume each of its parked watchers at its next revision."""
+        """Unblock a stream and resume each of its watchers at the first missed revision."""
         outlet.blocked = False
         parked, outlet.parked = outlet.parked, {}
         for watcher in parked:
@@ -242,7 +243,7 @@ class WatchHub:
     # ------------------------------------------------------------ watcher states ------------------
 
     def _place_one(self, watcher: Watcher, position: int) -> None:
-        """Put an unassigned watcher in the future set, the synced group or a cohort."""
+        """Add a watcher to `_future`, `_synced` or `_cohorts`, depending on `position`."""
         watcher.next_revision = position
         if position > self._notified + 1:
             self._future.setdefault(position, {})[watcher] = None
@@ -267,7 +268,10 @@ class WatchHub:
         self._signal()
 
     def _wake_future(self, first: int, last: int) -> None:
-        """Activate the watchers that start at or before `last`. `first` is delivered next."""
+        """Activate the waiting watchers whose start revision is at or before `last`.
+
+        `first` is the revision that the synced watchers receive next.
+        """
         while self._future and self._future.peekitem(0)[0] <= last:
             position, waiting = self._future.popitem(0)
             for watcher in waiting:
@@ -277,7 +281,7 @@ class WatchHub:
                     self._place_one(watcher, position)
 
     def _park(self, watcher: Watcher, missed_revision: int) -> None:
-        """Take a watcher out of its group until its outlet has drained."""
+        """Take a watcher out of its group until its blocked stream has drained."""
         group = watcher.group
         assert group is not None, watcher.watch_id
         group.remove(watcher)
@@ -292,7 +296,7 @@ class WatchHub:
     # ------------------------------------------------------------ catching up
 
     def _advance(self, cohort: WatcherGroup) -> None:
-        """Deliver one time slice of history to a cohort that was removed from `_cohorts`."""
+        """Deliver one time slice of history to a group that was just taken out of `_cohorts`."""
         limit = self._notified + 1
         if self._cohorts:
             index = self._cohorts.bisect_right(cohort.position)
@@ -320,7 +324,7 @@ class WatchHub:
         return changes, limit
 
     def _end_compacted(self, cohort: WatcherGroup) -> None:
-        """Cancel up to ENDED_MAX watchers of a cohort whose position has been compacted."""
+        """Cancel up to ENDED_MAX watchers of a group whose next revision has been compacted."""
         compact_revision = self._store.compact_revision
         header = self.header(0)
         for watcher in cohort.watchers()[:ENDED_MAX]:
@@ -336,7 +340,11 @@ class WatchHub:
     # ------------------------------------------------------------ delivery ------------------------
 
     def _deliver(self, topics: list[Topic], changes: list[Change], revision: int) -> None:
-        """Send the matched changes. Headers carry `revision`, or the last event's if it is 0."""
+        """Send the matched changes to the watchers.
+
+        Each response header carries `revision`, or the revision of the response's last event if
+        `revision` is 0.
+        """
         encoder = EventEncoder(changes, self._store.prev_kv)
         heads: dict[int, bytes] = {}
         touched: list[Outlet] = []
@@ -345,7 +353,7 @@ class WatchHub:
             for options, watchers in list(topic.members.items()):
                 for part in encoder.parts(hits, options):
                     if not watchers:
-                        break  # all watchers are parked, so the remaining events need not be read
+                        break  # all these watchers are blocked, so skip the remaining events
                     shown = revision or part.last
                     head = heads.get(shown)
                     if head is None:
@@ -360,7 +368,10 @@ class WatchHub:
     def _push(
         self, watchers: dict[Watcher, None], head: bytes, part: Part, touched: list[Outlet]
     ) -> None:
-        """Buffer the part's response for each watcher, and park those whose outlet is blocked."""
+        """Buffer a response with the events of `part` for each watcher.
+
+        Watchers whose stream is blocked are paused until the stream has drained.
+        """
         events = part.events[0] if len(part.events) == 1 else b"".join(part.events)
         responses_max = FLUSH_BYTES // (len(head) + len(events)) + 1
         missed: list[Watcher] = []

@@ -38,7 +38,7 @@ from petcd.wire.watch import FilterType, WatchCreateRequest, WatchRequest
 # The ID in responses that belong to no watch: rejections and stream-wide progress notifications.
 NO_WATCH_ID: Final = -1
 
-# Clients match these texts.
+# Clients compare cancel reasons with these exact strings.
 REASON_COMPACTED: Final = "etcdserver: mvcc: required revision has been compacted"
 REASON_EMPTY_RANGE: Final = "mvcc: watcher range is empty"
 REASON_DUPLICATE_ID: Final = "mvcc: duplicate watch ID provided on the WatchStream"
@@ -75,7 +75,7 @@ class Watching(Protocol):
         ...
 
     def drained(self, outlet: Outlet) -> None:
-        """Resume delivery to an outlet whose sink is ready again."""
+        """Resume delivery to a blocked stream that can accept responses again."""
         ...
 
     def forget(self, stream: WatchStream) -> None:
