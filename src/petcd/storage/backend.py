@@ -11,8 +11,8 @@ buffer as one batch, writes it in one synced transaction, and only then drops it
 run on another thread in between. Batches are atomic and become durable in order, so data and the
 applied index that are written together stay consistent after a crash.
 
-The buckets are etcd's, plus one that is specific to petcd. The keys of ``b"key"`` are increasing
-revisions, which makes them cheap to append, but every bucket accepts keys in any order.
+The buckets are etcd's, plus one that is specific to petcd. The keys of the ``b"key"`` bucket are
+increasing revisions, which makes them cheap to append, but every bucket accepts keys in any order.
 
 There is a single writer, so there are no read-write transactions or conflicts. The backend does not
 interpret the contents of the buckets.
@@ -42,7 +42,8 @@ BUCKETS: Final = (
 
 # LMDB's maximum key length. LMDB also rejects empty keys.
 KEY_BYTES_MAX: Final = 511
-# Buckets keyed by user or role name. Their keys may exceed KEY_BYTES_MAX (`long_keys`).
+# Buckets keyed by user or role name. Their keys may exceed KEY_BYTES_MAX (see the `long_keys`
+# module).
 NAMED: Final = frozenset((b"authUsers", b"authRoles"))
 
 
@@ -83,7 +84,9 @@ class Backend(Buckets, Protocol):
         ...
 
     def begin_commit(self) -> Batch | None:
-        """Take the pending writes as a batch. Return None if there are none or commits must wait.
+        """Take the pending writes as a batch.
+
+        Returns None if there are none, commits are suspended, or another commit is in progress.
         """
 
     def write_commit(self, batch: Batch) -> None:
@@ -102,7 +105,7 @@ class Backend(Buckets, Protocol):
         """Return a view of the last commit that later writes do not affect."""
 
     def begin_defragment(self) -> None:
-        """Prepare to copy the live data to a new file, and suspend commits until that is done.
+        """Prepare to copy the live data to a new file, and suspend commits until the copy is done.
 
         Raises BackendBusy if a commit or a defragmentation is in progress.
         """

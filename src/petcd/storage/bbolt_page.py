@@ -31,7 +31,7 @@ PAGE: Final = Struct("<QHHI")
 META: Final = Struct("<IIIIQQQQQ")
 CHECKSUM: Final = Struct("<Q")
 BUCKET: Final = Struct("<QQ")
-ELEMENT_BYTES: Final = 16  # Same for branch and leaf elements.
+ELEMENT_BYTES: Final = 16  # The size of both branch and leaf elements.
 
 BRANCH: Final = 0x01
 LEAF: Final = 0x02
@@ -41,7 +41,7 @@ IS_BUCKET: Final = 0x01  # A flag of leaf elements.
 
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
-LMDB_MAGIC: Final = 0xBEEFC0DE  # Magic number of petcd's database, at the same offset.
+LMDB_MAGIC: Final = 0xBEEFC0DE  # LMDB's magic number, at the same offset as bbolt's.
 NO_FREELIST: Final = (1 << 64) - 1  # No stored freelist: unreachable pages are free.
 
 Row = tuple[bytes, bytes]

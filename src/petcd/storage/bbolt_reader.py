@@ -1,8 +1,8 @@
 """Reads a bbolt database, treating the file as untrusted input.
 
-Every number is validated before use, a walk may visit each page only once, rows must not overlap,
-and keys must ascend. Any file is therefore either read or rejected with BoltCorrupt, in time and
-memory bounded by its size. Bytes that bbolt itself ignores are not validated.
+Every number is validated before use, a tree traversal may visit each page only once, rows must not
+overlap, and keys must ascend. Any file is therefore either read or rejected with BoltCorrupt, in
+time and memory bounded by its size. Bytes that bbolt itself ignores are not validated.
 
 Pages are read rather than memory-mapped, so a file that shrinks concurrently causes an error
 instead of crashing the process.
@@ -35,7 +35,7 @@ from petcd.storage.bbolt_page import (
     Row,
 )
 
-# bbolt uses the system's page size. These are all the sizes in use.
+# bbolt uses the system's page size, so the reader accepts every size that systems use.
 _PAGE_SIZES: Final = tuple(1 << shift for shift in range(10, 17))
 # A freelist with at least this many pages stores the real count in its first slot.
 _COUNT_BEYOND: Final = 0xFFFF
@@ -44,7 +44,7 @@ _META_BYTES: Final = META.size + CHECKSUM.size
 
 
 class _Walk:
-    """The state of one walk: the visited pages, to detect duplicates, and the last key."""
+    """A tree traversal's state: the visited pages, to detect duplicates, and the last key."""
 
     __slots__ = ("last", "visited")
 
@@ -111,7 +111,7 @@ class BoltFile:
     def check(self, rest: Callable[[], None] = lambda: None) -> None:
         """Verify that every page is free or belongs to exactly one bucket. Raises BoltCorrupt.
 
-        Calls `rest` periodically so that a worker thread can yield to the event loop.
+        Calls the callback `rest` periodically so that a worker thread can yield to the event loop.
         """
         walk = _Walk(self._meta.pages)
         walk.visited[:2] = b"\1\1"
@@ -145,7 +145,10 @@ class BoltFile:
     # -- meta pages --------------------------------------------------------------------------------
 
     def _read_meta(self) -> Meta:
-        """Return the newest valid meta page. The second one is searched at every page size."""
+        """Return the newest valid meta page.
+
+        The second meta page's offset depends on the page size, so every possible size is tried.
+        """
         found: list[Meta] = []
         why = ""
         for offset in (0, *_PAGE_SIZES):

@@ -2,7 +2,8 @@
 
 Each tree is built bottom-up. Rows fill a leaf until the next row does not fit. The leaf is then
 written, and its first key and page number are added to the parent branch, which is filled and
-written in the same way. Only one page per level is open at a time, regardless of the row count::
+written in the same way. Only one unfinished page per level is in memory at a time, regardless of
+the row count::
 
     meta  meta  freelist  leaf leaf ... leaf branch  leaf leaf ...  branch  root leaf
       ^ written last, when the root and the number of pages are known
@@ -75,7 +76,7 @@ class _Pages:
 
 
 class _Branch:
-    """The open page of one level above the leaves."""
+    """The unfinished branch page of one tree level above the leaves."""
 
     __slots__ = ("children", "size")
 
@@ -114,7 +115,7 @@ class _Tree:
         self._size, self._last = size, last
 
     def finish(self) -> int:
-        """Flush the open pages and return the number of the root page."""
+        """Write the unfinished pages and return the number of the root page."""
         if self._rows or not self._branches:
             self._put_leaf()
         level = 0

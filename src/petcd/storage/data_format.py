@@ -5,8 +5,9 @@
     <data dir>/member/format       "1 0.1.0": the format number and the first petcd that reads it
     <data dir>/member              in format 2 and later, a file with the same first line
 
-A directory without the file has format 1, which predates the format number. The number increases
-when an older version would misread the data, not for additions that it can safely ignore.
+A directory without a ``format`` file has format 1: it was created before petcd wrote that file. The
+number increases when an older version would misread the data, not for additions that it can safely
+ignore.
 
 etcd, and petcd versions that do not check the number, look for the ``member`` directory. Formats
 after the first therefore store their data under another name (``member-2``) and replace ``member``

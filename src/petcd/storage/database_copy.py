@@ -17,14 +17,15 @@ from petcd.storage.snapshot_file import META, Bucket, without_local_keys
 
 @contextmanager
 def read_database_copy(path: str) -> Iterator[Iterator[Bucket]]:
-    """Verify the pages of the LMDB file and yield its buckets as a snapshot would hold them.
+    """Verify the pages of the LMDB file and yield the buckets that a snapshot would contain.
 
     Writes nothing next to the copy, which may be on a read-only disk. Raises StorageError, OSError.
     """
     check_pages(path)
     with TemporaryDirectory(prefix="etcdutl-") as directory:
-        # LMDB creates its lock file next to the name that it opens. An existing lock file may
-        # belong to a running member. Using it keeps the member from reusing the pages being read.
+        # LMDB creates its lock file next to the path that it opens. An existing lock file may
+        # belong to a running member. Using that lock file keeps the member from reusing the pages
+        # being read.
         opened = os.path.realpath(path)
         if not os.access(opened + LOCK, os.W_OK):
             os.symlink(opened, link := os.path.join(directory, "db"))

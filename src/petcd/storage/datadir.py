@@ -42,7 +42,7 @@ from petcd.storage.errors import (
 from petcd.storage.files import DIRECTORY_MODE, FILE_MODE, sync_directory
 
 UNFINISHED: Final = ".member.part"
-"""The temporary name of `member` until a restore, backup or take-over has completed."""
+"""The temporary name of the `member` directory during a restore, backup or `--take-over`."""
 _IGNORED_NAMES: Final = frozenset(("lost+found", "fixtures", "proxy"))
 # The four bytes at offset 16 of a bbolt file's first page.
 _BOLT_MAGIC: Final = 0xED0CDAED.to_bytes(4, "little")
@@ -122,7 +122,7 @@ class DataDir:
             return
 
     def _sync_names(self) -> None:
-        """Sync the directories, in case the process that created them was killed before it did."""
+        """Sync the directories, in case the process that created them was killed before syncing."""
         for directory in (self.path, os.path.join(self.path, "member"), self.snap_path):
             sync_directory(directory)
         with suppress(PermissionError):  # The parent may belong to another user.

@@ -18,7 +18,8 @@ import os
 import shutil
 from typing import Final
 
-# The reserve is four WAL segments, or a tenth of the disk if that is smaller.
+# The space to leave free for the WAL and the database: the size of four WAL segments, or a tenth of
+# the disk if that is smaller.
 RESERVE_BYTES_MAX: Final = 256 << 20
 RESERVE_PART: Final = 10
 
@@ -32,7 +33,8 @@ class DiskSpace:
         disk = shutil.disk_usage(directory)
         self._directory = directory
         self._reserve_bytes = min(RESERVE_BYTES_MAX, disk.total // RESERVE_PART)
-        # If the disk is already nearly full, the threshold is half of the current free space.
+        # Transfers abort below half of the reserve, or below half of the current free space if the
+        # disk is already nearly full.
         self._least_bytes = min(self._reserve_bytes, disk.free) // 2
 
     def expect(self, size_bytes: int) -> None:

@@ -114,7 +114,7 @@ class DataDirLocked(DataDirError):
 
 
 class DataDirForeign(DataDirError):
-    """The directory contains data that is not petcd's. `found` is the entry that shows this."""
+    """The directory contains data that is not petcd's. `found` names the unexpected entry."""
 
     def __init__(self, path: str, found: str, why: str) -> None:
         super().__init__(path, f"{path} is not a petcd data directory: found {found}: {why}")

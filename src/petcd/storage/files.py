@@ -9,7 +9,8 @@ Implementations must provide these guarantees:
   ``File.sync``, all earlier writes to the file and the file's length are durable.
 * A create, rename or remove is durable after ``sync_dir`` of its directory.
 
-There is no locking (``datadir`` does that) and no streaming read, since segments are read whole.
+There is no locking (the ``datadir`` module does that) and no streaming read, since segments are
+read whole.
 """
 
 from __future__ import annotations
@@ -91,8 +92,7 @@ class OsFile:
         self._fd = fd
 
     def write(self, offset: int, data: bytes) -> None:
-        """Write all of `data`, continuing after short writes (caused by a full disk or a signal).
-        """
+        """Write all of `data`, continuing after short writes caused by a full disk or a signal."""
         written = os.pwrite(self._fd, data, offset)
         while written < len(data):
             rest = memoryview(data)[written:]

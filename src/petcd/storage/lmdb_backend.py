@@ -6,18 +6,18 @@ Design decisions:
   synced (``sync`` and ``metasync``). LMDB then survives a power loss, because it never overwrites
   pages in use and writes the new root last. ``writemap`` is off: a stray write could corrupt the
   file, and the file would have to be as large as the map.
-* The map only takes address space, not disk or memory. A 1 TiB map costs nothing on a 64-bit
+* The memory map only takes address space, not disk or memory. A 1 TiB map costs nothing on a 64-bit
   system, and the file grows only as pages are used. If address space is limited, smaller maps are
   tried.
-* Readers are registered in LMDB's lock file (``lock``), because views outlive many commits and
-  their pages must not be reused. The data directory lock decides which process may open the
-  database, so a lock file that exists at startup is stale and is removed.
+* Readers are registered in LMDB's lock file (``lock``), because a read view (``LmdbView``) can
+  outlive many commits and its pages must not be reused. The data directory lock decides which
+  process may open the database, so a lock file that exists at startup is stale and is removed.
 * All reads use one read transaction, which is renewed after each commit.
 * Commits and long reads run in a worker thread. py-lmdb releases the GIL for each row and
   reacquires it before the waiting event loop can wake up, so the loop would only get the GIL after
-  the switch interval (5 ms). Workers therefore process rows in slices and sleep briefly between
-  them to let the loop run. Writing 10,000 rows every 100 ms costs a busy loop 3-7% of its
-  iterations.
+  the switch interval (5 ms). Workers therefore process rows in small groups (slices) and sleep
+  briefly between groups to let the loop run. Writing 10,000 rows every 100 ms costs a busy event
+  loop 3-7% of its iterations.
 * Readahead stays on. With a cold cache, scanning a million rows takes 1.4 s with readahead and 5-8
   s without. With a warm cache it takes 0.4 s.
 
@@ -62,7 +62,7 @@ MAP_BYTES: Final = (1 << 40, 1 << 36, 1 << 33)
 READERS_MAX: Final = 126
 _LOCK_BYTES: Final = 64 * (READERS_MAX + 8)  # One cache line per reader, plus a header.
 # Rows that a commit writes between sleeps. A row takes 0.25-0.5 us, so the event loop waits at most
-# 0.5 ms, and 10,000 rows take at least 16 slices.
+# 0.5 ms, and 10,000 rows are written in at least 16 groups.
 SLICE_ROWS_MIN: Final = 250
 SLICE_ROWS_MAX: Final = 1000
 _SLICES: Final = 16
@@ -92,7 +92,10 @@ def rest() -> None:
 
 
 class Views:
-    """The open views of one database file. A replaced file is closed with its last view."""
+    """The open read views of one database file.
+
+    If the file has been replaced, it is closed when its last view is closed.
+    """
 
     __slots__ = ("open", "replaced")
 
@@ -205,11 +208,11 @@ class LmdbBackend(PendingWrites):
         return self._path
 
     def write_commit(self, batch: Batch) -> None:
-        """Write and sync the batch from a worker thread, sleeping between slices."""
+        """Write and sync the batch from a worker thread, pausing to let the event loop run."""
         self._write(batch, _SLEEP_S)
 
     def commit(self) -> None:
-        """Commit the pending writes synchronously, without sleeping between slices."""
+        """Commit the pending writes synchronously, without pausing for the event loop."""
         batch = self.begin_commit()
         if batch is not None:
             self._write(batch, 0.0)
@@ -376,7 +379,7 @@ class LmdbBackend(PendingWrites):
             raise StorageFailed(self._path, self._failed)
         rows = min(max(batch.operations // _SLICES, SLICE_ROWS_MIN), SLICE_ROWS_MAX)
         try:
-            self._env.reader_check()  # Free the pages pinned by a killed backup.
+            self._env.reader_check()  # Free pages still pinned by a killed backup process.
             with self._env.begin(write=True) as txn:
                 for bucket, overlay in batch.overlays.items():
                     database = self._databases[bucket]
@@ -392,7 +395,7 @@ class LmdbBackend(PendingWrites):
 
 
 def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s: float) -> None:
-    """Write the deletes and then the puts, in slices of `rows` rows."""
+    """Write the deletes and then the puts, sleeping after every `rows` rows."""
     for part in _slices(sorted(overlay.deletes), rows):
         for key in part:
             txn.delete(key, b"", database)
@@ -424,12 +427,12 @@ def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator
 
 
 def _may_be_large(txn: Any, database: Any) -> bool:
-    """Return whether any value is on overflow pages, which LMDB uses above half a page."""
+    """Return whether any value is on overflow pages, as values over half a page are."""
     return bool(txn.stat(database)["overflow_pages"])
 
 
 def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
-    """Return the next slice of rows and whether it is full.
+    """Return the next rows, and whether they reached the row limit or the byte limit.
 
     Bytes are counted only if large values may exist. Not counting saves a third of the scan time.
     """

@@ -2,8 +2,8 @@
 
 LMDB has no checksums and trusts the sizes and offsets in page headers and rows. A flipped bit there
 makes LMDB abort or read past the end of the file, and either kills the process. A flipped bit in
-the free list makes later commits overwrite live rows. A file that has been at rest is therefore
-validated first, by visiting every page reachable from its newest commit:
+the free list makes later commits overwrite live rows. An existing file is therefore validated
+before LMDB opens it, by visiting every page reachable from its newest commit:
 
     meta page -> main tree -> one tree per bucket -> rows -> overflow pages of large values
               -> free list tree: no free page may be in use

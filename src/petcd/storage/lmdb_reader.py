@@ -1,8 +1,8 @@
 """Read-only access to the database of a running or stopped member, for offline tools.
 
 LMDB registers the reader in its lock file, so a running member does not reuse the pages being read.
-A member that starts later creates a new lock file and does not know about earlier readers. Their
-reads are then unreliable, so they raise ReadInterrupted.
+A member that starts later creates a new lock file and does not know about earlier readers. The
+earlier readers' results are then unreliable, so those readers raise ReadInterrupted.
 """
 
 from __future__ import annotations

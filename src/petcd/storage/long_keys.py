@@ -1,4 +1,4 @@
-"""Stores keys longer than LMDB's 511-byte limit. etcd allows such names for users and roles.
+"""Stores keys longer than LMDB's 511-byte limit. User and role names can be that long.
 
 All rows whose keys share the first 511 bytes are packed into one stored row with that prefix as its
 key, which preserves key order::
@@ -61,7 +61,10 @@ def find(key: bytes, stored: bytes) -> bytes | None:
 
 
 def unpacked_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
-    """Unpack `stored`, which begins at the LMDB key of `start`, and yield the rows from `start`."""
+    """Unpack stored rows and yield those whose key is at least `start`.
+
+    `stored` must begin at the LMDB key of `start`.
+    """
     for row in stored:
         if len(row[0]) < KEY_BYTES_MAX:
             yield row
@@ -72,7 +75,10 @@ def unpacked_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
 
 
 def shortened(overlay: Overlay, stored: Callable[[bytes], bytes | None]) -> Overlay:
-    """Convert an overlay to LMDB keys. `stored` returns the current value of an LMDB key."""
+    """Return the pending writes in `overlay` with their keys converted to LMDB keys.
+
+    The callback `stored` returns the current value of an LMDB key.
+    """
     keys = overlay.puts.keys() | overlay.deletes.keys()
     long = sorted([key for key in keys if len(key) >= KEY_BYTES_MAX])
     if not long:

@@ -24,11 +24,11 @@ class MemoryWal:
         self.start = (0, 0)
         self.bytes_written = 0
         self._unsynced: list[tuple[HardState | None, list[Entry]]] = []
-        self._entries: list[Entry] = []  # Contiguous.
+        self._entries: list[Entry] = []  # Their indexes are consecutive.
         self._hard_state = HardState()
 
     def save(self, hard_state: HardState | None, entries: list[Entry]) -> None:
-        """Buffer a batch. Its entries replace all entries from the first one's index on."""
+        """Buffer a batch. Its entries replace all stored entries from its first index onward."""
         self.bytes_written += sum([len(entry.data) for entry in entries])
         self._unsynced.append((hard_state, entries))
 

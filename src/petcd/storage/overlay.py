@@ -1,11 +1,13 @@
 """The uncommitted writes of one bucket, and how they are merged with the stored rows.
 
-An overlay holds the latest value of each key that was put, and the set of deleted keys. A key in
-both was put after it was deleted, so deletes are always applied before puts. Keys that arrive in
-ascending order (revisions) stay sorted at no cost. Other keys are sorted on demand.
+An overlay holds the latest value of each key that was put, and the set of deleted keys. A key that
+appears both as put and as deleted was put after it was deleted, so deletes are always applied
+before puts. Keys that arrive in ascending order (revisions) stay sorted at no cost. Other keys are
+sorted on demand.
 
-``merge`` applies overlays to one chunk of stored rows. It stops at the first key beyond which any
-source is incomplete, so memory use is bounded by the chunk size.
+``merge`` applies overlays to one chunk of stored rows. It stops at the lowest key at which the
+stored rows or an overlay's rows were cut off by the limit, so memory use is bounded by the chunk
+size.
 """
 
 from __future__ import annotations
@@ -17,7 +19,7 @@ from typing import Final
 from petcd.slices import SLICE_BYTES, take_slice
 
 Row = tuple[bytes, bytes]
-# A slice of rows, and the key to continue from, or None at the end of the range.
+# A chunk of rows, and the key to continue from, or None at the end of the range.
 RowSlice = tuple[list[Row], bytes | None]
 
 # File space per row in addition to its value: a 17-byte key, the node header and slot, and a share
@@ -36,7 +38,7 @@ class Overlay:
         self.last = b""  # Upper bound of the keys that were put.
         self.ordered = True  # Whether `puts` is in key order.
         self.row_bytes = 0
-        self._keys: list[bytes] = []  # Cached prefix of the sorted keys.
+        self._keys: list[bytes] = []  # The sorted keys of `puts`; may lack the newest keys.
 
     def put_below(self, key: bytes) -> None:
         """Update the sort state before putting a `key` that is not greater than `last`."""
@@ -45,7 +47,7 @@ class Overlay:
             self._keys.clear()
 
     def delete(self, key: bytes) -> None:
-        """Delete a key from this overlay and mask it in the layers underneath."""
+        """Delete a key from this overlay, and hide it in older overlays and stored rows."""
         if self.puts.pop(key, None) is not None:
             self._keys.clear()
         self.deletes[key] = None
@@ -76,7 +78,7 @@ class Overlay:
 def merge(
     stored: RowSlice, overlays: list[Overlay], start: bytes, end: bytes | None, limit: int
 ) -> RowSlice:
-    """Apply `overlays`, oldest first, to `stored`, a slice of the stored rows from `start`."""
+    """Apply `overlays`, oldest first, to `stored`, a chunk of the stored rows from `start`."""
     if not overlays:
         return stored
     sources = [stored] + [overlay.rows(start, end, limit) for overlay in overlays]

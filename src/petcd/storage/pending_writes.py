@@ -1,8 +1,8 @@
 """The write buffer that all backends share: pending writes layered over the stored rows.
 
 Subclasses implement the storage: ``stored_get``, ``stored_rows``, ``write_commit`` and the size
-methods. Writes go to the active overlays. During a commit, its batch is a layer between those
-overlays and the stored rows. ``backend`` defines the contract.
+methods. Writes go to one in-memory overlay per bucket. During a commit, reads check those overlays,
+then the batch being committed, then the stored rows. The ``backend`` module defines the contract.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def flatten(chunks: Iterator[list[Row]]) -> Iterator[Row]:
 
 
 class PendingWrites:
-    """Base class of backends. Implements reads, buffered writes, and a commit's begin and end."""
+    """Base class of backends: reads, buffered writes, `begin_commit` and `end_commit`."""
 
     __slots__ = ("_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "pending")
 

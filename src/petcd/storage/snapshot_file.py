@@ -31,13 +31,15 @@ from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import BoltChunks, write_bolt
 
 META: Final = b"meta"
-# Member-local keys: the WAL start position (`member.meta`) and the flag that the v2 notes are
-# complete (`member.v2.markers`). They are meaningless to other members.
+# Member-local keys: the WAL start position (see `petcd.member.meta`) and the flag that the v2 API's
+# per-revision metadata is complete (see `petcd.member.v2.markers`). They are meaningless to other
+# members.
 LOCAL_KEYS: Final = frozenset((b"petcdLogStart", b"petcdNoted"))
 ETCD_BUCKETS: Final = frozenset(BUCKETS) - {b"v2"}
 
 DIGEST_BYTES: Final = hashlib.sha256().digest_size
-# A database's size is a multiple of this, so a remainder of DIGEST_BYTES indicates a digest.
+# A database's size is a multiple of this, so a remainder of DIGEST_BYTES means that the file ends
+# in a SHA-256 digest.
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20
 
@@ -74,8 +76,9 @@ def write_snapshot(
 ) -> int:
     """Write the contents of `view` to an empty file and return the size in bytes.
 
-    Suitable for a worker thread, because the view yields between slices. `expect` is called with
-    the size of each chunk before it is written, and may raise to abort. Raises OSError.
+    Suitable for a worker thread, because the view regularly sleeps to let the event loop run.
+    `expect` is called with the size of each chunk before it is written, and may raise to abort.
+    Raises OSError.
     """
     return write_bolt(file, _exported(view), expect)
 

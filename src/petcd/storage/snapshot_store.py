@@ -12,10 +12,10 @@ The snapshot record is written to the WAL between `stage` and `install`. After a
     after install                     the new state
 
 All operations except ``install`` run in a worker thread and can be slow, including deleting a large
-file. ``install`` takes milliseconds on the thread that owns the backend. For the LMDB backend, a
-body is the path of a bbolt file. For the memory backend, it is the rows themselves. A member
-without enough disk space for the file sends a stream instead, which needs no space but keeps the
-view open until it has been sent.
+file. ``install`` takes milliseconds on the thread that owns the backend. A body is the snapshot's
+data: the path of a bbolt file for the LMDB backend, or the rows themselves for the memory backend.
+A member without enough disk space for the file sends a stream instead, which needs no space but
+keeps the view open until it has been sent.
 
 Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """
@@ -75,8 +75,8 @@ class Reader(Protocol):
 class Export:
     """A complete bbolt file for one client to read.
 
-    The transfer must be aborted when `disk_space.is_short`. If `is_stream`, the export keeps a view
-    open, which makes the database grow.
+    The transfer must be aborted when `disk_space.is_short`. If `is_stream`, the export keeps a read
+    transaction open, which makes the database grow.
     """
 
     __slots__ = ("_digest", "_file", "close", "disk_space", "is_stream", "size_bytes")
@@ -113,7 +113,10 @@ class SnapshotStore(Protocol):
     """Creates, stages and installs snapshots for one backend."""
 
     def export(self, view: View) -> Export:
-        """Create a snapshot file for one client. Threading and errors are as for `save`."""
+        """Create a snapshot file for one client, on any thread.
+
+        Raises CopyFailed, BackendCorrupt.
+        """
 
     def save(self, view: View) -> Saved:
         """Create a snapshot body from the view, on any thread. Raises CopyFailed, BackendCorrupt.
@@ -123,7 +126,8 @@ class SnapshotStore(Protocol):
         """
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Build a durable backend from a body and apply `edit` to it, on any thread.
+        """Build a durable backend from received snapshot data and apply `edit` to it, on any
+        thread.
 
         Replaces any previously staged backend. Raises BoltCorrupt, StorageFailed and any error of
         `edit`.
@@ -140,7 +144,7 @@ class SnapshotStore(Protocol):
         """Discard the staged backend, on any thread."""
 
     def discard(self, body: Any) -> None:
-        """Delete a body, on any thread. A body that is already deleted is not an error.
+        """Delete a snapshot's data, on any thread. Deleting it twice is not an error.
 
         Its resources are freed immediately, so a transfer that is still using it fails.
         """
@@ -183,7 +187,7 @@ class SnapshotFiles:
         return saved
 
     def _write(self, view: View, disk_space: DiskSpace) -> Saved | None:
-        """Write the snapshot file. Return None if it would use up the member's disk reserve.
+        """Write the snapshot file. Return None if it would use up the WAL's reserve of free space.
 
         The file is not synced, because it is useless after a crash.
         """
@@ -242,7 +246,7 @@ class SnapshotFiles:
 
 
 class MemorySnapshots:
-    """A `SnapshotStore` for the memory backend. A body is a dict of rows by bucket."""
+    """A `SnapshotStore` for the memory backend. A snapshot is a dict of rows by bucket."""
 
     __slots__ = ("_backend",)
 
@@ -263,7 +267,7 @@ class MemorySnapshots:
         return Saved(rows, size)
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Fill a separate store and attach it to the live store as staged."""
+        """Load the snapshot's rows into a new store, which waits in `MemoryStore.staged`."""
         staged = MemoryBackend()
         for bucket, rows in body.items():
             for key, value in rows:
@@ -340,7 +344,7 @@ def settle(
 def _is_recorded(
     staged: str, database: str, applied: Callable[[Backend], int], recorded: Collection[int]
 ) -> bool:
-    """Return whether the WAL continues from the staged database.
+    """Return whether the WAL has a snapshot record for the staged database.
 
     The staged file is opened only if the WAL has a newer snapshot record, because a crash may have
     left it corrupt otherwise.

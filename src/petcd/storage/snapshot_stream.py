@@ -1,15 +1,17 @@
 """A snapshot file that is generated while it is read, for a member that is low on disk space.
 
-The reader needs the size before the first byte, and the file starts with the meta pages, which the
-writer knows last. The file is therefore generated twice from the same view::
+The reader needs the size before the first byte, and the file starts with the meta pages, whose
+contents are known only after all other pages are generated. The file is therefore generated twice
+from the same view::
 
     first pass    view --> chunks, discarded     yields the size and the meta pages
     second pass   view --> meta pages, chunks    generated as they are read
 
-An open view prevents the database from reusing pages that have changed since, so the database file
-grows with every commit. The owner of a stream must make sure that it is closed.
+An open view (a read transaction) prevents the database from reusing pages that have changed since,
+so the database file grows with every commit. The owner of a stream must make sure that it is
+closed.
 
-`snapshot_store` chooses between a stream and a file. Callers detect stalled readers.
+The `snapshot_store` module chooses between a stream and a file. Callers detect stalled readers.
 """
 
 from __future__ import annotations
@@ -28,7 +30,7 @@ class SnapshotStream:
     __slots__ = ("_closed", "_lock", "_view", "front", "size_bytes")
 
     def __init__(self, view: View) -> None:
-        """Run the first pass, which takes about as long as writing the file.
+        """Generate the file once to learn its size, which takes about as long as writing it.
 
         The stream takes ownership of the view, unless this raises BackendCorrupt.
         """

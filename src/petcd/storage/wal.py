@@ -12,7 +12,7 @@
 Invariants:
 
 * A batch with entries is synced before the next batch is written (``save`` enforces this). The
-  reader relies on that to distinguish a torn tail from corruption (``wal_tail``).
+  reader relies on that to distinguish a torn tail from corruption (see the ``wal_tail`` module).
 * Only zeros follow the last record of the last segment. The exception is a torn tail, which remains
   until the first write, because the caller may still decide not to modify the WAL.
 * A segment is fully synced, and its successor's header is synced, before the successor is renamed
@@ -21,8 +21,8 @@ Invariants:
   is unknown.
 * Calls on one WAL must not overlap, including ``sync``.
 
-Raft's Ready decides what to save and when, and ``datadir`` locks the directory. The WAL does not
-store snapshot data and never retries.
+Raft's Ready decides what to save and when, and the ``datadir`` module locks the directory. The WAL
+does not store snapshot data and never retries.
 
 Source: etcd's file format, so that etcd and petcd can read each other's WALs.
 """
@@ -57,14 +57,16 @@ from petcd.storage.wal_record import (
 )
 from petcd.storage.wal_segment import Segment, list_segments, select_segments
 
-# Same as etcd. The WAL rotates after a segment reaches this size, so the last batch may exceed it.
+# The same segment size as in etcd. The WAL rotates after a segment reaches this size, so the last
+# batch may exceed it.
 SEGMENT_BYTES: Final = 64_000_000
-# Preallocation of a spare starts when 1/_SPARE_AT of the active segment's space is used.
+# Preallocation of the next segment starts when 1/_SPARE_AT of the active segment's space is used.
 _SPARE_AT: Final = 2
-# Once the preallocated space is used up, check for (and request) a spare every this many bytes.
+# Once the active segment's preallocated space is used up, the WAL checks for (and requests) a
+# preallocated next segment each time it has written this many bytes.
 _SPARE_CHECK_BYTES: Final = 1 << 20
 _NEW_SEGMENT_NAME: Final = "1.tmp"
-_LOST_AND_FOUND: Final = "lost+found"  # Present on a dedicated disk.
+_LOST_AND_FOUND: Final = "lost+found"  # Exists if the WAL directory is a mount point.
 
 
 class Wal:
@@ -319,7 +321,7 @@ class Wal:
         return removed
 
     def prepare(self) -> bool:
-        """Preallocate one slice of the spare segment. Return False if there is nothing to do.
+        """Preallocate another part of the next segment. Return False if there is nothing to do.
 
         Only for a WAL that was opened with `background=False`.
         """
@@ -355,7 +357,7 @@ class Wal:
         self.bytes_written += len(data)
 
     def _prepare_or_rotate(self) -> None:
-        """Request a spare when preallocated space runs low, and rotate when it is used up.
+        """Request a spare segment when preallocated space runs low; rotate when it is used up.
 
         A segment that has reached the full size is always rotated. A smaller segment is rotated
         only if a spare is ready.
@@ -427,7 +429,10 @@ class Wal:
 def _read_from_disk(
     files: Files, directory: str, snapshot: tuple[int, int], segments: list[Segment], file: File
 ) -> WalReader:
-    """Read the WAL, retrying until the last batch matches the disk. `file` is the last segment."""
+    """Read the WAL, retrying until the last batch in the page cache matches the disk.
+
+    `file` is the last segment.
+    """
     for _ in range(3):
         reader = WalReader(files, directory, snapshot)
         reader.read(segments)

@@ -12,18 +12,18 @@ write              growing  fallocate  zeros
 ```
 
 While the backend commits 5,000 rows every 100 ms, batches of 20 entries of 300 bytes sync in 0.22
-ms (p99 1.1-1.6 ms) with spares and in 0.29 ms (p99 3.6 ms) without. With batches of 200 entries (30
-MB/s of WAL writes) there is no difference.
+ms (p99 1.1-1.6 ms) with preallocated (spare) segments and in 0.29 ms (p99 3.6 ms) without. With
+batches of 200 entries (30 MB/s of WAL writes) there is no difference.
 
 Why a spare file instead of zeroing ahead in the active segment: each sync of the active segment
 would also have to flush the zeros. A new WAL therefore starts with a small segment, which is cheap
-to create. While that segment fills, a thread writes a full-size spare in individually synced
-slices, so a WAL sync never waits for more than one slice. The WAL rotates to the spare when its
+to create. While that segment fills, a thread writes a full-size spare in small slices and syncs
+each slice, so a WAL sync never waits for more than one slice. The WAL rotates to the spare when its
 preallocated space is used up.
 
 Failing to create a spare (on a full disk) is not an error. The WAL grows its current file instead,
-and fails only if that fails. No spare is created if it would leave less than one segment of free
-space. `wal` names the segments and decides when to rotate.
+and fails only if that file cannot grow. No spare is created if it would leave less than one segment
+of free space. The `wal` module names the segments and decides when to rotate.
 """
 
 from __future__ import annotations
@@ -38,15 +38,15 @@ from typing import Final
 from petcd.storage.files import File, Files
 
 # Size of a new WAL's first segment. It holds 20,000 small entries and takes about 10 ms to write.
-# Creating the first spare adds syncs on the same disk, and with 1 MiB that happened within seconds
-# of startup.
+# Preallocating the next segment adds syncs on the WAL's disk, and with a 1 MiB first segment those
+# syncs would begin within seconds of startup.
 FIRST_SEGMENT_BYTES: Final = 8 << 20
-# Zeros written per step. A concurrent WAL sync is delayed by one slice's transfer time, about 0.2
-# ms at 1 GB/s.
+# Bytes of zeros written and synced at a time (one slice). A concurrent WAL sync is delayed by one
+# slice's transfer time, about 0.2 ms at 1 GB/s.
 SLICE_BYTES: Final = 256 << 10
 # After each slice, the thread sleeps for the slice's duration multiplied by (REST_TIMES + WAL bytes
-# per second / REST_WAL_BYTES). An idle WAL gets its spare within two seconds. Under full load, when
-# zeroing would cost more disk time than it saves, few spares are created.
+# per second / REST_WAL_BYTES). An idle WAL gets its spare segment within two seconds. Under full
+# load, when zeroing would cost more disk time than it saves, few spares are created.
 REST_TIMES: Final = 3
 REST_WAL_BYTES: Final = 1_000_000
 SPARE_NAME: Final = "0.tmp"
@@ -93,7 +93,10 @@ class SpareSegment:
         return self._file is not None and self._filled >= self._size
 
     def step(self) -> bool:
-        """Write and sync one slice. Return False if idle or on failure. Never raises OSError."""
+        """Write and sync up to SLICE_BYTES of zeros. Never raises OSError.
+
+        Returns False if there is nothing to do or the write failed.
+        """
         with self._lock:
             if not self.wanted or self.ready:
                 return False
@@ -130,7 +133,7 @@ class SpareSegment:
                 self._files.remove(self.path)
 
     def _check_free_space(self) -> None:
-        """Raise ENOSPC if the optional spare would take space that the WAL and backend may need."""
+        """Raise ENOSPC if the spare segment would take space that the WAL or backend may need."""
         if self._files.free_bytes(self._directory) < 2 * self._size - self._filled:
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), self.path)
 
@@ -169,7 +172,7 @@ class SpareThread:
         self._event.set()
 
     def stop(self) -> None:
-        """Stop the thread and wait for it, which takes at most one slice."""
+        """Stop the thread and wait for it, which takes at most one `SpareSegment.step`."""
         self._stop = True
         self._event.set()
         if self._worker is not None:

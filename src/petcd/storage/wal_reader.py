@@ -5,8 +5,8 @@ The replay rules are etcd's, except where noted:
 * An entry replaces the entry with the same index and all later entries (a new leader overwrote an
   uncommitted tail). A gap between entries is corruption. petcd also applies this rule to entries at
   or before the start index, so a tail that such an entry replaced is not returned. etcd 3.5 skips
-  those entries and revives the tail. Its last term is then too old, and it may vote for a member
-  that lacks committed entries.
+  those entries and so restores the replaced tail. The term of that etcd member's last entry is then
+  too old, and it may vote for a member that lacks committed entries.
 * The last hard state wins. The metadata must be identical in every segment.
 * The start position must have a snapshot record with the same index and term.
 * petcd only: if the WAL had a different entry at the start index, the snapshot came from a leader
@@ -49,7 +49,8 @@ from petcd.storage.wal_segment import (
 from petcd.storage.wal_tail import corruption_at
 from petcd.wire.hot import DecodeError, parse_raft_entry
 
-# Terms count elections and member IDs are 64-bit hashes, so a jump this large is a misread ID.
+# Terms count elections, so a term that jumps by this much is really a member ID (a 64-bit hash)
+# from a hard state that was misread as an entry.
 _TERM_JUMP: Final = 1 << 32
 # Greater than any index, so that no entry is retained.
 _BEYOND: Final = 1 << 64
@@ -143,7 +144,10 @@ class WalReader:
             raise WalCorrupt(self._file, self.end, why)
 
     def _check_end(self, walk: SegmentWalk, has_header: bool, last: bool) -> None:
-        """Raise WalCorrupt for corruption after the last valid record. A header cannot be torn."""
+        """Raise WalCorrupt if the data after the last valid record is corrupt.
+
+        An incomplete segment header always counts as corruption, never as a torn write.
+        """
         content = content_end(walk.data)
         corruption = walk.fault
         if last and has_header:

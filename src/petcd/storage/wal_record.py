@@ -64,7 +64,8 @@ _COPIED_BYTES: Final = 4096
 _FRAME_FLAGS: Final = [0] + [(0x80 | 8 - i) << 56 for i in range(1, 8)]
 _PADDING: Final = [b""] + [bytes(8 - i) for i in range(1, 8)]
 _ENTRY_START: Final = bytes((0x08, ENTRY, 0x10))
-# Cached framing by entry size, for five-byte CRCs: [before the CRC, after the CRC, padding].
+# Cached bytes that surround an entry in its record, by entry size, for five-byte CRCs: [before the
+# CRC, after the CRC, padding].
 _framings: Final[dict[int, list[bytes]]] = {}
 
 
@@ -91,7 +92,8 @@ def _crc_varint(crc: int) -> bytes:
 
 
 def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
-    """Append the records of `entries` to `out` as fragments to join. Return the running CRC.
+    """Append the records of `entries` to `out` as byte strings to concatenate. Return the running
+    CRC.
 
     The entries of a batch almost always share type and term and have consecutive indexes. The
     shared parts are encoded once: the prefix, the upper bits of the index, and the size-dependent

@@ -5,8 +5,9 @@ consecutive. A segment contains the entries from its first index up to the next 
 index. Other files in the directory are not segments: ``*.tmp`` is a segment in preparation, and
 ``*.broken`` is a copy left by etcd's WAL repair.
 
-Iteration stops at the end of the file, at a zero frame, or at the first invalid record. It reports
-where and why it stopped, and ``wal_tail`` decides whether that is corruption.
+Iteration stops at the end of the file, at a frame (a record's length prefix) of zeros, or at the
+first invalid record. It reports where and why it stopped, and the ``wal_tail`` module decides
+whether that is corruption.
 
 etcd has padded records to 8 bytes since 3.0. Later versions kept appending to unpadded segments, so
 unpadded records are accepted up to the first padded one.

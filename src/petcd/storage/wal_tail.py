@@ -10,15 +10,17 @@ anything is written after it. The WAL can therefore end in three ways:
   after it. This is a **torn tail**. It was never acknowledged and is truncated.
 * Anything else is **corruption** of data that was written, and the WAL is rejected.
 
-The first two rules alone would also truncate synced records if the disk lost a whole sector. The
-data after a torn position is therefore searched for records with a valid CRC chain: an entry, the
-hard state that ends its batch, and one more record. That last record can only have been written
-after the preceding batch was synced. The torn position was then synced too, so it is corruption.
+If the disk lost a whole sector of synced records, the rules above would mistake that for a torn
+tail. The data after a torn position is therefore searched for records with a valid CRC chain: an
+entry, the hard state that ends its batch, and one more record. That last record can only have been
+written after the preceding batch was synced. If such records exist, the seemingly torn data was
+synced too, so the fault is corruption.
 
 The caller does the truncating. In segments before the last, any fault is corruption, because a
 segment is synced before its successor is renamed into place.
 
-Source: the first two rules are etcd's, with 512-byte sectors. The search is petcd's addition.
+Source: the rules for a clean end and a torn tail are etcd's, with 512-byte sectors. The search is
+petcd's addition.
 """
 
 from __future__ import annotations
@@ -121,7 +123,7 @@ def _proof_of_sync(data: bytes, end: int, is_unpadded: bool) -> int:
     """Return the offset of a record that proves that offset `end` was synced, or 0 if none does.
 
     While frames are intact they give the record boundaries, so a client's value cannot be mistaken
-    for WAL records. After the first missing frame, a record may start anywhere.
+    for WAL records. After the first missing frame, the record boundaries are unknown.
     """
     while pos := _record_end(data, end, is_unpadded):
         if pos + FRAME_BYTES > len(data):
@@ -157,10 +159,13 @@ def _record_end(data: bytes, pos: int, is_unpadded: bool) -> int:
 
 
 def _follow_chain(data: bytes, pos: int, is_unpadded: bool) -> tuple[int, int]:
-    """Follow the CRC chain from `pos`. The first record counts if the next one's CRC confirms it.
+    """Verify consecutive records from `pos` by their running CRC.
 
-    Returns two offsets: that of a record following an entry and a hard state (0 if there is none),
-    and the end of the last verified record.
+    The first record has no known predecessor, so it is valid only if the second record's CRC
+    matches.
+
+    Returns two offsets: the start of a record that follows an entry and a hard state (0 if there is
+    none), and the end of the last verified record.
     """
     crc, before, walked = -1, 0, 0
     entry_seen = state_seen = False
