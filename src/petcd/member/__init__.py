@@ -1,6 +1,6 @@
 """The deterministic core of a member: the Raft node and the replicated state machines.
 
-The core performs no I/O. `member.py` describes how the runtime drives it.
+The core performs no I/O. `member.py` describes how the server's event loop drives the core.
 """
 
 from petcd.member.apply import Applier, Outcome

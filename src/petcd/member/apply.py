@@ -13,7 +13,8 @@ Invariants:
 * Data and the applied index share one backend buffer, so they are committed in one transaction.
 
 If authentication is enabled, an entry is applied only if the user named in it has the required
-permissions (`petcd.auth.access`). Entries that members propose themselves name root.
+permissions (`petcd.auth.access`). Entries that a member proposes on its own behalf run as the root
+user.
 
 This module does not respond to clients, elect leaders or perform I/O.
 
@@ -64,8 +65,8 @@ CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
 REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, ClusterCorrupt)
-# Size limit of the cache of decoded transactions between proposal and apply (larger than one
-# batch), and the overhead charged per cached transaction.
+# A member caches the decoded transactions that it proposes until it applies them. These are the
+# cache's size limit (larger than one batch of proposals) and the overhead counted per transaction.
 REMEMBERED_BYTES_MAX: Final = 16 << 20
 REMEMBERED_OVERHEAD_BYTES: Final = 2_000
 
@@ -83,8 +84,8 @@ class UnreadableEntry(Exception):
 class Applier:
     """Applies requests to the state machines of one member.
 
-    `now_s` is the monotonic time that the runtime passed in for the current Raft cycle. Only the
-    leader's lessor uses it, for lease expiry, which is not replicated state.
+    `now_s` is the monotonic time that the caller passed to `begin_batch` for the entries being
+    applied. Only the leader's lessor uses it, for lease expiry, which is not replicated state.
     """
 
     def __init__(
@@ -136,9 +137,9 @@ class Applier:
         self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
 
     def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
-        """Apply any consecutive plain puts starting at `entries[start]` in bulk (`put_runs`).
+        """Apply consecutive puts without a lease or options in bulk, from `entries[start]` on.
 
-        Returns (request ID, outcome) for each put or batch of puts.
+        Returns (request ID, outcome) for each put or batch of puts (see the `put_runs` module).
         """
         if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
             return []
@@ -201,7 +202,7 @@ class Applier:
             outcome = self.store.put_plain(key, value)
         self._headroom_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
         if self._headroom_bytes <= 0:
-            # As in etcd, the put is applied but returns the error, which triggers the alarm.
+            # As in etcd, the put is applied but returns NoSpace, which triggers the NOSPACE alarm.
             return NoSpace()
         return outcome
 
@@ -215,9 +216,9 @@ class Applier:
     def remember(self, request_id: int, body: bytes, request: TxnRequest) -> None:
         """Cache a decoded transaction that this member proposes, to avoid decoding it again.
 
-        The cache is used only if the entry has the same ID and the same bytes, so the effect equals
-        that on a member that decodes the entry. A size limit evicts requests that are never
-        committed.
+        The cached transaction is used only if the committed entry has the same request ID and
+        bytes, so this member gets the same result as members that decode the entry. A size limit
+        evicts requests that are never committed.
         """
         size = REMEMBERED_OVERHEAD_BYTES + len(body)
         self._decoded_bytes += size

@@ -1,4 +1,6 @@
-"""Bare v2 requests, with which etcd members publish their attributes and the cluster version.
+"""Handles bare v2 requests: Raft entries that are not wrapped in an InternalRaftRequest.
+
+etcd members publish their attributes and the cluster version with such requests:
 
     PUT /0/members/<id in hexadecimal>/attributes   {"name":"...","clientURLs":["..."]}
     PUT /0/version                                   3.5.0
@@ -29,7 +31,10 @@ _PETCD_VERSION = "petcdVersion"
 
 
 def request_id_of(data: bytes) -> int:
-    """Return the ID of the request in an entry, whether bare or wrapped. Raises DecodeError."""
+    """Return an entry's request ID, with or without the InternalRaftRequest wrapper.
+
+    Raises DecodeError.
+    """
     try:
         return parse_internal(data)[0]
     except DecodeError:
@@ -60,7 +65,7 @@ def apply_bare_request(request: Request, membership: Membership) -> bool:
 
 
 def bare_publication(request_id: int, request: PublishRequest) -> bytes:
-    """Encode a member's attributes as a bare request that etcd before 3.5 understands."""
+    """Encode a member's attributes as an unwrapped v2 request, for etcd before 3.5."""
     published = request.member_attributes
     assert published is not None, request
     attributes = {

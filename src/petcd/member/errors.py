@@ -91,7 +91,7 @@ class V2NotWritable(RequestError):
 
 
 class MemberTooOld(RequestError):
-    """With authentication enabled, an old member would apply writes that other members reject.
+    """A member is too old for authentication: it would apply writes that others reject.
 
     `version` is the old member's version, or "" if it does not respond. `is_found` means that
     authentication is already enabled, so the local member must exit.

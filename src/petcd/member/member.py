@@ -9,7 +9,7 @@
                         +---------+
                   raft | apply -> store, leases, membership, alarms
 
-The runtime (or the simulator) drives it in Raft cycles:
+The runtime (or the simulator) drives the `Member` by repeating these steps, called a Raft cycle:
 
 1. Call propose(), step() and tick() as events arrive.
 2. Call ready = take_ready(). If it returns None, there is nothing to do.
@@ -61,8 +61,9 @@ PROP: Final = MessageType.PROP
 class Member:
     """One member's replicated state and its Raft node.
 
-    Invariants: `applied_index` is at most the commit index and equals the value in the backend's
-    write buffer. Outcomes are returned in Raft log order, one for each entry that has a request ID.
+    Invariants: `applied_index` is at most the commit index and equals the applied index in the
+    backend's write buffer. Outcomes are returned in Raft log order, one for each entry that has a
+    request ID.
     """
 
     def __init__(
@@ -88,9 +89,11 @@ class Member:
         self._first_commit_term = 0
         self._was_leader = False
         self.leader_changes = 0
-        # Counts applied entries other than runs of plain puts. Such entries can change any state.
+        # Counts the applied entries, except puts that were applied in bulk. The counted entries can
+        # change any state.
         self.others_applied = 0
-        # When this member learned of the current leader, or of the last leader if there is none.
+        # The time at which this member learned of the current leader. While there is no leader, it
+        # keeps the value for the previous leader.
         self.leader_since_s = 0.0
         self._last_leader_id = 0
         self._update_sole_voter()
@@ -165,7 +168,10 @@ class Member:
         self.node.step(message)
 
     def _is_outdated(self, change: bytes) -> bool:
-        """Return whether the leader must drop a change that was checked against older voters."""
+        """Return whether the leader must drop a membership change as outdated.
+
+        A change is outdated if the voters have changed since its quorum check.
+        """
         return self.is_leader and is_outdated(change, self.membership.members())
 
     def tick(self) -> None:
@@ -194,7 +200,7 @@ class Member:
     # -- effects ------------------------------------------------------------------------------
 
     def take_ready(self) -> Ready | None:
-        """Return the next Ready, or None. Complete it before taking another."""
+        """Return Raft's next Ready, or None. Call `complete` before taking another Ready."""
         return self.node.ready() if self.node.has_ready() else None
 
     def take_urgent(self) -> list[Message]:
@@ -206,13 +212,13 @@ class Member:
         return messages
 
     def take_read_states(self) -> list[ReadState]:
-        """Take the reads confirmed since the last Ready. They need not wait for a WAL write."""
+        """Take the confirmed read indexes since the last Ready, without waiting for the WAL."""
         raft = self.node.raft
         states, raft.read_states = raft.read_states, []
         return states
 
     def installed(self, snapshot: Snapshot) -> None:
-        """Record that the WAL and the state machines are now durably at this snapshot."""
+        """Record that `snapshot` is durably installed in the WAL and the state machines."""
         metadata = snapshot.metadata
         self.raft_storage.apply_snapshot(snapshot)
         self.applied_index, self.applied_term = metadata.index, metadata.term
@@ -286,7 +292,10 @@ class Member:
         self.is_sole_voter = voters.ids() == {self.id}
 
     def _follow_leadership(self, now_s: float) -> None:
-        """Track leader changes. Only a leader that has committed in its term expires leases."""
+        """Track leader changes, and start or stop expiring leases.
+
+        A leader expires leases only after it has committed an entry in its own term.
+        """
         leader_id = self.leader_id
         if leader_id != self._last_leader_id:
             self._last_leader_id = leader_id

@@ -25,7 +25,9 @@ def change_membership(membership: Membership, change: ConfChange) -> None:
 
 
 def publish_member(membership: Membership, body: bytes) -> None:
-    """Apply a member's attributes from an encoded ClusterMemberAttrSetRequest. Raises DecodeError.
+    """Apply a member's attributes from an encoded ClusterMemberAttrSetRequest.
+
+    Raises DecodeError.
     """
     request = PublishRequest.decode(body)
     attributes = request.member_attributes

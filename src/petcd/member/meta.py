@@ -1,4 +1,4 @@
-"""The backend's position in the Raft log, stored in the `meta` bucket under etcd's keys.
+"""The backend's position in the Raft log, in the `meta` bucket with the same key names as etcd.
 
     consistent_index  8 bytes, big endian: index of the last entry applied to the backend
     term              8 bytes, big endian: the term of that entry
@@ -62,9 +62,9 @@ def load_conf_state(backend: Lookup) -> ConfState:
 
 
 def save_wal_start(backend: Buckets, index: int, term: int) -> None:
-    """Record the snapshot record from which to read the WAL at the next start.
+    """Store the index and term of the WAL snapshot record where the next startup begins.
 
-    Call this after the record is synced. Without this key, startup searches the whole WAL.
+    Call this after the record is synced. If no position is stored, startup searches the whole WAL.
     """
     backend.put(META, LOG_START, index.to_bytes(8, "big") + term.to_bytes(8, "big"))
 

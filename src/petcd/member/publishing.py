@@ -1,7 +1,7 @@
-"""The message with which a petcd member publishes its attributes: etcd's, plus one field.
+"""The message that publishes a petcd member's attributes: etcd's message plus one field.
 
-etcd ignores the extra field and never writes it. Members can thus tell which of their peers store
-v2 and v3 data together.
+etcd ignores the extra field and never writes it. Members can thus tell which of their peers run
+petcd, and therefore store v2 and v3 data together.
 """
 
 from __future__ import annotations
@@ -11,9 +11,9 @@ from petcd.wire.membership import Attributes
 
 
 class PublishRequest(Message):
-    """membershippb.ClusterMemberAttrSetRequest plus `petcd_version` (`cluster.kinds`).
+    """etcd's membershippb.ClusterMemberAttrSetRequest, plus the field `petcd_version`.
 
-    `petcd_version` is "" for etcd members.
+    `petcd_version` is "" for etcd members. `petcd.cluster.kinds` describes its format.
     """
 
     member_ID: int = field(1, UINT64)

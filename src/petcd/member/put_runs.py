@@ -1,8 +1,8 @@
-"""Applies runs of consecutive plain puts in the Raft log in bulk.
+"""Applies consecutive plain puts (puts without a lease or options) in the Raft log in bulk.
 
-A run continues while no put needs special handling: each has no lease or option, its key has no
-lease, and it stays below the quota. The effect equals calling `Applier.apply` on each entry,
-regardless of where runs begin and end. A test verifies this.
+Such a sequence is called a run. A run ends at the first entry that is not a plain put, overwrites a
+key that has a lease, or would reach the quota. The effect equals calling `Applier.apply` on each
+entry, regardless of where runs begin and end. A test verifies this.
 
 Alarms and permissions are not checked here. `Applier` uses runs only when no alarm is active and
 authentication is disabled.
@@ -18,10 +18,11 @@ from petcd.wire.hot import parse_internal, parse_put
 from petcd.wire.hot_puts import PlainPuts
 
 PUT_TAG: Final = 0x22  # Protobuf tag of InternalRaftRequest.put.
-# The cache is keyed by entry bytes. Longer entries take more time to hash than to parse.
+# The cache of parsed puts is keyed by the entry's bytes. Entries longer than this take more time to
+# hash than to parse, so they are not cached.
 KNOWN_BYTES_MAX: Final = 1024
-# Cache limits, larger than a few batches. A full cache is cleared, which drops proposals that were
-# never committed.
+# Limits of the caches of parsed puts, enough for several batches of proposals. A full cache is
+# cleared, which drops proposals that were never committed.
 KNOWN_MAX: Final = 10_000
 BATCHED_BYTES_MAX: Final = 8 << 20
 
@@ -31,7 +32,10 @@ PlainPut = tuple[Any, ...]
 
 
 class Revisions:
-    """The outcome of a batch, under its first request ID: consecutive revisions from `first`."""
+    """The outcome of a batch of puts, which got consecutive revisions starting at `first`.
+
+    It is reported once, with the request ID of the batch's first put.
+    """
 
     def __init__(self, first: int) -> None:
         self.first = first
@@ -73,7 +77,7 @@ class PutRuns:
     def apply(
         self, entries: list[Entry], start: int, headroom_bytes: int
     ) -> tuple[list[tuple[int, object]], int]:
-        """Apply the run that begins at `entries[start]`, which may be empty.
+        """Apply the consecutive plain puts that begin at `entries[start]`, if there are any.
 
         Returns (request ID, revision) for each put, and the remaining quota headroom. A batch that
         this member proposed has a single outcome, `Revisions`.
@@ -120,7 +124,10 @@ class PutRuns:
         return outcomes, headroom_bytes
 
     def _take_batch(self, entries: list[Entry], start: int) -> _Batch | None:
-        """Return the cached batch at `start`, if it is contiguous and no key has a lease."""
+        """Return the cached batch of puts that begins at `entries[start]`, or None.
+
+        The batch is returned only if its entries are consecutive and none of its keys has a lease.
+        """
         batch = self._batches.pop(entries[start].data, None)
         if batch is None:
             return None

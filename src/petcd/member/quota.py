@@ -14,7 +14,8 @@ PUT_OVERHEAD_BYTES: Final = 256
 LEASE_OVERHEAD_BYTES: Final = 64
 QUOTA_BYTES_DEFAULT: Final = 2 * 1024 * 1024 * 1024
 NO_LIMIT_BYTES: Final = 1 << 62
-# The alarm clears only when usage falls below this share of the quota, so that it does not flap.
+# The NOSPACE alarm clears only when usage falls below this share of the quota, so that it does not
+# flap.
 CLEAR_SHARE: Final = 0.9
 
 
@@ -24,7 +25,9 @@ def put_cost(request: PutRequest) -> int:
 
 
 def txn_cost(request: TxnRequest) -> int:
-    """Return the bytes charged for a transaction's costlier branch, including nested transactions.
+    """Return the bytes charged for a transaction's more expensive branch.
+
+    Nested transactions are included.
     """
     return max(_branch_cost(request.success), _branch_cost(request.failure))
 

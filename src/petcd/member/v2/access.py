@@ -10,7 +10,8 @@ Permissions are key ranges (`petcd.auth`). An operation on a path needs them on 
     set a TTL on a directory         all keys under it
     POST                             the key that would be created
 
-Requests without credentials have no user and get the permissions of the `guest` role.
+A directory's marker is the key `<path>/` that represents it in the store. Requests without
+credentials have no user and get the permissions of the `guest` role.
 
 Members run these checks on apply, so the result depends only on the entry and the replicated state.
 """
@@ -113,7 +114,7 @@ class V2Access:
             self._users.check_root(who.user)
             return
         path = path_in_log(request.Path)
-        if path is not None:  # The view rejects all other paths.
+        if path is not None:  # `V2View.apply` rejects all other paths.
             _deny_unless(self._may_write(self._permissions(who), path, request))
 
     def _may_write(self, permissions: Permissions, path: bytes, request: Request) -> bool:
@@ -131,7 +132,10 @@ class V2Access:
 
 
 def keys_below(directory: bytes) -> tuple[bytes, bytes]:
-    """Return the key range of a directory, including its marker. The root has no marker."""
+    """Return the key range of a directory, including its own key, `<path>/`.
+
+    The root directory has no key of its own.
+    """
     prefix = paths.below(directory)
     return b"/\0" if directory == paths.ROOT else prefix, prefix[:-1] + b"0"
 

@@ -1,4 +1,4 @@
-"""Reasons for the v2 view to reject a request. `api.v2.errors` has the codes and messages.
+"""Reasons for rejecting a v2 request. `api.v2.errors` has the codes and messages.
 
 `cause` is the path or failed comparison that the response names. `index` is the store's revision
 when the request was evaluated.

@@ -1,9 +1,9 @@
 """Tracks the absolute expiration times of v2 nodes, by lease.
 
 Each node with a TTL is attached to its own lease, so that v3 clients see a lease and snapshots
-carry it. The lease does not trigger the expiry, and is granted for longer than the node's TTL. As
-in etcd, a SYNC entry with the leader's time expires the node. All members thus remove the same
-nodes in the same order, and a leader change does not extend any TTL.
+include that lease. The lease does not trigger the expiry, and is granted for longer than the node's
+TTL. As in etcd, a SYNC entry with the leader's time expires the node. All members thus remove the
+same nodes in the same order, and a leader change does not extend any TTL.
 
 Invariant: this is replicated state, identical on all members. Ties are broken by lease ID.
 """
@@ -11,9 +11,10 @@ Invariant: this is replicated state, identical on all members. Ties are broken b
 import heapq
 from typing import Final
 
-# The high bits of v2 lease IDs ("v2" in ASCII). The low bits are the revision, so IDs never repeat.
+# The high bits of v2 lease IDs ("v2" in ASCII). The low bits are the revision at which the node was
+# written, so IDs never repeat.
 LEASE_BASE: Final = 0x7632 << 48
-# How long the lease outlives the node.
+# A v2 node's lease is granted for this many seconds longer than the node's TTL.
 LEASE_GRACE_S: Final = 60
 _NS_PER_S: Final = 1_000_000_000
 LEASE_TTL_S_MAX: Final = 9_000_000_000

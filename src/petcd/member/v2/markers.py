@@ -1,16 +1,17 @@
-"""Backfills notes for directory markers in older data, using the store's history.
+"""Backfills the v2 metadata that older data lacks, using the store's history.
 
-Every revision that writes v2 directory markers has a note, which identifies the markers as v2's.
-Older data can contain markers without a note, written by a plain `set` that created parent
-directories:
+A directory marker is an empty key that ends in a slash and represents a v2 directory. Every
+revision that writes markers has a note (a v2 metadata record, see the `notes` module), which shows
+that the v2 API wrote them. Older data can contain markers without a note, written by a plain `set`
+that created parent directories:
 
     /a/        ""        each key is a prefix of the next; all but the last are new and empty;
     /a/b/      ""        none has a lease, and no other key has this revision
     /a/b/file  value
 
 A note is written once for each such revision, and `meta/petcdNoted` records that this was done. A
-marker whose file was later overwritten and compacted can no longer be recognized. It stays visible,
-like any key that a v3 client might have put.
+marker whose file was later overwritten and compacted can no longer be recognized. It stays visible
+to v3 clients, like any key that a v3 client might have put.
 
 Revisions that already have a note are skipped. The store, not this module, hides the markers.
 """
@@ -31,7 +32,7 @@ NOTED: Final = b"petcdNoted"
 
 
 def note_old_markers(store: Store, notes: Notes, backend: Buckets) -> None:
-    """Write the missing notes, unless this has been done before."""
+    """Write the v2 metadata records (notes) that older data lacks, unless already done."""
     if backend.get(META, NOTED) is not None:
         return
     for revision in sorted(store.puts_of_directories()):
@@ -44,7 +45,9 @@ def note_old_markers(store: Store, notes: Notes, backend: Buckets) -> None:
 
 
 def mark_noted(backend: Buckets) -> None:
-    """Record that no note is missing, as is also true of a snapshot from a member that writes them.
+    """Record that the backend needs no backfill of v2 metadata records (notes).
+
+    This also holds for a snapshot from a member that writes those records.
     """
     backend.put(META, NOTED, b"1")
 

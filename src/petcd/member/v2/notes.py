@@ -6,8 +6,9 @@
 Most revisions need no note. By default, a put is a `set` whose created index is its revision, and a
 delete is a `delete`. A note records anything else: another action, that the node is a directory,
 its expiration time, the created index that an update preserved, or that watchers are not notified.
-A note also identifies the directory markers in its revision as v2's rather than keys of a v3
-client, so every revision with markers has one. `markers` backfills notes for older data.
+A note also shows that the v2 API, not a v3 client, wrote the directory markers (empty keys that end
+in a slash) in its revision. Every revision with markers therefore has a note. The `markers` module
+backfills notes for older data.
 
 Invariants: a note describes the single event of its revision. It is committed in the same batch as
 the revision's rows, and is retained as long as any of those rows can be read or watched.
@@ -68,7 +69,10 @@ class Note:
         return self.path + b"/" if self.is_dir else self.path
 
     def keys_put(self) -> list[bytes]:
-        """Return the keys that the revision may have put, markers first. A removal puts none."""
+        """Return the keys that the revision may have put, parent directories first.
+
+        The list is empty for a removal.
+        """
         if self.action in REMOVALS:
             return []
         return [*(directory + b"/" for directory in paths.ancestors(self.path)), self.key]
@@ -105,14 +109,14 @@ class Note:
 
 
 class Notes:
-    """Reads and writes the notes in the `v2` bucket."""
+    """Reads and writes the per-revision v2 metadata (`Note`) in the `v2` bucket."""
 
     __slots__ = ("_backend", "_newest", "_trimmed")
 
     def __init__(self, backend: Buckets) -> None:
         self._backend = backend
         self._newest = sys.maxsize  # Upper bound of the revisions that have a note.
-        self._trimmed = 0  # Compacted revision of the last trim in this process.
+        self._trimmed = 0  # Compact revision at the last `trim_steps` in this process.
 
     def load(self) -> None:
         """Find the newest note, so that lookups of later revisions can skip the backend."""
@@ -128,7 +132,11 @@ class Notes:
         return None if data is None else Note.decode(data)
 
     def put(self, revision: int, note: Note, proves: bool = False) -> None:
-        """Write a note, unless it only has default values and is not needed to identify markers."""
+        """Write the note for a revision, unless the note has only default values.
+
+        With `proves`, always write it, because it shows that the v2 API wrote the revision's
+        directory keys.
+        """
         if proves or note.differs_from_default:
             self._newest = max(self._newest, revision)
             self._backend.put(BUCKET, revision.to_bytes(8, "big"), note.encode())

@@ -15,7 +15,8 @@ import re
 from typing import Final
 
 ROOT: Final = b"/"
-# Deeper keys have no node, because the total size of a key's ancestor paths is quadratic in depth.
+# Keys with more path components are not visible in v2, because the total size of a key's ancestor
+# paths is quadratic in its depth.
 PARTS_MAX: Final = 500
 # The prefix that etcd adds to client paths in the Raft log.
 LOG_PREFIX: Final = "/1"
@@ -51,12 +52,18 @@ def ancestors(path: bytes) -> list[bytes]:
 
 
 def below(directory: bytes) -> bytes:
-    """Return a directory's key prefix, which is also its marker key except for the root."""
+    """Return a directory's key prefix.
+
+    Except for the root, this is also the key that represents the directory in the store.
+    """
     return ROOT if directory == ROOT else directory + b"/"
 
 
 def is_shown(path: bytes) -> bool:
-    """Return whether a key appears in v2 listings and watches. Pass a marker without its slash."""
+    """Return whether a key appears in v2 listings and watches.
+
+    Pass a directory's key without its trailing slash.
+    """
     if _ODD_PART.search(path) or (len(path) > PARTS_MAX and path.count(b"/") > PARTS_MAX):
         return False
     if path.isascii():

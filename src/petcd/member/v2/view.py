@@ -13,8 +13,8 @@ How v2 and v3 interact (docs/reference/v2.md):
 * A key written through v3 is read as if `set` had written it.
 * A key that is also a prefix of other keys is a file. The keys under it can be read by their own
   paths, but are not listed, and v2 cannot write there.
-* A directory created through v2, including an implicit parent, has a marker and so outlives its
-  children. Other directories disappear with their last key.
+* A directory created through v2, including an implicit parent, has a marker (an empty key
+  `<path>/`) and so outlives its children. Other directories disappear with their last key.
 
 Invariants: the result depends only on the entry and the replicated state. A rejected request
 changes nothing. Each request that changes something uses one revision and sends watchers one event.
@@ -78,7 +78,7 @@ class V2View:
         self.load()
 
     def load(self) -> None:
-        """Rebuild the v2 lease expiry times and the hidden markers from the notes."""
+        """Rebuild the expiry times and hide the directory keys from v3, using the v2 metadata."""
         self.expiries.clear()
         self.notes.load()
         note_old_markers(self.store, self.notes, self._backend)
@@ -94,7 +94,10 @@ class V2View:
                 self.expiries.add(lease, note.expiration_ns)
 
     def trim_step(self) -> bool:
-        """Delete notes of compacted revisions for a few milliseconds. Return False when done."""
+        """Delete the v2 metadata of compacted revisions for a few milliseconds.
+
+        Returns False when nothing is left to delete.
+        """
         if self._trimming is None:
             self._trimming = self.notes.trim_steps(self.store)
         for _ in self._trimming:
@@ -105,7 +108,7 @@ class V2View:
     # -- reading ------------------------------------------------------------------------------
 
     def node_of(self, kv: bytes) -> Node:
-        """Convert an encoded KeyValue to a file node, or to a directory node if it is a marker."""
+        """Convert an encoded KeyValue to a file node, or a directory if its key ends in "/"."""
         key, create, modified, version, value, lease = decode_kv(kv)
         return self._node_of(key, create, modified, version, value, lease)
 
@@ -149,7 +152,10 @@ class V2View:
         return found
 
     def _missing(self, path: bytes) -> NodeNotFound | NotADirectory:
-        """Return the error for a missing path: its first missing component, or an ancestor file."""
+        """Return the error for a path that does not exist.
+
+        The error names the first missing component, or the ancestor that is a file.
+        """
         index = self.store.revision
         for directory in paths.ancestors(path):
             if self.store.has(directory):
@@ -256,7 +262,7 @@ class V2View:
         return self._create(self.next_in_order(path), request)
 
     def next_in_order(self, path: bytes) -> bytes:
-        """Return the path that a POST to `path` would create. It is named after the next index."""
+        """Return the path that a POST to `path` would create, named after the next revision."""
         return paths.below(path) + b"%020d" % (self.store.revision + 1)
 
     def _place(
@@ -361,7 +367,7 @@ class V2View:
         return Event(action, Node(path, None, is_dir, revision, prev.created), prev, revision)
 
     def _keys_below(self, path: bytes) -> list[bytes]:
-        """Return all keys in a directory, starting with its marker."""
+        """Return all keys in a directory, starting with the directory's own key if it has one."""
         return self.store.keys_below(path + b"/")
 
     def _sync(self, cutoff_ns: int) -> None:
@@ -371,7 +377,7 @@ class V2View:
             self.revoke_orphaned_leases()
 
     def end_lease(self, lease: int, own_keys_only: bool) -> None:
-        """Handle the direct revocation of a v2 lease: its node expires now, with all its children.
+        """Apply a LeaseRevoke of a v2 node's lease: the node and its children expire now.
 
         With `own_keys_only`, only the lease's own keys are deleted, as etcd members do.
         """
@@ -439,7 +445,10 @@ class V2View:
                 raise NotADirectory(paths.text_of(directory), self.store.revision)
 
     def _own_lease(self, key: bytes) -> int:
-        """Return the lease that v2 granted for a key, or 0 if none or if v3 overwrote the key."""
+        """Return the lease that the v2 API granted for a key.
+
+        Returns 0 if there is no such lease or a v3 client has overwritten the key.
+        """
         kv = self.store.get(key)
         if kv is None:
             return 0
@@ -461,7 +470,7 @@ class V2View:
     def _write(
         self, deletes: list[bytes], puts: list[tuple[bytes, bytes, int]], note: Note
     ) -> None:
-        """Write deletes, puts and the note as one revision, and hide the markers from v3 reads."""
+        """Write deletes, puts and v2 metadata as one revision, and hide directory keys from v3."""
         if len(puts) == 1 and not deletes:
             self.store.put(*puts[0])
         else:

@@ -9,14 +9,14 @@ An event goes to:
 * recursive watchers of an ancestor, unless a component in between begins with an underscore,
 * all watchers under a directory, if that directory was removed.
 
-A v3 put is reported as `set` and a v3 delete as `delete`. Directory markers produce events only if
-a note says so. Refreshes produce no events.
+A v3 put is reported as `set` and a v3 delete as `delete`. A directory's own key produces an event
+only if the revision's note (its v2 metadata) names that directory. Refreshes produce no events.
 
 History comes from the store, so a watcher can start at any revision above the compacted revision
 (whose previous values are gone). etcd retains only 1000 events.
 
 Invariants: a watcher receives every event from its start index exactly once, complete and in order,
-or else it is closed. Each step reads a bounded number of changes.
+or else it is closed. Each `catch_up_step` reads a bounded number of changes.
 
 This module does not handle HTTP and stores no events. Source: etcd's v2 store (watcher hub, event
 history).
@@ -39,7 +39,7 @@ from petcd.mvcc.revision import DELETE, Change
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import decode_kv
 
-# Changes read for one watcher per step, at 10 to 20 us each.
+# Changes read for one watcher per `catch_up_step`, at 10 to 20 us each.
 SLICE_CHANGES: Final = 150
 
 _revision_of: Final = attrgetter("revision")
@@ -72,8 +72,9 @@ class V2Watch:
         self.ended = False
         # Events below this revision were not requested or have been delivered.
         self.next_revision = since
-        # The number of events of `next_revision` that were already delivered. For a finished long
-        # poll, the number delivered from its event's revision, if that revision may have more.
+        # The number of events of `next_revision` that were already delivered. After a long poll has
+        # received its event, this is instead the number of events delivered from that event's
+        # revision, or 0 if the revision cannot have more events.
         self.told = told
         self.history: Iterator[tuple[int, Iterator[Change]]] | None = None
         self.history_end = 0  # The revision at which `history` ends, exclusive.
@@ -97,7 +98,7 @@ class V2Watchers:
     """All v2 watchers of a member. Create it after the store is loaded."""
 
     def __init__(self, view: V2View, behind: Callable[[], None]) -> None:
-        """`behind` is called when there is work for `catch_up_step`."""
+        """Create the registry. It calls `behind` when there is work for `catch_up_step`."""
         self._view = view
         self._store = view.store
         self._signal = behind
@@ -188,7 +189,8 @@ class V2Watchers:
                             self._deliver(watch, event)
 
     def skip_to(self, revision: int) -> None:
-        """Handle a snapshot installation, which moved the store to `revision` without notifying.
+        """Handle a snapshot installation, which moved the store to `revision` without calling
+        `notify`.
 
         All watchers catch up from history. A watcher whose revisions were compacted is closed.
         """
@@ -204,7 +206,7 @@ class V2Watchers:
             self._signal()
 
     def _watching(self, path: bytes, directory_gone: bool) -> list[V2Watch]:
-        """Return the live watches that should receive an event on `path`."""
+        """Return the caught-up watches that should receive an event on `path`."""
         live = self._live
         found = [
             watch
@@ -224,7 +226,10 @@ class V2Watchers:
     # -- catching up from history ------------------------------------------------------------------
 
     def catch_up_step(self) -> bool:
-        """Read a slice of history for one watcher, round-robin. Return whether work remains."""
+        """Read part of the history for one lagging watcher. Return whether work remains.
+
+        The lagging watchers are served round-robin.
+        """
         if self._behind:
             watch = next(iter(self._behind))
             del self._behind[watch]
@@ -276,7 +281,7 @@ class V2Watchers:
     def _event_sources(
         self, revision: int, changes: list[Change]
     ) -> Iterator[tuple[bytes, Change | None, Note | None]]:
-        """Yield (path, change of its key, note) for each event of one revision."""
+        """Yield (path, change of its key, v2 metadata) for each event of one revision."""
         note = self._view.notes.get(revision)
         if note is not None:
             if not note.refresh:
