@@ -28,8 +28,8 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 class AccessRules:
     """Permission checks. Each returns if the request is allowed, and raises AuthError if not.
 
-    Use them only while authentication is enabled. `keys_of_lease` returns the keys attached to a
-    lease, and no keys for an unknown lease.
+    Use the checks only while authentication is enabled. `keys_of_lease` returns the keys attached
+    to a lease, and no keys for an unknown lease.
     """
 
     __slots__ = ("_keys_of_lease", "_users")
@@ -87,7 +87,7 @@ class AccessRules:
             self.check_txn(who, operation.request_txn)
 
     def check_lease(self, who: Identity, lease_id: int) -> None:
-        """Check revoking a lease or attaching a key to the lease.
+        """Check permission to revoke a lease or to attach a key to the lease.
 
         A user with the root role passes even with an outdated auth revision, because etcd does not
         check the revision here.
@@ -99,5 +99,8 @@ class AccessRules:
                 raise PermissionDenied
 
     def check_root(self, who: Identity) -> None:
-        """Check managing users, roles or members. As in etcd, the auth revision is not checked."""
+        """Check permission to manage users, roles or members.
+
+        As in etcd, the auth revision is not checked.
+        """
         self._users.check_root(who.user)

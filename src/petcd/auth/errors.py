@@ -69,7 +69,10 @@ class NotEnabled(AuthError):
 
 
 class LoginFailed(AuthError):
-    """The name or password is wrong, or the user has no password. The client is not told which."""
+    """The name or password is wrong, or the user has no password.
+
+    The client gets the same error in all three cases.
+    """
 
 
 class InvalidToken(AuthError):

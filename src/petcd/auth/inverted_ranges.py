@@ -1,9 +1,9 @@
 """etcd's permission decision for an inverted range, whose end is not above its start key.
 
-An inverted range is empty, so it reads and deletes nothing. But a transaction that contains one is
-allowed or denied as a whole, and etcd's decision depends on the shape of its interval tree of
-permissions. A petcd member in a cluster with etcd members must decide the same way, so this module
-builds the same tree.
+An inverted range is empty, so it reads and deletes nothing. But a transaction that contains an
+inverted range is allowed or denied as a whole, and etcd's decision depends on the shape of its
+interval tree of permissions. A petcd member in a cluster with etcd members must decide the same
+way, so this module builds the same tree.
 
 The tree is a red-black tree of the granted ranges, ordered by start key. A search for [key, end)
 succeeds if it reaches a range that contains `key`. The search does not descend below a range that

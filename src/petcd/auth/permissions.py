@@ -38,7 +38,10 @@ class Granted:
         self._tree: GrantedTree | None = None  # built lazily, because inverted ranges are rare
 
     def covers(self, key: bytes, end: bytes) -> bool:
-        """Whether the granted ranges cover the range. An inverted range is decided as in etcd."""
+        """Whether the granted ranges cover the range.
+
+        If `end` is not above `key`, the result follows etcd's search of its interval tree.
+        """
         if end and end <= key and end != OPEN_END:
             if self._tree is None:
                 self._tree = GrantedTree(self._ranges)

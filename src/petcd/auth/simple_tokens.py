@@ -39,7 +39,7 @@ class SimpleTokens:
         """Create and return the token for a login entry.
 
         Returns an empty string if `random_part` is empty. Members that use JWTs propose an empty
-        one, and a token that consisted of the index alone could be guessed.
+        `random_part`, and a token that consisted of the index alone could be guessed.
         """
         if not random_part:
             return ""

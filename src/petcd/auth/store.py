@@ -43,8 +43,8 @@ ENABLED, REVISION = b"authEnabled", b"authRevision"
 # Names are database keys, and this is the maximum key length of etcd's database. An etcd member
 # accepts a longer name from a client, and every etcd member then crashes when it applies the entry.
 NAME_BYTES_MAX = 32_768
-# etcd iterates only over names that sort before this key. A user with a later name is not listed,
-# keeps a role after the role is deleted, and can access no key without the root role.
+# etcd iterates only over names that sort before this key. A user whose name sorts later is not
+# listed, keeps a role after the role is deleted, and can access keys only with the root role.
 NAMES_END = b"\xff"
 ROOT = "root"
 # The role for requests without credentials. Only the v2 API accepts such requests.
@@ -279,7 +279,8 @@ class AuthStore:
     def change_password(self, request: AuthUserChangePasswordRequest) -> None:
         """Set a user's password and invalidate the user's simple tokens.
 
-        A no-password user gets no password. Raises UserNotFound, InvalidManagement.
+        A user created with the `no_password` option stays without a password. Raises UserNotFound,
+        InvalidManagement.
         """
         user = self._user(request.name)
         if has_password(user):
@@ -307,8 +308,10 @@ class AuthStore:
         self._put_users([user])
 
     def _hashed(self, password: str, hashed: str) -> bytes:
-        """Return the hash to store for an entry. As in etcd, an entry with neither field stores an
-        empty hash, which no password matches."""
+        """Return the hash to store, given an entry's plaintext `password` and base64 `hashed`.
+
+        As in etcd, an entry with neither field stores an empty hash, which no password matches.
+        """
         if password and not hashed:
             return self._hash_password(password)
         try:

@@ -7,11 +7,11 @@ Each member publishes its kind:
     (absent)    unknown: the member was added but has not started, and may be petcd or etcd
 
 etcd members store v2 data separately from v3 data, so they must not receive petcd's v2 entries.
-From level 1 on, a leader withholds v2 entries from members of unknown kind (`server.v2_entries`).
-v2 writes are therefore allowed while such members exist, as long as the other members form a
-quorum. If the quorum needs a member of unknown kind, an entry that this member must not receive
-would block the cluster. In that case v2 writes wait until the member starts, as all other writes
-do.
+From feature level 1 on, a leader withholds v2 entries from members of unknown kind (see
+`petcd.server.v2_entries`). v2 writes are therefore allowed while such members exist, as long as the
+other members form a quorum. If the quorum needs a member of unknown kind, a v2 entry withheld from
+that member would block the cluster. In that case v2 writes wait until the member starts, as all
+other writes do.
 """
 
 from __future__ import annotations
@@ -23,8 +23,8 @@ from petcd.cluster.ids import format_id
 
 # Feature levels:
 #
-# * Level 1 withholds v2 entries from members of unknown kind, and stores a note for each revision
-#   in which the v2 API created directories.
+# * Level 1 withholds v2 entries from members of unknown kind, and stores a v2 metadata record for
+#   each revision in which the v2 API created directories.
 # * Level 2 checks the user's permissions when it applies an entry.
 LEVEL = 2
 
@@ -47,26 +47,29 @@ class Known(Protocol):
 
 
 def kind_of_petcd(version: str) -> str:
-    """Return the kind that a petcd member of this version publishes."""
+    """Return the "<version>+<feature level>" string that a petcd member publishes."""
     return f"{version}+{LEVEL}"
 
 
 def level_of(kind: str) -> int:
-    """Return a kind's feature level, which is 0 for etcd and for petcd versions without levels."""
+    """Return the feature level in a published "<version>+<feature level>" string.
+
+    The level is 0 for etcd and for petcd versions without levels.
+    """
     level = kind.partition("+")[2]
     return int(level) if level.isdecimal() else 0
 
 
 def kind_key(member_id: int) -> bytes:
-    """Return the key under which the `cluster` bucket stores a member's kind."""
+    """Return the key in the `cluster` bucket that records which implementation a member runs."""
     return KIND_PREFIX + format_id(member_id).encode()
 
 
 def v2_writes(members: Iterable[Known], kinds: Mapping[int, str]) -> int:
     """Return the state of v2 writes: OPEN, WAITING (for a member to start) or REFUSED.
 
-    A member that has client URLs has published its attributes. If it has no kind, the member list
-    came from etcd, so the member counts as an etcd member.
+    A member that has client URLs has published its attributes. If `kinds` has no entry for such a
+    member, the member list came from etcd, so the member counts as an etcd member.
     """
     unknown, known_kinds, voters, known_voters = 0, [], 0, 0
     for member in members:

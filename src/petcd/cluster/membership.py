@@ -118,7 +118,10 @@ class Membership:
     def __init__(
         self, *, backend: Buckets, cluster_id: int, local_id: int, learners_max: int = 1
     ) -> None:
-        """`learners_max` must be equal on all members, because it decides which changes apply."""
+        """Create an empty member list.
+
+        `learners_max` must be equal on all members, because it decides which changes are rejected.
+        """
         self._backend = backend
         self.cluster_id = cluster_id
         self.local_id = local_id
@@ -127,7 +130,7 @@ class Membership:
         self.is_all_petcd = True
         # Whether any member has published that it runs etcd.
         self.has_etcd = False
-        self.v2_writes = OPEN  # whether v2 writes are allowed; see `kinds`
+        self.v2_writes = OPEN  # whether v2 writes are allowed; see the `kinds` module
         # Incremented on every change of the member list, so that callers can detect changes.
         self.changes = 0
         self._learners_max = learners_max
@@ -170,17 +173,17 @@ class Membership:
         return self._members.get(self.local_id)
 
     def _update_kind_flags(self) -> None:
-        """Recompute the flags that depend on the members' kinds.
+        """Recompute the flags that depend on whether each member runs petcd or etcd.
 
-        A member of unknown kind may run etcd: either it has not started, or the member list came
-        from an etcd snapshot.
+        A member that has not published its implementation may run etcd: either it has not started,
+        or the member list came from an etcd snapshot.
         """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
         self.v2_writes = v2_writes(self._members.values(), self._kinds)
 
     def kind_of(self, member_id: int) -> str | None:
-        """Return the kind that a member has published (see `kinds`), or None if unknown."""
+        """Return a member's petcd version and feature level, "" for etcd, or None if unknown."""
         return self._kinds.get(member_id)
 
     # -- checks -------------------------------------------------------------------------------

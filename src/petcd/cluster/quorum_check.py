@@ -71,7 +71,10 @@ def checked_with(body: bytes, members: Iterable[MemberInfo]) -> bytes:
 
 
 def is_outdated(body: bytes, members: Iterable[MemberInfo]) -> bool:
-    """Return whether a change was checked against different voters. False if it lists none."""
+    """Return whether the voters differ from those against which a change was checked.
+
+    Returns False if the change does not list any voters.
+    """
     if _CHECKED_WITH.encode() not in body:
         return False
     try:

@@ -19,7 +19,7 @@ STALE_ENTRIES_MIN = 64
 
 
 class Deadlines:
-    """One deadline per lease ID. Updates take amortized O(log n), and the earliest takes O(1)."""
+    """One deadline per lease ID. An update is amortized O(log n); finding the earliest is O(1)."""
 
     __slots__ = ("_due", "_heap")
 

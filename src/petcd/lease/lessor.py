@@ -17,7 +17,7 @@ Invariants:
 
 * A lease never expires before its TTL has elapsed, on the primary's clock, since the grant or the
   last renewal. A new primary gives every lease its full TTL (or its checkpointed remaining TTL)
-  plus an extension.
+  plus one election timeout.
 * An expired lease cannot be renewed. Either it is revoked, or a later primary restarts its TTL.
 * A renewal does not update the heap. A queued deadline may be too early but is never too late, and
   it is corrected when it becomes due. A renewal therefore takes O(1), and a grant or revoke takes
@@ -57,7 +57,8 @@ TTL_S_MAX = 9_000_000_000
 REVOKE_RATE = 5_000
 # If a proposed revocation has not been applied after this time, it is proposed again.
 RETRY_INTERVAL_S = 3.0
-# As in etcd, a lease with a longer TTL checkpoints its remaining TTL to the log at this interval.
+# As in etcd, the leader checkpoints a lease's remaining TTL to the Raft log at this interval, if
+# the TTL is longer than the interval.
 CHECKPOINT_INTERVAL_S = 300.0
 # Maximum leases examined per call of `expired` or `checkpoints_due`, besides those returned. Each
 # costs 2 to 4 us when there are 100,000 leases.
@@ -80,7 +81,7 @@ def ttl_s_min(election_ticks: int, heartbeat_ms: int) -> int:
 
 
 class _Lease:
-    """One lease. `expiry_s` is valid only if the lease's `epoch` equals the lessor's."""
+    """One lease. `expiry_s` is valid only if `epoch` equals the lessor's promotion count."""
 
     __slots__ = ("checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "ttl_s")
 
@@ -93,7 +94,7 @@ class _Lease:
         self.keys: set[bytes] | None = None  # most leases have no key or one key
 
     def span_s(self) -> int:
-        """Return the lease's lifetime after a leader change, excluding the extension."""
+        """Return the TTL that a new leader gives the lease, before adding an election timeout."""
         return self.remaining_s if self.remaining_s > 0 else self.ttl_s
 
 
@@ -136,8 +137,8 @@ class Lessor:
         self._primary = False
         self._epoch = 0  # counts promotions; a lease from an earlier epoch has no expiry yet
         self._promoted_s = 0.0
-        self._start_s = 0.0  # when the TTLs start to run: promotion time plus extension
-        self._without_expiry: list[int] = []  # IDs that may not have an expiry in this epoch yet
+        self._start_s = 0.0  # when TTLs start to run: promotion time plus `extend_s`
+        self._without_expiry: list[int] = []  # IDs that may have no expiry since the last promotion
         self._spread: ExpirySpread | None = None
         self._expiries = Deadlines()
         self._checkpoints = Deadlines()
@@ -410,7 +411,10 @@ class Lessor:
         self._checkpoints.clear()
 
     def _with_expiry(self, lease_id: int) -> _Lease | None:
-        """Return the lease, with its expiry set for this epoch, or None. Raises NotPrimary."""
+        """Return the lease, or None, first giving it an expiry if it has none since `promote`.
+
+        Raises NotPrimary.
+        """
         if not self._primary:
             raise NotPrimary
         lease = self._leases.get(lease_id)
@@ -419,7 +423,7 @@ class Lessor:
         return lease
 
     def _assign_expiries(self, count_max: int) -> None:
-        """Assign an expiry to up to `count_max` of the leases that predate this epoch."""
+        """Assign an expiry to up to `count_max` of the leases granted before `promote`."""
         pending = self._without_expiry
         for _ in range(min(count_max, len(pending))):
             lease_id = pending.pop()
@@ -431,7 +435,7 @@ class Lessor:
 
     def _assign_expiry(self, lease_id: int, lease: _Lease) -> None:
         lease.epoch = self._epoch
-        lease.checkpoint_due = False  # an earlier epoch's checkpoint was applied or is lost
+        lease.checkpoint_due = False  # a checkpoint from before `promote` was applied or lost
         expiry_s = self._start_s + lease.span_s()
         lease.expiry_s = expiry_s if self._spread is None else self._spread.place(expiry_s)
         self._expiries.set(lease_id, lease.expiry_s)

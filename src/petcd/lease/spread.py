@@ -1,8 +1,9 @@
 """Spreads out lease expiries after a leader change, so that they do not all fall in one second.
 
 A new leader restarts every lease's TTL, so leases that were granted over the course of an hour
-would expire together. This module counts the expiries in each second. A lease that falls in a full
-second moves to the next second with spare capacity and keeps its fractional part.
+would expire together. This module counts the expiries in each second. If a second has reached its
+limit, a further expiry in it moves to the next second with spare capacity and keeps its fractional
+part.
 
 Invariants: an expiry never moves to an earlier time. No second gets more than `per_second_max`
 expiries. Placing an expiry takes amortized O(1), in any order.
@@ -24,7 +25,7 @@ class ExpirySpread:
         self._later: dict[int, int] = {}  # a full second -> a later second that may not be full
 
     def place(self, expiry_s: float) -> float:
-        """Delay the expiry by whole seconds until its second is not full, and count it there."""
+        """Count and return an expiry, delayed by whole seconds if its second is at the limit."""
         wanted = int(expiry_s)
         second = self._first_not_full(wanted)
         count = self._counts.get(second, 0) + 1
