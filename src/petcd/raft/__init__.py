@@ -6,7 +6,7 @@ machine, and drives one `RawNode`:
     tick(), step(message), propose(...), read_index(...)      as events occur
     while node.has_ready(): process node.ready(), then node.advance()
 
-The terms, messages and log lines are those of etcd's raft library. As a result, petcd and etcd
+The terminology, messages and log lines match etcd's raft library. As a result, petcd and etcd
 members can form one Raft group, and etcd's published traces can test this implementation.
 
 ## Processing a Ready
@@ -14,9 +14,9 @@ members can form one Raft group, and etcd's published traces can test this imple
 For each `Ready`, in this order:
 
 1. Persist `snapshot` (if any), then `entries`, then `hard_state` (if any). Entry i replaces all
-   existing entries from index i onward. If `must_sync` is False, only the commit index changed,
-   and the write may be deferred until the next write. Afterwards the entries must be readable
-   through the node's `Storage` (append them to the `MemoryStorage`).
+   existing entries from index i onward. If `must_sync` is False, only the commit index changed, and
+   the write may be deferred until the next write. Afterwards the entries must be readable through
+   the node's `Storage` (append them to the `MemoryStorage`).
 2. Send `messages`. This comes after step 1 because messages acknowledge what step 1 persisted.
    Exception: a leader may send APP messages while it is still writing (dissertation section
    10.2.1), because its own acknowledgement counts only after `advance()`. Messages may be lost.
@@ -25,7 +25,8 @@ For each `Ready`, in this order:
    CONF_CHANGE_V2, call `apply_conf_change(decode_conf_change(entry))`, unless the application
    rejects the change; every member must reach the same decision. Skip empty entries, and entries
    that are covered by a snapshot installed after the Ready was returned.
-4. Serve the `read_states` whose index has been applied. Hold the rest until their index is.
+4. Serve the `read_states` whose index has been applied. Hold each of the others until its index has
+   been applied.
 5. Call `advance()`. Only step 1 must be complete; entries may still be being applied, in order.
    Then call `has_ready()` again, because a single voter commits entries during `advance()`.
 
@@ -34,11 +35,11 @@ Durability requirements:
 * Persist the term and the vote before sending any message of that term.
 * Persist entries before sending the APP_RESP that acknowledges them, and before the leader counts
   its own copy toward the quorum.
-* Persist entries before relying on their commit after a restart. The commit index itself is only a
-  hint: losing it merely delays the node.
+* Entries count as committed after a restart only if they were persisted. The commit index itself is
+  only a hint: losing it merely delays the node.
 * Persist a snapshot before the entries that follow it.
 
-If a write fails, the process must exit. There is no way to tell Raft that step 1 failed.
+If a write fails, the process must exit. The caller cannot report a failed write to Raft.
 
 After a restart, load the last durable snapshot, entries and hard state into the storage, and set
 `Config.applied` to the last applied index. Never restart a node ID with less state than it had

@@ -6,7 +6,7 @@
 
 A voter in the outgoing configuration cannot become a learner yet, so it is recorded in
 `learners_next`. Nothing is modified in place: each operation works on a copy, checks the invariants
-listed in `tracker` before and after, and either returns the new configuration or raises
+listed in the `tracker` module before and after, and either returns the new configuration or raises
 `ConfChangeRejected`. The leader, not this module, decides when a change may be proposed.
 
 Source: Raft section 6, dissertation sections 4.1 to 4.3.
@@ -26,7 +26,7 @@ Configuration = tuple[GroupConfig, dict[int, Progress]]
 
 
 class Changer:
-    """Derives new configurations from the one in `tracker`. `last_index` is the last log index."""
+    """Derives new configurations from the tracker's. `last_index` is the last log index."""
 
     __slots__ = ("last_index", "tracker")
 
@@ -175,10 +175,10 @@ def _checked(config: GroupConfig, progress: dict[int, Progress]) -> Configuratio
 def restore(changer: Changer, state: ConfState) -> Configuration:
     """Rebuild the configuration that `state` describes. `changer` must start out empty.
 
-    Any outgoing voters are added one by one. The joint configuration is then entered by removing
-    them and adding the voters, the learners and `learners_next`. These are ordinary changes, so a
-    restored configuration satisfies the usual invariants. The changer's tracker is used as scratch
-    space.
+    Any outgoing voters are added one by one. The function then enters the joint configuration by
+    removing those voters and adding the voters, the learners and `learners_next`. These are
+    ordinary changes, so a restored configuration satisfies the usual invariants. The changer's
+    tracker is used as scratch space.
     """
     incoming = [ConfChangeSingle(ConfChangeType.REMOVE_NODE, i) for i in state.voters_outgoing]
     incoming += [ConfChangeSingle(ConfChangeType.ADD_NODE, i) for i in state.voters]

@@ -25,7 +25,7 @@ _VARINT_BYTES_MAX: Final = 10
 
 
 def encode_conf_change(change: ConfChange | ConfChangeV2 | None) -> tuple[int, bytes]:
-    """Return the entry type and payload for a change. `None` means "leave the joint config"."""
+    """Return the entry type and payload for a change. `None` ends joint consensus."""
     if change is None:
         return EntryType.CONF_CHANGE_V2, b""
     if isinstance(change, ConfChange):
@@ -135,7 +135,7 @@ def _read_varint(data: bytes, at: int) -> tuple[int, int]:
 
 
 def _fields(data: bytes) -> list[tuple[int, int | bytes]]:
-    """Return (number, value) for each varint or length-delimited field; skip fixed-width fields."""
+    """Return (number, value) for each varint or length-delimited field, skipping others."""
     fields: list[tuple[int, int | bytes]] = []
     at = 0
     while at < len(data):

@@ -157,8 +157,8 @@ class Raft:
         """Queue a message, filling in `from_` if it is unset and `term` if the type requires it.
 
         Append and vote responses are held until the state they depend on is durable (dissertation
-        section 3.8). Rejections are held too: they are rare, so sending them early is not worth a
-        safety proof.
+        section 3.8). Rejections are held too: they are rare, so it is not worth proving that
+        sending them early is safe.
         """
         kind = message.type
         if message.from_ == NONE:

@@ -22,7 +22,7 @@ from petcd.raft.types import Message
 PRE_ELECTION: Final = b"CampaignPreElection"
 ELECTION: Final = b"CampaignElection"
 TRANSFER: Final = b"CampaignTransfer"
-"""Also the message context by which voters recognize a leadership transfer."""
+"""A campaign type, and the message context by which voters recognize a leadership transfer."""
 
 
 def start_election(r: Raft, kind: bytes) -> None:
@@ -92,8 +92,8 @@ def handle_vote_request(r: Raft, m: Message) -> None:
     """Grant or reject a VOTE of the current term, or a PRE_VOTE of the current or a higher term.
 
     Learners respond too. A learner may have been promoted without knowing it. If the leader that
-    promoted it has failed, the learner's vote may be needed to elect the next leader, from which it
-    learns of the promotion.
+    promoted it has failed, the learner's vote may be needed to elect the next leader. The learner
+    then learns of its promotion from that new leader.
 
     A granted pre-vote carries the requested term, because the candidate compares it with the term
     it is campaigning for. A rejection carries this node's term, so that a candidate with an older

@@ -18,7 +18,7 @@ LOCAL_APPLY_THREAD: Final = (1 << 64) - 2
 """Target of `STORAGE_APPLY` messages (asynchronous storage writes)."""
 
 NO_LIMIT: Final = (1 << 64) - 1
-"""A byte limit that means "unlimited". Sizes are not computed under this limit."""
+"""A byte limit that means "unlimited". When it is set, Raft skips computing sizes."""
 
 
 class EntryType:
@@ -33,7 +33,7 @@ ENTRY_TYPE_NAMES: Final = ("EntryNormal", "EntryConfChange", "EntryConfChangeV2"
 
 
 class MessageType:
-    """Message types (wire values). Local types such as HUP, BEAT and STORAGE_* stay in the node."""
+    """Message types (wire values). Local types, such as HUP, are never sent to other nodes."""
 
     HUP: Final = 0
     BEAT: Final = 1

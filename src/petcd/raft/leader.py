@@ -142,7 +142,7 @@ def _append_own(r: Raft, entries: list[Entry]) -> None:
     """Append and broadcast entries, subject to the limit on uncommitted bytes.
 
     Empty payloads (a new leader's first entry, leaving a joint configuration) are always accepted.
-    So is a proposal of any size while nothing else is uncommitted.
+    A proposal of any size is also accepted while nothing else is uncommitted.
     """
     if r.max_uncommitted_size < NO_LIMIT:
         size = sum([len(entry.data) for entry in entries])
@@ -243,8 +243,8 @@ def _handle_rejection(r: Raft, m: Message, progress: Progress) -> None:
     The follower's hint is the last index at which, as far as the follower can tell, the logs may
     match: its term there is at most the append's `log_term`. The leader can often go back further.
     Terms never decrease along a log, so the logs must differ wherever the leader's term is higher
-    than the hint's term. The next probe goes to the last index where it is not. At most one probe
-    is needed per term:
+    than the hint's term. The next probe goes to the last index where the leader's term is at most
+    the hint's term. At most one probe is needed per term:
 
         index       1 2 3 4 5 6 7 8 9
         leader      1 3 3 3 5 5 5 5 5      append after 9 is rejected with hint (6, term 2)
@@ -281,8 +281,8 @@ def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
 def _handle_snapshot_status(r: Raft, m: Message, progress: Progress) -> None:
     """Handle the caller's report on a sent snapshot.
 
-    Replication stays paused in both cases: after a success until the follower responds, and after a
-    failure for one heartbeat interval.
+    After a success, replication stays paused until the follower responds. After a failure, it stays
+    paused for one heartbeat interval.
     """
     if progress.state != ProgressState.SNAPSHOT:
         return
@@ -315,7 +315,7 @@ def check_quorum(r: Raft) -> None:
 
 
 def _start_transfer(r: Raft, to: int, progress: Progress) -> None:
-    """Transfer leadership to `to`: bring its log up to date, then tell it to campaign."""
+    """Transfer leadership to node `to`: bring its log up to date, then make it campaign."""
     if progress.is_learner:
         if r.logger.level <= DEBUG:
             r.logger.debug(f"{r.id:x} is learner. Ignored transferring leadership")

@@ -109,7 +109,10 @@ class RaftLog:
         return self.maybe_term(index) == term
 
     def is_up_to_date(self, index: int, term: int) -> bool:
-        """Return whether a log ending in (index, term) is at least as up to date (Raft 5.4.1)."""
+        """Return whether a log ending in (index, term) is at least as up to date as this log.
+
+        The comparison is defined in Raft section 5.4.1.
+        """
         last_term = self.last_term()
         return term > last_term or (term == last_term and index >= self.last_index())
 
@@ -227,9 +230,9 @@ class RaftLog:
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
         """Return this log's last (index', term') with index' <= index and term' <= term.
 
-        This is the best guess of where this log matches another log of which only the entry (index,
-        term) is known. If the term at an index is unknown, that index counts as a possible match
-        and term' is 0.
+        This is the best guess of where this log matches another node's log, given only that node's
+        entry (index, term). If the term at an index is unknown, that index counts as a possible
+        match and term' is 0.
         """
         while index > 0:
             ours = self.maybe_term(index)
@@ -316,7 +319,7 @@ class RaftLog:
         )
 
     def applied_to(self, index: int, size: int) -> None:
-        """Record that the log is applied up to `index`, which frees `size` bytes of the limit."""
+        """Record that entries up to `index`, totalling `size` bytes, have been applied."""
         if self.committed < index or index < self.applied:
             broken(
                 f"applied({index}) is out of range "
@@ -329,5 +332,5 @@ class RaftLog:
         self.applying_paused = self.applying_size >= self.max_applying_size
 
     def applying_bytes(self, entries: list[Entry]) -> int:
-        """Return the bytes that `entries` count against the limit, or 0 if there is no limit."""
+        """Return the size of `entries` for `max_applying_size`, or 0 if that is unlimited."""
         return 0 if self.max_applying_size >= NO_LIMIT else entries_size(entries)

@@ -1,8 +1,8 @@
 """Quorum arithmetic: the committed index and the result of a vote.
 
 A majority of n voters is n // 2 + 1. A joint configuration (dissertation section 4.3) has two sets
-of voters and needs a majority of each. An empty set agrees to everything, so a joint configuration
-with one empty set behaves like the other set alone.
+of voters and needs a majority of each. An empty set always counts as having a majority, so a joint
+configuration with one empty set behaves like the other set alone.
 
     voters 1 2 3 4 5, acknowledged indexes 7 3 9 9 -      -> sorted 0 3 7 9 9 -> committed 7
                                                                         ^ n - (n // 2 + 1)
@@ -88,7 +88,7 @@ class JointVoters:
         )
 
     def vote_result(self, votes: Mapping[int, bool]) -> int:
-        """Return WON if both sets of voters are won, LOST if either is lost, else PENDING."""
+        """Return WON if won in both voter sets, LOST if lost in either, else PENDING."""
         first = majority_vote(self.incoming, votes)
         second = majority_vote(self.outgoing, votes)
         if first == second:

@@ -184,7 +184,7 @@ class RawNode:
         step(self.raft, Message(MessageType.TRANSFER_LEADER, from_=transferee))
 
     def forget_leader(self) -> None:
-        """Forget the current leader until it is heard from, so this node can vote immediately."""
+        """Forget the leader until its next message, so that this node can vote immediately."""
         step(self.raft, Message(MessageType.FORGET_LEADER))
 
     def report_unreachable(self, node: int) -> None:
@@ -240,8 +240,8 @@ class RawNode:
         if r.read_states:
             ready.read_states = r.read_states
             r.read_states = []
-        # Only asynchronous writes need the size. Otherwise the batch is applied before the next
-        # Ready.
+        # Only asynchronous storage writes need the size of the committed entries. Otherwise the
+        # entries are applied before the next Ready.
         size = log.applying_bytes(committed) if committed and self._async else 0
         if self._async:
             self._order_storage_work(ready)

@@ -53,9 +53,9 @@ def storage_append_message(r: Raft, ready: Ready) -> Message | None:
     Returns None if there is nothing to write and no response is waiting for an earlier write.
 
     The message's `responses` are the responses that depend on the write, followed by this node's
-    own STORAGE_APPEND_RESP. That one comes last because append acknowledgements are cheaper to
-    handle while the entries are still unstable. The hard state is carried in `term`, `vote` and
-    `commit`, which are all 0 if it did not change.
+    own STORAGE_APPEND_RESP. The STORAGE_APPEND_RESP comes last because append acknowledgements are
+    cheaper to handle while the entries are still unstable. The hard state is carried in `term`,
+    `vote` and `commit`, which are all 0 if it did not change.
     """
     responses = r.msgs_after_append
     if not (

@@ -25,15 +25,18 @@ _REPLICATE: Final = ProgressState.REPLICATE
 
 
 def send_append(r: Raft, to: int) -> bool:
-    """Send an append, even an empty one, unless `to` is paused. Return whether it sent one."""
+    """Send an append, even an empty one, to node `to` unless replication to it is paused.
+
+    Returns whether a message was sent.
+    """
     return maybe_send_append(r, to, True)
 
 
 def maybe_send_append(r: Raft, to: int, send_if_empty: bool) -> bool:
     """Send the next entries or a snapshot to `to`. An empty append carries only the commit index.
 
-    A follower whose inflight window is full is sent only empty appends. They are necessary: if all
-    appends in flight were lost, nothing else would ever free the window.
+    A follower whose inflight window is full is sent only empty appends. The empty appends are
+    necessary: if all appends in flight were lost, nothing else would ever free the window.
     """
     progress = r.tracker.progress[to]
     if progress.is_paused():
@@ -119,10 +122,13 @@ def broadcast_heartbeat(r: Raft) -> None:
 
 
 def maybe_commit(r: Raft) -> bool:
-    """Commit the quorum's index if it is in the current term. Return whether it advanced."""
+    """Commit the highest index stored on a quorum, if that entry is of the current term.
+
+    Returns whether the commit index advanced.
+    """
     return r.log.maybe_commit(r.tracker.committed(), r.term)
 
 
 def send_timeout_now(r: Raft, to: int) -> None:
-    """Tell `to` to campaign immediately (dissertation section 3.10)."""
+    """Make node `to` campaign immediately (dissertation section 3.10)."""
     r.send(Message(MessageType.TIMEOUT_NOW, to))

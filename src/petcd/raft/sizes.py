@@ -1,7 +1,7 @@
 """Entry sizes: the encoded size (for the message and apply limits) and the payload size.
 
-Sizes are computed only when there is a limit; nothing is summed under `NO_LIMIT`. A cheap upper
-bound (payload plus the maximum overhead) avoids the exact computation in most other cases.
+Sizes are computed only when there is a limit; nothing is summed if the limit is `NO_LIMIT`. A cheap
+upper bound (payload plus the maximum overhead) avoids the exact computation in most other cases.
 """
 
 from __future__ import annotations

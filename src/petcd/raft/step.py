@@ -109,9 +109,10 @@ def _handle_lower_term(r: Raft, m: Message) -> None:
     """Handle a message with a lower term. Most such messages are ignored.
 
     With `check_quorum` or `pre_vote`, the other nodes ignore the vote requests of a node with a
-    higher term. The leader would never learn of that term and the node would be stuck, so the node
-    responds to the leader's appends and heartbeats with its term. A pre-vote with a lower term is
-    rejected explicitly, because candidates and pre-candidates could otherwise deadlock.
+    higher term. The leader would then never learn of that term, and the node could not rejoin. The
+    node therefore responds to the leader's appends and heartbeats with its own term. A pre-vote
+    with a lower term is rejected explicitly, because candidates and pre-candidates could otherwise
+    deadlock.
     """
     kind = m.type
     if (r.check_quorum or r.pre_vote) and kind in (MessageType.HEARTBEAT, MessageType.APP):

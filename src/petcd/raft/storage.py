@@ -8,8 +8,8 @@ follows a compacted entry can still be matched:
     ------- s ] [ s+1 ....................................... n ]
 
 `MemoryStorage` is used both in tests and in a running member, which fills it from the WAL at
-startup. Entries after the last snapshot stay in memory, from where slow followers catch up. Nothing
-in `MemoryStorage` is durable.
+startup. Entries after the last snapshot stay in memory, so that the leader can send them to slow
+followers. Nothing in `MemoryStorage` is durable.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The active configuration and the progress of every node in it.
 
 `GroupConfig` lists the voters and learners. `Tracker` adds a `Progress` for each node and the votes
-of the current election. `changer` checks these invariants whenever it builds a configuration:
+of the current election. The `changer` module checks these invariants whenever it builds a
+configuration:
 
 * Exactly the voters and learners have a `Progress`.
 * No node is both a learner and a voter. The nodes in `learners_next` are outgoing voters.

@@ -89,7 +89,10 @@ class Entry:
 
 
 class HardState:
-    """State to persist before sending messages: the term, vote and (lazily) the commit index."""
+    """The term, vote and commit index. Persist the term and vote before sending messages.
+
+    The commit index may be persisted later.
+    """
 
     __slots__ = ("commit", "term", "vote")
 
@@ -238,7 +241,7 @@ class Snapshot:
 
 
 class ReadState:
-    """The result of a read request: read `context` may be served once `index` is applied."""
+    """The result of a read request: serve the read with this `context` once `index` is applied."""
 
     __slots__ = ("context", "index")
 
@@ -374,8 +377,8 @@ class ConfChangeSingle:
 class ConfChangeV2:
     """A configuration change with any number of operations.
 
-    An empty change leaves a joint configuration. `context` is opaque and is passed to the
-    application with the entry.
+    An empty change makes the group leave its joint configuration. `context` is opaque and is passed
+    to the application with the entry.
     """
 
     __slots__ = ("changes", "context", "transition")
@@ -403,7 +406,7 @@ class ConfChangeV2:
         return self.transition != ConfChangeTransition.AUTO or len(self.changes) > 1
 
     def leaves_automatically(self) -> bool:
-        """Return whether Raft automatically leaves the joint configuration that this enters."""
+        """Return whether Raft automatically ends the joint consensus that this change starts."""
         return self.transition != ConfChangeTransition.JOINT_EXPLICIT
 
     def __eq__(self, other: object) -> bool:
