@@ -1,6 +1,6 @@
 """Messages of the Cluster service, which is the clients' view of the members.
 
-Members are stored and replicated in a different format, defined in ``membership``.
+Members are stored and replicated in a different format, defined in the ``membership`` module.
 
 Source: etcd's rpc.proto.
 """

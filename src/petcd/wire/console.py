@@ -96,9 +96,9 @@ class AuditLogRequest(Message):
 class AuditLogResponse(Message):
     """One page of the audit log.
 
-    ``lines`` are unmodified and newest first. ``next`` is the offset for the next page, or 0 at the
-    start of the file. ``place`` is "file", or the reason why there is nothing to read: "off",
-    "stdout", or "elsewhere" if the server is not a member.
+    ``lines`` are unmodified and newest first. ``next`` is the offset for the next page, or 0 if
+    this page reaches the start of the file. ``place`` is "file", or the reason why there is nothing
+    to read: "off", "stdout", or "elsewhere" if the server is not a member.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
@@ -114,7 +114,8 @@ class MembersRequest(Message):
 class MembersResponse(Message):
     """The ``statuses`` of the members that responded, identified by their headers.
 
-    ``takes_work`` is true if the server forwards a `DefragmentMemberRequest`.
+    ``takes_work`` is true if the server can forward a `DefragmentMemberRequest` to the named
+    member.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)

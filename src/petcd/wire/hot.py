@@ -185,7 +185,8 @@ def _encode_kv(
 
 # (key start, key end, create_revision, mod_revision, version, value start, value end, lease)
 _Walk = tuple[int, int, int, int, int, int, int, int]
-# Marks input for the general codec. None would force compiled code to box every result.
+# Returned for input that needs the general codec. Returning None instead would force mypyc to box
+# every result.
 _FALLBACK: Final[_Walk] = (-1, 0, 0, 0, 0, 0, 0, 0)
 
 
@@ -410,8 +411,8 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
 
     The ID is the legacy ``ID`` field or, if that is 0, header.ID. If no known request field is set,
     the number is 0 and the bytes are empty. The field's bytes are not parsed. Raises DecodeError if
-    the message is malformed or contains two requests, which is how a bare v2 request is detected
-    (see ``v2request``).
+    the message is malformed or contains two requests, which is how an unwrapped v2 request is
+    detected (see the ``v2request`` module).
     """
     size = len(data)
     # Fast path: a request in field 2 to 11, shorter than 16 KiB, followed by {header: {ID}}.

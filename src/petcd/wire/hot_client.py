@@ -1,16 +1,12 @@
 """The client's codecs for gets and puts, which create no message objects.
 
-=================  ======================
-function           message
-=================  ======================
-range_one          RangeRequest, one key
-put_pair           PutRequest
-read_range         RangeResponse
-read_put           PutResponse
-=================  ======================
+=================  ====================== function           message =================
+====================== range_one          RangeRequest, one key put_pair           PutRequest
+read_range         RangeResponse read_put           PutResponse =================
+======================
 
-Like the decoders in ``hot``, these decoders give the same result as the general codec for all
-input. A ``Pair`` is a KeyValue as returned by ``hot.decode_kv``: (key, create_revision,
+Like the decoders in the ``hot`` module, these decoders give the same result as the general codec
+for all input. A ``Pair`` is a KeyValue as returned by ``hot.decode_kv``: (key, create_revision,
 mod_revision, version, value, lease).
 """
 

@@ -1,8 +1,8 @@
-"""Batch codecs for plain puts: decode the requests, and encode the entry data and KeyValues.
+"""Batch codecs for puts without options: requests, Raft entry data and KeyValues.
 
-Each function gives the same result as calling its counterpart in ``hot`` for each put. Bytes that
-consecutive puts share are encoded only once: equal lengths, and all but the first byte of
-sequential numbers.
+Each function gives the same result as calling its counterpart in the ``hot`` module for each put.
+Bytes that consecutive puts share are encoded only once. These are the lengths that are equal, and
+all but the first byte of sequential IDs and revisions.
 """
 
 from typing import Final
@@ -53,7 +53,10 @@ def parse_plain_puts(bodies: list[bytes], value_bytes_max: int) -> PlainPuts | N
 
 
 def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
-    """Apply ``internal_put`` to each body, with consecutive IDs from ``first_id`` (above 127)."""
+    """Encode each PutRequest body as an InternalRaftRequest, like ``internal_put``.
+
+    The request IDs are consecutive from ``first_id``, which must be above 127.
+    """
     payloads: list[bytes] = []
     size = -1
     start = header = id_end = b""
@@ -77,7 +80,8 @@ class PairEncoder:
     def __init__(self) -> None:
         self._key_bytes = self._value_bytes = -1
         self._key_start = self._value_start = b""
-        # For the 128 revisions from `_base` on: all varint bytes but the first, plus the next tag.
+        # Cache for the 128 revisions starting at `_base`: the bytes of the revision's varint after
+        # the first, followed by the next field's tag.
         self._base = -128
         self._revision_end = b""
 

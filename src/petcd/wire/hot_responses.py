@@ -1,7 +1,7 @@
 """Encoders for the two most common responses: to a plain put, and to a get of one key.
 
 These responses consist mostly of the header, which usually differs from the previous header in only
-one byte. As in ``hot``, the output is identical to the general codec's.
+one byte. The output is identical to the general codec's.
 """
 
 from petcd.wire.hot import header_bytes
@@ -14,13 +14,16 @@ class HeaderFields:
     def __init__(self, prefix: bytes) -> None:
         """``prefix`` is the result of ``header_prefix``."""
         self._prefix = prefix
-        # Cache of the bytes before and after the revision's first byte, valid for these high bits
-        # of the revision and this term.
+        # Cache of the header bytes before and after the revision's first byte. It is valid while
+        # `revision >> 7` equals `_high` and the Raft term equals `_term`.
         self._high = self._term = -1
         self._before = self._after = b""
 
     def at(self, revision: int, raft_term: int) -> bytes:
-        """Return the tag, length and ResponseHeader: a whole PutResponse without ``prev_kv``."""
+        """Encode the ``header`` field, with its tag and length.
+
+        The result is also a complete PutResponse without ``prev_kv``.
+        """
         if revision >> 7 == self._high and raft_term == self._term:
             return self._before + MORE[revision & 127] + self._after
         header = header_bytes(self._prefix, revision, raft_term)

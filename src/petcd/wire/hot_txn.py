@@ -1,7 +1,7 @@
 """A fast decoder for transactions that contain only puts, as bulk loads and migrations send them.
 
 ``parse_puts`` gives the same result as ``TxnRequest.decode`` without creating two message objects
-per put. For any other transaction, the caller falls back to the general codec, as in ``hot``.
+per put. For any other transaction, the caller falls back to the general codec.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _REQUEST_PUT: Final = 0x12
 
 
 def parse_puts(body: bytes) -> Puts | None:
-    """Decode a TxnRequest that has only puts without options, at least one. Else return None."""
+    """Decode a TxnRequest of one or more puts without options. Return None for any other."""
     try:
         return _parse_puts(body) or None
     except (DecodeError, IndexError):

@@ -4,8 +4,8 @@ A Raft log entry holds one ``InternalRaftRequest``, which has a header with a re
 one request field. ``Metadata`` starts each WAL file (proto2, all fields always written).
 ``StoredLease`` (leasepb.Lease) is a row of the lease bucket.
 
-``raftpb`` defines the entry that wraps the request, and the ``ConfChange`` entries that change the
-membership.
+The ``raftpb`` module defines the entry that wraps the request, and the ``ConfChange`` entries that
+change the membership.
 
 Source: etcd's raft_internal.proto, etcdserver.proto and lease.proto.
 """
@@ -55,7 +55,7 @@ from petcd.wire.v2request import Request
 
 
 class RequestHeader(Message):
-    """The request ID, the requesting user, and the auth revision at which it was authenticated."""
+    """The request ID, the user, and the auth revision at which the user was authenticated."""
 
     ID: int = field(1, UINT64)
     username: str = field(2, RAW_STRING)

@@ -58,7 +58,7 @@ def joined_at(response: TxnResponse) -> int:
 
 
 def previous_waiter(name: bytes, revision: int, *, keys_only: bool = False) -> RangeRequest:
-    """Build a request for the waiter immediately ahead of the one created at ``revision``."""
+    """Build a request for the waiter just ahead of the key created at ``revision``."""
     key, end = waiter_range(name)
     return RangeRequest(
         key=key,

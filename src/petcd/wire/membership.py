@@ -1,6 +1,6 @@
 """Membership messages in the Raft log (membershippb): attributes, cluster version and downgrade.
 
-The member lists that clients see are defined in ``cluster``.
+The member lists that clients see are defined in the ``cluster`` module.
 
 Source: etcd's membership.proto.
 """

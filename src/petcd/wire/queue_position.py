@@ -1,8 +1,8 @@
 """Determines a waiter's position in a lock queue, for both `etcdctl` and the client's recipes.
 
 One transaction checks that the waiter's key still exists and lists the waiters ahead of it, so both
-facts hold at the same revision. `lock_queue` describes the keys. This module imports little,
-because it is loaded at the start of `etcdctl lock`.
+facts hold at the same revision. The `lock_queue` module describes the keys. This module imports
+little, because it is loaded at the start of `etcdctl lock`.
 """
 
 from __future__ import annotations

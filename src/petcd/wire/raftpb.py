@@ -1,9 +1,10 @@
 """Raft messages (raftpb, proto2): log entries, hard state, snapshots and peer messages.
 
-Numeric fields are always written, even if zero, and so are the message fields that etcd declares as
-non-nullable. Such a message field may be None here, which is written as the zero message. ``bytes |
-None`` preserves Go's distinction between nil (not written) and empty. The types in ``petcd.raft``
-have no nil, so conversion code passes ``data or None``. Lists of numbers are not packed.
+Numeric fields are always written, even if zero. Message fields that etcd declares as non-nullable
+are also always written; if such a field is None, it is written as a message with default values.
+``bytes | None`` preserves Go's distinction between nil (not written) and empty. The types in
+``petcd.raft`` have no nil, so conversion code passes ``data or None``. Lists of numbers are not
+packed.
 
 Source: raft.proto of etcd 3.5. ``Message.vote`` and ``Message.responses`` come from raft 3.6 and
 are never sent to another member.

@@ -2,7 +2,7 @@
 
     ID | Method "PUT" | Path "/1/..." | Val | all other fields unset
 
-The output is byte for byte that of ``v2request.Request``; tests compare the two.
+The output is identical to the encoding of ``v2request.Request``; tests compare the two.
 """
 
 from __future__ import annotations

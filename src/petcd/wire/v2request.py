@@ -7,8 +7,9 @@ check that the strings are valid UTF-8, so invalid bytes are preserved as surrog
 An entry's data is either an InternalRaftRequest or a bare Request. Up to etcd 3.5, bare Requests
 carry v2 API calls, and members also use them to publish their names and the cluster version.
 Nothing marks the type, so a reader tries InternalRaftRequest first and falls back to Request. The
-first attempt always fails for a bare Request: the general codec fails because no method name is a
-valid message, and ``hot.parse_internal`` fails because it sees two requests, in fields 2 and 3.
+first attempt always fails for a bare Request: the general codec fails because the method name in
+field 2 never parses as a nested message, and ``hot.parse_internal`` fails because it sees two
+requests, in fields 2 and 3.
 
 Source: etcd's etcdserver.proto, and the way etcd 3.5 applies an entry.
 """

@@ -23,12 +23,13 @@ SIGN_64: Final = 1 << 63
 VARINT_BYTES_MAX: Final = 10
 
 # A varint is assembled from leading 7-bit groups with the continuation bit set (MORE) and a final
-# part of up to 14 bits, which is encoded on first use (_ends). A counter therefore touches only a
-# few entries of the large table at a time, and those stay in the CPU cache.
+# part of up to 14 bits, which is encoded on first use (_ends). Sequential numbers therefore use
+# only a few entries of `_ends` at a time, and those entries stay in the CPU cache.
 MORE: Final = [bytes((group,)) for group in range(128, 256)]
 _ENDS: Final = 1 << 14
 _ends: Final = [b""] * _ENDS
-# Cache of all bytes but the first for large numbers, which are mostly sequential IDs.
+# For large numbers, which are mostly sequential IDs, a cache holds the varint's bytes after the
+# first.
 _HIGH_BYTES_MAX: Final = 256
 _high_bytes: Final[dict[int, bytes]] = {}
 

@@ -37,8 +37,8 @@ MESSAGE: Final = 9
 # RAW_STRING is a string that etcd does not validate. Invalid UTF-8 bytes are preserved as
 # surrogates (PEP 383), so that no entry written by etcd is rejected or altered.
 #
-# Kinds below BYTES are varints; BYTES and above are length-delimited. Internally, a packed list is
-# also a kind: RUN plus the kind of its numbers.
+# Kinds below BYTES are varints; BYTES and above are length-delimited. Internally, a packed list has
+# its own kind, whose value is RUN plus the kind of the list's elements.
 RUN: Final = 16
 
 # Modes of fields.
