@@ -30,6 +30,7 @@ WATCH_TIMEOUT_S = 20
 
 ALWAYS_HIDDEN = (
     r"took = \S+",
+    r"(?<=\]\. )took \S+",
     r'"took":"[^"]*"',
     r'"Took" : \S+',
     r"(?s).\x08(?=<(?:cluster|member)_id>)",  # the length of a message with ids, as protobuf
