@@ -198,10 +198,7 @@ class TxnResponse(Message):
 
 
 class CompactionRequest(Message):
-    """Discard the history before ``revision``.
-
-    With ``physical``, the server responds only after the rows are deleted.
-    """
+    """Discard the history before ``revision``. ``physical`` waits until the rows are deleted."""
 
     revision: int = field(1, INT64)
     physical: bool = field(2, BOOL)
