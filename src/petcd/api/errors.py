@@ -158,8 +158,7 @@ _UNPARSABLE = "grpc: error unmarshalling request: {}"
 
 
 def status_of(error: Exception) -> tuple[int, str]:
-    """Return the gRPC code and message for an exception. As in etcd, the default code is Unknown.
-    """
+    """Return the gRPC code and message for an exception. As in etcd, the default is Unknown."""
     status = _STATUS.get(type(error))
     if status is not None:
         return status

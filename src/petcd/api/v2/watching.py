@@ -109,16 +109,14 @@ class Watching:
         return parsed.wait_index, 0
 
     def _leave(self, parsed: KeysRequest, index: int, told: int) -> None:
-        """Remember how many events at `index` the client has, so that its next poll gets the rest.
-        """
+        """Remember how many events at `index` were sent, so that the next poll gets the rest."""
         if parsed.peer:  # Unix socket clients have no address to identify them
             self._left[parsed.peer, parsed.path, parsed.recursive] = index, told
             if len(self._left) > LEFT_MAX:
                 del self._left[next(iter(self._left))]
 
     def _json(self, event: Event) -> bytes:
-        """Return an event's JSON. All watchers share the bytes and TTLs computed for the first one.
-        """
+        """Return an event's JSON. It is encoded once, TTLs included, and shared by all watchers."""
         if event is not self._encoded:
             self._encoded_json = event_json(event, self._clock_ns())
             self._encoded = event
