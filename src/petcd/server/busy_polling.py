@@ -1,19 +1,19 @@
 """Busy polling for a client that sends its next request immediately.
 
-A sequential client lets the member sleep between requests. The CPU halts, and waking it is
-expensive: 30 to 60 us on a virtual machine, out of 350 us for a put. After responding to an
-unbatched request, the loop therefore polls its sockets without sleeping, for about as long as such
-a client needs.
+A client that sends one request at a time lets the member sleep between requests. The CPU halts, and
+waking it is expensive: 30 to 60 us on a virtual machine, out of 350 us for a put. After responding
+to an unbatched request, the loop therefore polls its sockets without sleeping, for about as long as
+a fast client needs to send its next request.
 
     response written -> data within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` responses
                                                 no:  the budget decreases by one
 
-While both sides sleep, the gap between requests includes two wakeups, so on a busy host a fast
-client would always look slow. Polling is therefore retried occasionally for a client whose requests
-arrive within `SOON_S`.
+When the member does not poll, the gap between requests includes waking both the client and the
+member, so on a busy host a fast client would always look slow. The member therefore occasionally
+tries polling again for a client whose requests arrive within `SOON_S`.
 
-The kernel's `SO_BUSY_POLL` does the same for network cards, and `haltpoll` for virtual CPUs. An
-idle member does not poll, and a client that pauses between requests costs nothing.
+The kernel's `SO_BUSY_POLL` uses this technique for network cards, and `haltpoll` for virtual CPUs.
+An idle member does not poll, and a client that pauses between requests costs nothing.
 
 A member never polls if it has fewer than two CPUs, whether on the machine or by container quota:
 polling would consume CPU time that the next requests need. A member of a multi-member cluster does

@@ -31,7 +31,7 @@ AskVersions = Callable[[Sequence[MemberInfo], Callable[[Mapping[int, str | None]
 def assume_same_version(
     members: Sequence[MemberInfo], done: Callable[[Mapping[int, str | None]], None]
 ) -> None:
-    """An `AskVersions` for members without a peer port: assumes that all run this version."""
+    """Report this member's version for every member. Used as `AskVersions` without a peer port."""
     done({member.id: ETCD_VERSION for member in members})
 
 
@@ -49,7 +49,7 @@ class ClusterVersion:
         self._due_s = 0.0
 
     def maybe_decide(self) -> None:
-        """Call `decide` if it is due. Cheap otherwise."""
+        """On the leader, recompute the cluster version if that is due. Otherwise return quickly."""
         member = self._member
         if not member.is_leader or member.applied_term != member.term:
             return

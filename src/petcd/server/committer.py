@@ -7,8 +7,8 @@ loses nothing, because the entries are durable in the WAL and are applied again.
 Invariant: `synced_index` is the applied index that is known to be on disk, and WAL segments may be
 released only up to that index.
 
-One commit runs at a time. Writes made during a commit go into the next commit, even if they belong
-to the same applied index. Callers therefore wait for a commit number, not for an index.
+One commit runs at a time. Writes made during a commit go into the next commit, even if the applied
+index has not changed. Callers therefore wait for a commit's sequence number, not for an index.
 """
 
 from collections import deque
@@ -80,7 +80,7 @@ class Committer:
     def hold(self, idle: Callable[[], None]) -> None:
         """Suspend commits until `resume`, and call `idle` once no commit is running.
 
-        Holds are exclusive. A caller that arrives during a hold is queued until that hold ends.
+        Only one caller can suspend commits at a time. Other callers are queued until it resumes.
         """
         if self._held:
             self._holding.append(idle)
@@ -92,7 +92,7 @@ class Committer:
             idle()
 
     def resume(self) -> None:
-        """End the current hold. Commits continue unless another hold is queued."""
+        """Undo `hold`. Commits continue unless another caller is waiting to suspend them."""
         self._held = False
         if self._holding:
             self.hold(self._holding.popleft())
@@ -103,10 +103,10 @@ class Committer:
     def installed(self, index: int) -> None:
         """Record that a snapshot, durable up to `index`, has replaced the backend.
 
-        Commits must be held, and none may be running.
+        The caller must have suspended commits with `hold`, and no commit may be running.
         """
         assert self._held and not self._running, (self._held, self._running)
-        self._begun += 1  # counts as a commit, which releases its waiters
+        self._begun += 1  # counts as a commit, so waiting callbacks are called
         self._finish(index)
 
     def commit_now(self) -> None:

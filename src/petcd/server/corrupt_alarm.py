@@ -28,10 +28,10 @@ PAUSE_S_MAX: Final = 60.0
 
 
 class CorruptAlarmHandler:
-    """Watches for a CORRUPT alarm about this member. The check per cycle is one integer comparison.
+    """Watches for a CORRUPT alarm about this member, with one integer comparison per Raft cycle.
 
-    Create it after the member has caught up with the log, so that the member has already applied
-    every alarm about the data that was repaired.
+    Create the handler after the member has caught up with the Raft log. The member has then already
+    applied every alarm that was raised about its database before a repair.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class CorruptAlarmHandler:
         self._task: asyncio.Task[None] | None = None
 
     def check(self) -> None:
-        """Start a comparison if a new alarm names this member. Call after every cycle."""
+        """Compare hashes if a new alarm names this member. Call after every Raft cycle."""
         changes = self._member.alarms.changes
         if changes != self._seen_changes:
             self._seen_changes = changes

@@ -110,7 +110,7 @@ def corrupt_members(own_id: int, found: Comparison) -> list[int]:
 
 
 def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
-    """Return the members that cannot be compared, and those whose hash differs from `own`."""
+    """Return the members that cannot be compared, and the members whose hash is not `own`."""
     unknown, differing = [], []
     for member_id, other in said.items():
         if other is None or other.compact_revision != own.compact_revision:

@@ -1,6 +1,6 @@
 """Opens, locks and releases a member's data directory. What happens depends on its contents:
 
-etcd's data   is converted first, if the configuration asks for that
+etcd's data   is converted first, if --take-over is set
 a WAL         the member restarts; after a snapshot restore this may be its first run
 nothing       the member gets its identity from discovery or from the other members
 """
@@ -117,7 +117,7 @@ class DataOnDisk:
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
     async def _check_restored(self, opened: Opened, tls: PeerTls) -> None:
-        """Raise ConfigError if a restored member would rejoin a cluster that it has run in."""
+        """Raise ConfigError if a freshly restored member has already run in a live cluster."""
         if self._config.force_new_cluster:
             return
         client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)

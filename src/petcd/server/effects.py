@@ -6,10 +6,11 @@ On a fast disk the fsync runs inline on the loop, because a thread handoff would
 fsync. On a slow disk it runs in a thread, so that heartbeats and reads continue. No further `Ready`
 is processed until that fsync has finished (`is_syncing`).
 
-Invariant: an outcome is delivered only after its entry is synced and applied. A failed write or
-fsync is fatal and never retried, because the state of the disk is then unknown.
+Invariant: a request's outcome is delivered only after its entry is synced and applied. A failed
+write or fsync is fatal and never retried, because the state of the disk is then unknown.
 
-`runtime` decides when a cycle runs and what is proposed.
+The `runtime` module decides what is proposed, and when a Raft cycle (one batch of messages,
+proposals and reads) runs.
 """
 
 from collections.abc import Callable
@@ -28,12 +29,13 @@ from petcd.server.start.opening import WriteAheadLog
 
 # When the average fsync takes longer than this, fsyncs move to a thread.
 INLINE_SYNC_S: Final = 0.005
-# A cycle with at most this many requests counts as unbatched: its responses are flushed at once.
+# A Raft cycle with at most this many requests counts as unbatched, and its responses are flushed
+# immediately.
 UNBATCHED_REQUESTS_MAX: Final = 2
 
 
 class Effects:
-    """Carries out the effects of one member. All methods run on the loop thread."""
+    """Carries out each Raft `Ready` of one member. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -50,8 +52,12 @@ class Effects:
         run_cycle: Callable[[], None],
         die: Callable[[BaseException], None],
     ) -> None:
-        """`applied` is called after the outcomes of applied entries are delivered. `run_cycle` is
-        called once a background fsync and its effects are complete, and `die` if they fail."""
+        """Set up the callbacks.
+
+        `applied` is called after the outcomes of applied entries are delivered. `run_cycle` is
+        called once a background fsync has finished and its `Ready` is processed. `die` is called if
+        the fsync or that processing fails.
+        """
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self.write_durations_s: Callable[[float], None] = lambda duration_s: None
         # Sends queued responses, so that an unbatched request need not wait for the cycle to end.
@@ -84,13 +90,13 @@ class Effects:
         self._cycle_sync_s = 0.0  # time spent in inline fsyncs since `now_s`
 
     def start_cycle(self) -> None:
-        """Record the start time of a cycle."""
+        """Record the start time of a Raft cycle (one batch of messages, proposals and reads)."""
         self.now_s = self._loop.time()
         self._cycle_sync_s = 0.0
 
     @property
     def now_after_sync_s(self) -> float:
-        """The start time of the cycle plus the time that it has spent in inline fsyncs."""
+        """The start time of the current Raft cycle plus the time spent in its inline fsyncs."""
         return self.now_s + self._cycle_sync_s
 
     def hangs_for_s(self, now_s: float) -> float:
@@ -114,7 +120,7 @@ class Effects:
 
         Raises StorageFailed.
         """
-        has_synced = False  # durations are reported later, as the next Ready may hold responses
+        has_synced = False  # metrics are reported last, so that they delay no response
         while True:
             ready = self._member.take_ready()
             if ready is None:

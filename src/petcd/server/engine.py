@@ -76,7 +76,7 @@ class Engine:
         ask_versions: AskVersions = assume_same_version,
         signed_tokens: Tokens | None = None,
     ) -> None:
-        """`die` is called on a fatal error, and must ensure that no further cycle runs."""
+        """`die` is called on a fatal error, and must ensure that no further Raft cycle runs."""
         self.opened = opened
         self.member: Member = opened.member
         self.quota = opened.quota
@@ -109,7 +109,8 @@ class Engine:
         self._jobs = LongJobs(environment)
         # Reads and deletions of finished snapshot files do not queue behind long jobs.
         self._short_jobs = LongJobs(environment)
-        # Hashing a new password waits for at most one password check, and neither delays a commit.
+        # Hashing a new password waits for at most one password check. Password workers are
+        # separate, so hashing and checking never delay a backend commit.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
@@ -263,7 +264,10 @@ class Engine:
         return self._receiver.is_busy
 
     def _report_removal(self) -> None:
-        """Call `removed` once. Cycles continue until `stop`, so that peers learn of the commit."""
+        """Call the `removed` callback once, after this member has applied its own removal.
+
+        Raft keeps running until `stop`, so that the peers learn that the removal is committed.
+        """
         if self.member.is_removed and not self._removal_reported:
             self._removal_reported = True
             self.removed()
@@ -295,8 +299,9 @@ class Engine:
         )
 
     def start(self, published: Callable[[], None], hosts: Sequence[MemberInfo] = ()) -> None:
-        """Start running cycles. `published` is called once the member's attributes are applied.
+        """Start running Raft.
 
+        `published` is called once the entry with this member's name and client URLs is applied.
         `hosts` lists the members of the existing cluster, if this member is joining one.
         """
         self.peers.assume(hosts)

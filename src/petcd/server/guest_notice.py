@@ -10,7 +10,7 @@ from petcd.server.log import LogLines
 
 
 class GuestNotice:
-    """Watches the `guest` role. Call `check` after every cycle."""
+    """Watches the `guest` role. Call `check` after every Raft cycle."""
 
     def __init__(self, users: AuthStore, log: LogLines) -> None:
         self._users = users

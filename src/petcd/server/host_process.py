@@ -1,9 +1,11 @@
-"""The interface between a member and the process that hosts it. There are two implementations:
+"""The interface between a member and the process that hosts it.
 
-OwnProcess             the `etcd` command: a dedicated process, real clocks, a data directory
-petcd.embedded.host_process   another application: its process settings stay unchanged, its tests
-can
-                       advance the clock, and a member's fatal error does not terminate it
+There are two implementations:
+
+* `OwnProcess` is for the `etcd` command: a dedicated process, real clocks and a data directory.
+* `petcd.embedded.host_process` is for a member inside another application. The application's
+  process settings stay unchanged, its tests can advance the clock, and a member's fatal error does
+  not terminate it.
 """
 
 import gc
@@ -100,7 +102,7 @@ class HostProcess(Protocol):
         ...
 
     def die(self, error: BaseException) -> None:
-        """Handle a fatal error. The member must not run another cycle."""
+        """Handle a fatal error. The member must not process any more Raft events afterwards."""
         ...
 
 

@@ -4,7 +4,7 @@
 
 Raft drops a proposal that reaches a leader during a transfer, or a member that has just voted for
 the next leader. A dropped proposal is in no log, so forwarding it once there is a leader is as safe
-as a network delay. The follower must keep waiting for it meanwhile: see `may_still_come`.
+as a network delay. Meanwhile the follower must not fail the proposal (`may_still_come`).
 
 This module does not start or supervise transfers. Source: Raft dissertation, section 3.10.
 """

@@ -1,11 +1,11 @@
-"""Lease renewal and time-to-live requests. Any member accepts them, and the leader answers them.
+"""Lease renewal and time-to-live requests. Any member accepts them, and the leader serves them.
 
     client -> any member -> leader (peer port: /leases, /leases/internal) -> response
 
 Only the leader knows when a lease expires, and it must confirm its leadership before it extends a
 lease. It does so with a linearizable read. That confirmation is valid only for as long as no other
-leader can have been elected. A member that is not the leader, or cannot confirm it, forwards the
-request to the leader it knows of, and retries until the request times out.
+leader can have been elected. A member that is not the leader, or cannot confirm its leadership,
+forwards the request to the leader it knows of, and retries until the request times out.
 
 Source: etcd 3.5's lease server, whose messages are used on the peer port.
 """
@@ -49,9 +49,9 @@ Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
 
 
 class _LeaderRequest(NamedTuple):
-    """A request that only the leader can answer.
+    """A request that only the leader can serve.
 
-    `here` answers it locally if this member is the leader. Otherwise `ask` forwards it, and `read`
+    `here` serves it locally if this member is the leader. Otherwise `ask` forwards it, and `read`
     parses the response, returning None to retry. Retries end at `until_s`. `finish` gets the
     outcome.
     """
@@ -122,7 +122,7 @@ class Leases:
             self._renew(_Renewal(lease_id, finish, context, self._runtime.led_s))
 
     def _renew(self, renewal: _Renewal) -> None:
-        """Renew the lease now, or first propose the entry that the response must wait for."""
+        """Renew the lease, clearing any checkpoint first. An expired lease is revoked instead."""
         lessor, lease_id = self._lessor, renewal.lease_id
         try:
             if lessor.expiring(lease_id, self._runtime.now_s):
@@ -152,7 +152,7 @@ class Leases:
         return now_s
 
     def _propose(self, field_number: int, body: bytes, applied: Finish, renewal: _Renewal) -> None:
-        """Propose without forwarding: the decision is valid only by this leader's clock."""
+        """Propose a lease entry locally only, because it is based on this leader's lease clock."""
         request_id = self._runtime.next_request_id()
         who = self._member.applier.users.as_root()
         data = internal_request(request_id, field_number, body, *who)
@@ -165,7 +165,8 @@ class Leases:
         """
         checkpoints = [LeaseCheckpoint(ID=renewal.lease_id, remaining_TTL=0)]
         body = LeaseCheckpointRequest(checkpoints=checkpoints).encode()
-        # If the entry is applied while this member is leader, it was leader when it proposed.
+        # If this member is still the leader when the entry is applied, that confirms its leadership
+        # as of the time of the proposal.
         self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._runtime.now_s))
 
     def _expired(self, renewal: _Renewal, outcome: object) -> None:
@@ -236,7 +237,7 @@ class Leases:
     # -- forwarding to the leader ------------------------------------------------------------------
 
     def _dispatch(self, pending: _LeaderRequest) -> None:
-        """Answer locally on the leader, or forward to the leader. Retries until the deadline."""
+        """Serve locally on the leader, or forward to the leader. Retries until the deadline."""
 
         def answered(status: int, body: bytes) -> None:
             done(None, pending.read(status, body))

@@ -1,4 +1,4 @@
-"""Linearizable reads with ReadIndex. All reads of a round share one leadership confirmation.
+"""Linearizable reads with ReadIndex, batched into rounds that share one leadership confirmation.
 
 Reads that arrive during a round wait for the next round, because the index being confirmed may be
 older than a write that they must see. Each ReadIndex request, including each retry, has its own ID,
@@ -16,8 +16,8 @@ from petcd.member.errors import TimedOut
 from petcd.server.slow_requests import SlowRequests
 
 RETRY_S = 0.5
-# While a round waits for entries to be applied, the leader reconfirms its leadership at this
-# interval, to keep `LinearReads.led_s` recent.
+# While reads wait for entries to be applied, the leader reconfirms its leadership at this interval,
+# so that the time of the last confirmation (`LinearReads.led_s`) stays recent.
 CONFIRM_AGAIN_S = 0.1
 
 Serve = Callable[[Any, object], None]
@@ -131,7 +131,7 @@ class LinearReads:
         )
 
     def _has_new_leader(self) -> bool:
-        """Whether the leader has changed since the request was sent, so that it is lost."""
+        """Whether the leader has changed since the ReadIndex request was sent, which loses it."""
         return self._member.leader_id not in (0, self._leader_id)
 
     def _end(self, refusal: Exception | None) -> None:

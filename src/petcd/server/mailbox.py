@@ -1,4 +1,6 @@
-"""Queues incoming Raft messages between cycles, and sends outgoing messages in a safe order.
+"""Queues incoming Raft messages, and sends outgoing messages in a safe order.
+
+Incoming messages wait for the next Raft cycle (one batch of messages, proposals and reads).
 
     Network --received--> inbox --next cycle: step each--> Raft
     Raft --Ready.messages--> before the fsync: a leader's messages that do not imply durability
@@ -59,7 +61,8 @@ class Mailbox:
         heartbeat_sent: Callable[[int, int], None],
     ) -> None:
         """`heartbeat_sent` is called with the peer ID and the term for each outgoing heartbeat."""
-        # Set before the first cycle. They cannot be arguments because they refer to this mailbox.
+        # `Engine` sets these two before Raft starts. They cannot be constructor arguments because
+        # they refer to this mailbox.
         self.snapshot_sender: SnapshotSender
         self.snapshot_receiver: SnapshotReceiver
         self._member = member
@@ -77,7 +80,7 @@ class Mailbox:
     # -- network events (petcd.peer.events) --------------------------------------------------------
 
     def received(self, message: Message) -> None:
-        """Queue a message for the next cycle. A snapshot message without a body is ignored."""
+        """Queue a message for the next Raft cycle. Ignores a snapshot message without a body."""
         if message.type != _SNAP:
             self._receive(message)
 
@@ -91,7 +94,7 @@ class Mailbox:
             self._schedule_cycle()
 
     def unreachable(self, member_id: int) -> None:
-        """Report to Raft in the next cycle that a message to this peer could not be sent."""
+        """Queue a report for Raft that a message to this peer could not be sent."""
         self._reports.append((member_id, None))
         self._schedule_cycle()
 
@@ -117,7 +120,7 @@ class Mailbox:
     # -- Raft cycles -------------------------------------------------------------------------------
 
     def step_received(self) -> None:
-        """Pass all reports and messages received since the last cycle to Raft."""
+        """Pass all queued messages and delivery reports to Raft."""
         if self._reports:
             reports, self._reports = self._reports, []
             node = self._member.node
@@ -146,7 +149,7 @@ class Mailbox:
         self._give(message)
 
     def _give(self, message: Message) -> None:
-        """Step Raft with a message, which Raft may drop."""
+        """Pass a message to Raft, which may drop it."""
         try:
             self._member.step(message)
         except (ProposalDropped, ConfChangeCorrupt, StepPeerNotFound, StepLocalMessage) as error:
@@ -179,8 +182,8 @@ class Mailbox:
         """Send the messages that need not wait for the fsync; leave the rest in `ready.messages`.
 
         If there is nothing to write, the messages only announce the commit index and are not
-        urgent. They are held until the next send, or until the end of the cycle, after the client
-        responses.
+        urgent. They are deferred until the next send, or until the end of the Raft cycle, after the
+        client responses.
         """
         if not self._member.is_leader:
             return
@@ -191,7 +194,7 @@ class Mailbox:
             self.send_held()
 
     def send_held(self) -> None:
-        """Send the held messages, including those to a member that this cycle has removed.
+        """Send the deferred messages, even to a member whose removal was just applied.
 
         The removed member thereby learns that its removal is committed.
         """
@@ -239,7 +242,7 @@ class Mailbox:
 
 
 def latest_acknowledgements(messages: list[Message]) -> list[Message]:
-    """Drop append acknowledgements that a later one to the same peer supersedes."""
+    """Drop each append acknowledgement that a later acknowledgement to that peer supersedes."""
     kept: list[Message] = []
     told: dict[int, Message] = {}
     for message in reversed(messages):

@@ -1,10 +1,11 @@
-"""Long-running maintenance: time-sliced compaction, and background defragmentation, hashing and
-snapshots.
+"""Long-running maintenance: compaction, defragmentation, hashing and snapshots.
 
-A compaction slice only reads the backend and fills its write buffer, so a full disk cannot make it
-fail. A failure therefore means an unreadable database or a bug, and would leave rows that the index
-no longer knows. Like a failed commit, it is fatal. The next start detects the unfinished compaction
-from the stored markers and resumes it.
+Compaction runs on the event loop in short time slices, and the other operations run in a worker.
+
+Compaction only reads the backend and fills its write buffer, so a full disk cannot make it fail. A
+failure therefore means an unreadable database or a bug, and would leave rows that the index no
+longer knows. Like a failed commit, it is fatal. The next start detects the unfinished compaction
+from the compaction revisions stored in the database, and resumes it.
 """
 
 from collections.abc import Callable
@@ -25,7 +26,7 @@ from petcd.server.snapshots.downloads import Download, Downloads
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.snapshot_store import Export, SnapshotStore
 
-# Minimum pause between two compaction slices, in which the loop serves requests.
+# Minimum pause between two time slices of a compaction, in which the loop serves requests.
 COMPACTION_PAUSE_S = 0.001
 # Polling interval while waiting for another defragmentation to finish.
 BUSY_RETRY_S = 0.01
@@ -35,7 +36,7 @@ DOWNLOADS_MAX = 16
 
 
 class Maintenance:
-    """Operations that take longer than one cycle. All methods run on the loop thread."""
+    """Runs the long maintenance operations of one member. All methods run on the loop thread."""
 
     def __init__(
         self,
@@ -235,7 +236,7 @@ class Maintenance:
     def _with_view(
         self, work: Callable[[View], object], finish: Callable[[object, int], None]
     ) -> None:
-        """Run `work` in a worker, on a view that includes at least everything applied so far.
+        """Run `work` in a worker, on a read-only view of the database with all writes so far.
 
         `work` must close the view unless it raises. `finish` gets the result or the exception, and
         the store's revision at the time when the view was opened.

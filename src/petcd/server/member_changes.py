@@ -94,7 +94,10 @@ class MemberChanges:
     # -- changes ------------------------------------------------------------------------------
 
     def add(self, peer_urls: Sequence[str], is_learner: bool, finish: Finish, context: Any) -> None:
-        """Add a member, which is started afterwards. The outcome is (new member, all members)."""
+        """Add a member to the cluster configuration. The operator starts it afterwards.
+
+        The outcome is (new member, all members).
+        """
         added = MemberInfo(
             id=member_id(peer_urls, "", self._wall_ns() // 10**9),
             peer_urls=tuple(peer_urls),
@@ -133,7 +136,8 @@ class MemberChanges:
         if to is None or why_not() is not None:
             propose()
         else:
-            # Transfer leadership first: peers ignore a removed leader, so it could not do so later.
+            # Transfer leadership first. After the removal that is impossible, because peers ignore
+            # a removed leader.
             self.transfer_leadership(to, self._election_timeout_s, propose)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
@@ -173,14 +177,14 @@ class MemberChanges:
     ) -> None:
         """Propose a membership change, unless the quorum check `why_not` returns an error.
 
-        The leader silently drops a change if it has not applied all of its predecessor's entries,
-        if another change is pending, or if its voters differ from those that the check saw. The
-        change is therefore rechecked and proposed again until its outcome is known. A duplicate is
-        rejected when it is applied. URL updates, which have no check, are proposed only once,
-        because a duplicate could undo a later update.
+        The leader silently drops a change if it has not applied all of the previous leader's
+        entries, if another change is pending, or if the voters have changed since the quorum check.
+        This method therefore rechecks the change and proposes it again until its outcome is known.
+        A duplicate is rejected when it is applied. URL updates, which have no check, are proposed
+        only once, because a duplicate could undo a later update.
 
-        Nothing is proposed after the response: a client that got a timeout may go on to remove a
-        different member instead.
+        Nothing is proposed after the response, because a client that got a timeout may decide to
+        remove a different member instead.
         """
         refusal = None if why_not is None else why_not()
         if refusal is not None:
@@ -333,8 +337,8 @@ class MemberChanges:
         """Choose the next leader: this member if it is a voting follower, or else the
         longest-connected voter.
 
-        The member `failed`, whose transfer has just failed, is chosen only if there is no other
-        voter.
+        `failed` is the target of a transfer that has just failed. It is chosen only if there is no
+        other voter.
         """
         voters = [m.id for m in voters_of(self._membership.members())]
         if not self._member.is_leader and self._member.id in voters:

@@ -1,17 +1,19 @@
 """Keeps members with incomplete permission checks out of a cluster with authentication enabled.
 
 etcd before 3.4.44, 3.5.30 and 3.6.11 did not check permissions inside nested transactions, or for
-previous values and leases in transactions. Neither did petcd before level 2 of `cluster.kinds`.
-These old members would apply requests that other members reject, and their data would diverge.
+previous values and leases in transactions. Neither did petcd before feature level 2 (see
+`petcd.cluster.kinds`). These old members would apply requests that other members reject, and their
+data would diverge.
 
-* `auth enable` on this member is rejected if any member is old or does not respond. The error names
-  that member.
-* If authentication turns out to be enabled at startup, by a snapshot, or through an etcd member,
-  and the cluster has an old etcd member, this member exits. Old petcd members exit by themselves.
-* If an old etcd member joins later, it is removed.
+* This member rejects `auth enable` if any member is old or does not respond. The error names that
+  member.
+* This member exits if the cluster has an old etcd member and authentication was enabled in another
+  way: before startup, by a snapshot, or through an etcd member. Old petcd members exit by
+  themselves.
+* If an old etcd member joins later, a petcd member removes it.
 * If an existing etcd member restarts with an old version, this member exits.
 
-Every starting member publishes its attributes through the log. That counts as a change to the
+Every starting member publishes its attributes through the Raft log. That counts as a change to the
 member list, and triggers a new check of all members.
 """
 
@@ -27,7 +29,8 @@ from petcd.server.cluster_version import AskVersions
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Loop
 
-# For each etcd (major, minor): the first patch release with all checks. Later minors have them all.
+# For each etcd (major, minor): the first patch release with all permission checks. Every release of
+# a later minor version has them.
 PATCH_MIN = {(3, 4): 44, (3, 5): 30, (3, 6): 11}
 PETCD_LEVEL_MIN = 2
 ASK_AGAIN_S = 5.0
@@ -81,7 +84,7 @@ class OldMembers:
         return [m for m in self._member.membership.members() if m.id != self._member.id]
 
     def _kind(self, member: MemberInfo) -> str:
-        """Return the kind that a petcd member has published, or "" for any other member."""
+        """Return the version and feature level that a petcd member published, or "" for others."""
         return self._member.membership.kind_of(member.id) or ""
 
     def _why_not(self, member: MemberInfo, version: str | None) -> MemberTooOld | None:
@@ -96,7 +99,10 @@ class OldMembers:
     # -- while authentication is enabled -----------------------------------------------------------
 
     def check(self) -> None:
-        """Recheck all members if authentication or membership changed. Call after every cycle."""
+        """Recheck all members if authentication or membership changed.
+
+        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        """
         now = self._users.enabled, self._member.membership.changes
         if now == self._seen:
             return

@@ -67,7 +67,10 @@ class IgnoredPeerEvents:
 
 
 class PeerPort:
-    """Create it in a running event loop. Call `connect` once the engine exists, then `start`."""
+    """The peer listener and the connections to other members.
+
+    Create it in a running event loop. Call `connect` once the `Engine` exists, then `start`.
+    """
 
     def __init__(
         self,
@@ -158,7 +161,10 @@ class PeerPort:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """Send a POST request to a member and call `done(HTTP status, body)`; 0 if no response."""
+        """Send a POST request to a member and call `done(HTTP status, body)`.
+
+        Status 0 means that no response arrived.
+        """
         self._begin(self._ask(member_id, target, body, timeout_s, done))
 
     async def _ask(

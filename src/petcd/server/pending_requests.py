@@ -1,13 +1,13 @@
 """Tracks proposals that are waiting for their outcome, and times them out.
 
 Every member applies each request. The member that received the request from the client finds the
-waiter here by request ID, and responds. A request that is not applied in time fails, but may still
-be applied later: after a timeout, the client does not know the outcome.
+callback here by request ID, and responds. A request that is not applied in time fails, but may
+still be applied later: after a timeout, the client does not know the outcome.
 
-If a request was sent to a previous leader and is still not applied when the new leader's first
-entry is, then it is not in the new leader's log and has almost certainly been lost. It fails
-immediately with a timeout error. After a leadership transfer, the request first gets a grace period
-to be forwarded (`LeadershipTransfer`).
+A request that was sent to a previous leader fails with a timeout error as soon as the new leader's
+first entry is applied. The request is then not in the new leader's log, and has almost certainly
+been lost. After a leadership transfer, the previous leader first gets a grace period to forward the
+request (`LeadershipTransfer`).
 """
 
 from collections.abc import Callable, Iterable
@@ -65,7 +65,10 @@ class PendingRequests:
         self._orphans |= self.by_id.keys() - set(still_queued)
 
     def term_applied(self) -> None:
-        """Fail the marked requests. Call once an entry of the new leader's term is applied."""
+        """Fail the requests that were sent to a previous leader.
+
+        Call this once an entry of the new leader's term is applied.
+        """
         orphans, self._orphans = self._orphans, set()
         for request_id in sorted(orphans & self.by_id.keys()):
             waiter = self.by_id.pop(request_id, None)

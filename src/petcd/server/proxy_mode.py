@@ -112,6 +112,7 @@ def settings_of(config: ServerConfig) -> ProxySettings:
         dial_timeout_s=proxy.dial_timeout_ms / 1000,
         write_timeout_s=proxy.write_timeout_ms / 1000,
         read_timeout_s=proxy.read_timeout_ms / 1000,
-        response_timeout_s=2 * config.request_timeout_s,  # Members time out after half of this.
+        # Members time out after `request_timeout_s`.
+        response_timeout_s=2 * config.request_timeout_s,
         limits=transport_limits(config),
     )

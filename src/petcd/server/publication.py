@@ -68,9 +68,10 @@ class Publication:
             self._finish()
 
     def snapshot_installed(self) -> None:
-        """Finish if a newly installed snapshot contains the attributes.
+        """Finish if a newly installed snapshot contains this member's attributes.
 
-        The snapshot may have replaced the entry, in which case the proposal never gets an outcome.
+        The snapshot may include the proposed entry, in which case this member never applies the
+        entry and the proposal gets no outcome.
         """
         local = self._member.membership.local
         wanted = (self._name, self._client_urls)

@@ -58,23 +58,23 @@ BATCH_PROPOSALS_MAX: Final = 1_000
 BATCH_BYTES_MAX: Final = 4 << 20
 # A batch of this many proposals is worth an fsync without waiting for more.
 GATHERED_PROPOSALS: Final = 64
-# Only proposals up to this size may skip the hooks. A series of larger proposals could fill memory
-# before the next tick triggers WAL truncation.
+# A Raft cycle may skip the `after_cycle` hooks only for a proposal up to this size. A series of
+# larger proposals could fill memory before the next tick triggers WAL truncation.
 SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
 # Placeholder waiter for a proposal that has been abandoned.
 _NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
 # Pause between two time slices of background work. Even 0 lets the loop poll its sockets.
 SLICE_PAUSE_S: Final = 0.0
-# Background work gets one extra time slice per `CYCLE_S_PER_EXTRA_SLICE` that the last cycle took,
-# up to `EXTRA_SLICES_MAX`. Otherwise a response that needs ten slices would wait for ten long
-# cycles.
+# Background work gets one extra time slice per `CYCLE_S_PER_EXTRA_SLICE` that the last Raft cycle
+# took, up to `EXTRA_SLICES_MAX`. Otherwise a response that takes ten time slices to build would
+# wait for ten long cycles.
 CYCLE_S_PER_EXTRA_SLICE: Final = 0.003
 EXTRA_SLICES_MAX: Final = 8
 
 
 class Watchers(Protocol):
-    """Receives the key changes that each cycle applies."""
+    """Receives the key changes applied in each Raft cycle (one batch of messages and requests)."""
 
     def notify(self, changes: list[Any]) -> None: ...
 
@@ -118,8 +118,8 @@ class Runtime:
         self.headroom_bytes = headroom()
         self.quota_bytes = quota_bytes
         self.after_cycle: list[Callable[[], None]] = []  # may be skipped: see `_run_cycle`
-        # Called at the start of a cycle if no background fsync is running. The `after_cycle` hooks
-        # cannot use the WAL: on a slow disk under write load, every cycle ends with an fsync
+        # Called at the start of a Raft cycle if no background fsync is running. The `after_cycle`
+        # hooks cannot use the WAL: on a slow disk under write load, every cycle ends with an fsync
         # running.
         self.wal_is_free: Callable[[], None] = lambda: None
         self.mailbox = Mailbox(
@@ -133,7 +133,7 @@ class Runtime:
         self.connections = Connections(member, network, election_timeout_s)
         self._loop = environment.loop
         self._stopwatch_s = environment.stopwatch_s
-        self._extra_slices = 0  # granted by the last cycle, shared by all sliced work
+        self._extra_slices = 0  # earned by a long Raft cycle, shared by all `drive` calls
         self._watchers = watchers
         self._committer = committer
         self._headroom = headroom
@@ -153,8 +153,8 @@ class Runtime:
         self.effects = self._make_effects(environment, wal, election_timeout_s)
         self._proposed_to = 0  # the leader that received the most recent proposals
         self._alarm_due = self._cycle_scheduled = False
-        # When the first event of the next cycle arrived. The time of the previous cycle is no
-        # substitute: the process may have been suspended since then.
+        # When the first event of the next Raft cycle arrived. The start time of the previous cycle
+        # cannot be used instead, because the process may have been suspended since then.
         self._gathering_s = environment.loop.time()
         self._is_batching = self._stopped = self._cycle_is_redundant = False
         self._others_seen = -1  # `Member.others_applied` at the last hook run; -1 forces a run
@@ -240,7 +240,7 @@ class Runtime:
         return len(self._queue) < URGENT_MAX and parse_internal(data)[1] == LEASE_REVOKE
 
     def _gather(self) -> None:
-        """Run the cycle for the queued proposals, or defer a small batch by one loop iteration.
+        """Run a Raft cycle for the queued proposals, or defer a small batch by one loop iteration.
 
         Waiting one more iteration lets two alternating groups of clients share one fsync.
         """
@@ -296,9 +296,9 @@ class Runtime:
 
     @property
     def led_s(self) -> float:
-        """Loop time at or after which leadership was confirmed for the read being served.
+        """The latest loop time at which leadership is known to have held for the current read.
 
-        The data of a linearizable read stays valid, but a leader's promise, such as a lease
+        The data of a linearizable read stays valid afterwards. A leader's promise, such as a lease
         renewal, does not: the leader may have been deposed since then without knowing it.
         """
         member = self.member
@@ -306,7 +306,7 @@ class Runtime:
 
     @property
     def now_s(self) -> float:
-        """The current loop time, including the inline fsyncs of this cycle.
+        """The current loop time, including the time spent in this Raft cycle's inline fsyncs.
 
         The adjustment matters in the simulator, whose clock does not advance within an iteration.
         """
@@ -328,7 +328,7 @@ class Runtime:
 
     @property
     def is_stopped(self) -> bool:
-        """Whether the runtime has stopped running cycles."""
+        """Whether the runtime has stopped processing requests and Raft messages."""
         return self._stopped
 
     @property
@@ -399,7 +399,7 @@ class Runtime:
     # -- Raft cycles -------------------------------------------------------------------------------
 
     def schedule_cycle(self) -> None:
-        """Schedule a cycle for the next loop iteration, unless one is already scheduled."""
+        """Schedule a Raft cycle for the next loop iteration, unless one is already scheduled."""
         self._cycle_is_redundant, self._others_seen = False, -1
         if not self._cycle_scheduled:
             self._cycle_scheduled = True
@@ -407,17 +407,18 @@ class Runtime:
             self._loop.call_soon(self._run_scheduled_cycle)
 
     def _run_scheduled_cycle(self) -> None:
-        """Run the scheduled cycle, unless `received` has already done its work."""
+        """Run the scheduled Raft cycle, unless the method `received` has already done its work."""
         if self._cycle_is_redundant and not self._queue:
             self._cycle_is_redundant = self._cycle_scheduled = self._is_batching = False
         else:
             self.run_cycle()
 
     def received(self) -> None:
-        """Run a cycle immediately for an unbatched proposal. Called after a socket has been read.
+        """Run a Raft cycle immediately for an unbatched proposal. Called after a socket is read.
 
         This shortcut is taken at most once per loop iteration, and not after a cycle with a larger
-        batch. In those cases proposals from other sockets are collected first, to share an fsync.
+        batch. When the shortcut is not taken, proposals from other sockets are collected first, to
+        share an fsync.
         """
         if (
             self._cycle_scheduled
@@ -575,7 +576,7 @@ class Runtime:
     # -- time-sliced work --------------------------------------------------------------------------
 
     def drive(self, steps: Generator[object, None, Any], done: Finish, context: Any) -> None:
-        """Run the generator `steps` on the loop, one time slice per step, between other work.
+        """Run the generator `steps` on the event loop, letting other work run between its yields.
 
         Calls `done(context, outcome)` with the generator's return value or the exception it raised.
         """
@@ -594,7 +595,7 @@ class Runtime:
     # -- shutdown ----------------------------------------------------------------------------------
 
     def stop(self) -> None:
-        """Fail all pending requests and stop running cycles.
+        """Fail all pending requests and stop running Raft cycles.
 
         Every cycle syncs the WAL, so only the commit index may be unsaved. Call
         `Effects.save_hard_state` to write it once the last background fsync has finished.

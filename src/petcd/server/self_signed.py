@@ -45,7 +45,10 @@ def self_signed(folder: str, hosts: Sequence[str], years: int) -> tuple[str, str
 
 
 def _has_expired(path: str, now: datetime.datetime) -> bool:
-    """An unparsable certificate counts as valid: loading it later reports the real problem."""
+    """Return whether the certificate at `path` has expired.
+
+    An unparsable certificate counts as not expired, so that loading it reports the real problem.
+    """
     from cryptography import x509  # slow to import, and rarely needed
 
     with open(path, "rb") as file, contextlib.suppress(ValueError):

@@ -359,7 +359,10 @@ class Server:
         )
 
     def _connect(self, listener: Listener, engine: Engine) -> None:
-        """Connect the listener to the runtime: input triggers cycles, and cycles flush output."""
+        """Connect the listener to the runtime.
+
+        Incoming requests trigger Raft cycles, and each cycle flushes the listener's responses.
+        """
         runtime = engine.runtime
         runtime.after_cycle.append(listener.flush)
         may_poll = has_spare_cpu(self._process.processors)
@@ -374,7 +377,7 @@ class Server:
         def receive() -> None:
             polling.received()
             runtime.received()
-            if listener.has_unbatched_response():  # a read is served without a cycle
+            if listener.has_unbatched_response():  # reads are served without a Raft cycle
                 answer()
 
         runtime.effects.flush, listener.after_receive = answer, receive

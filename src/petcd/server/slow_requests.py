@@ -124,8 +124,9 @@ class SlowRequests:
     def answered(self, now_s: float, context: object, entries: Sequence[Entry]) -> None:
         """Report that the first write in `entries`, which was just applied, may have been slow.
 
-        `context` is the proposal's context. It usually holds the gRPC call, which has the exact
-        start time. Nothing is logged if it holds no call, or if the call was within `call_s`.
+        `context` is the value that was passed to `Runtime.propose`. It usually holds the gRPC call,
+        which has the exact start time. Nothing is logged if it holds no call, or if the call took
+        at most `call_s`.
         """
         entry = next((entry for entry in entries if entry.data), entries[0])
         self._report_slow_call(now_s, context, entry)

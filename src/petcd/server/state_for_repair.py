@@ -1,13 +1,13 @@
-"""`GET /members/state` on the peer port: sends the database to a member whose own is corrupt.
+"""`GET /members/state` on the peer port: sends the database to a member with a corrupt database.
 
     leadership confirmed --> bbolt file, as for `snapshot save` --> followed by its SHA-256
 
-Only cluster members may download it. The request must name the cluster ID, the sender's member ID,
-and a host from this member's peer URLs. That also blocks browsers (DNS rebinding).
+Only cluster members may download the database. The request must name the cluster ID, the sender's
+member ID, and a host from this member's peer URLs. That also blocks browsers (DNS rebinding).
 
 Only the leader responds, after a quorum has confirmed its leadership. The file therefore contains
-every committed entry, whatever the requester may have acknowledged. One member is served at a time,
-so that corruption caused by a petcd bug is not copied to all members at once.
+every committed entry, including any that the requester has acknowledged. One member is served at a
+time, so that corruption caused by a petcd bug is not copied to all members simultaneously.
 
 `server.start.repair` decides whether the requesting member may use the file.
 """
@@ -91,7 +91,10 @@ class _Sending:
             self._end()
 
     def _left(self) -> None:
-        """Handle a disconnect. A running export cannot be cancelled, so it still blocks others."""
+        """Handle a disconnect.
+
+        A running export cannot be cancelled, so other members are rejected until it finishes.
+        """
         self._has_left = True
         if not self._making:
             self._end()

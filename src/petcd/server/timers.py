@@ -29,7 +29,7 @@ from petcd.wire.v2request import Request
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
 # etcd revokes at most 1,000 leases per second, which is a frequent complaint. Revocations are cheap
-# in petcd, so this limit per batch only keeps cycles short.
+# in petcd, so this limit per batch only keeps the event loop responsive.
 REVOKES_MAX = 2_000
 CHECKPOINTS_MAX = 1_000
 # Delay before a NOSPACE alarm clears itself, so that an operator who follows etcd's procedure
@@ -140,7 +140,7 @@ class Timers:
         self._handles[name] = self._loop.call_at(due_s, run)
 
     def _note_delay(self, delay_s: float) -> None:
-        """Record how late a tick ran. Whatever blocked the loop delayed all requests as much."""
+        """Record how late a tick ran, which is also how long requests were delayed."""
         delay_s = max(0.0, delay_s)
         self.latest_s = max(self.latest_s, delay_s)
         self.delays_s(delay_s)
@@ -153,8 +153,8 @@ class Timers:
     def _end_v2_nodes(self) -> None:
         """Propose deleting expired v2 keys.
 
-        A petcd leader does this. An etcd leader does not know their TTLs, so under an etcd leader
-        every petcd member does it.
+        Normally only the leader does this. An etcd leader does not know the TTLs of petcd's v2
+        keys, so under an etcd leader every petcd member proposes the deletions.
         """
         member, wall_ns = self._runtime.member, self._wall_ns()
         next_ns = member.applier.v2.expiries.next_ns()
@@ -183,7 +183,7 @@ class Timers:
     def _expire_leases(self, context: None, refusal: object) -> None:
         """Revoke expired leases and checkpoint the others, now that leadership is confirmed.
 
-        The work is split into bounded steps, and leadership is confirmed again before each step.
+        The work is split into bounded batches, and leadership is confirmed again before each batch.
         """
         self._confirming = False
         if isinstance(refusal, Exception):
@@ -257,4 +257,4 @@ class Timers:
 
 
 def _ignore(context: None, outcome: object) -> None:
-    """Discard an outcome. If the proposal failed, the timer finds the work due again."""
+    """Discard a proposal's outcome. If it failed, the next timer run proposes it again."""

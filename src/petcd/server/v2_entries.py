@@ -3,11 +3,12 @@
 An etcd member would apply such an entry to its separate v2 store, and its keys would permanently
 diverge from the other members' keys. A member therefore receives v2 entries only after it has
 identified itself as petcd. The leader learns this from the member list, or earlier from the
-member's forwarded publication, which the member can send without having any entries.
+proposal in which the member publishes its attributes. A member can forward that proposal before it
+has received any entries.
 
-Until then, each append to that member is truncated before the first v2 entry. To Raft this looks
-like message loss, so it resends the rest. A member that turns out to be etcd receives the v2 writes
-in a snapshot instead (`wal_truncation`).
+Until then, the leader truncates each append to that member before the first v2 entry. To Raft this
+looks like message loss, so it resends the rest. A member that turns out to be etcd receives the v2
+writes in a snapshot instead (see the `wal_truncation` module).
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ class Withholding:
         self._introduced: set[int] = set()
 
     def hear(self, message: Message) -> None:
-        """Inspect a forwarded proposal for a publication that identifies its sender as petcd."""
+        """Record that a peer runs petcd if the attributes in its forwarded proposal say so."""
         for entry in message.entries:
             try:
                 _, field_number, body = parse_internal(entry.data)
@@ -43,7 +44,10 @@ class Withholding:
                 continue
 
     def shortened(self, message: Message) -> Message | None:
-        """Truncate an append to what its receiver may get. Returns None if nothing is left."""
+        """Cut an append before the first v2 entry, unless its receiver is known to run petcd.
+
+        Returns None if that removes all its entries.
+        """
         kind = self._membership.kind_of(message.to)
         if kind or message.to in self._introduced:
             return message

@@ -1,17 +1,20 @@
 """Truncates the WAL: entries that are durable in the backend are not needed for a restart.
 
+A "cut" is the Raft index at which the WAL is truncated.
+
     applied - last cut >= --snapshot-count, or SPAN_BYTES written to the WAL since the last cut
         -> commit the backend and wait until it is synced (index X)
         -> write and sync a snapshot record for X in the WAL
         -> record X in the backend as the start of the WAL
         -> release the segments before the previous cut, and purge those beyond --max-wals
 
-A "cut" is the index of one such truncation. In a multi-member cluster some entries stay in memory
-for slow followers: at most KEPT_BYTES, or all entries while a follower receives a snapshot and
-catches up. The byte limits bound both the log's memory use and the replay time at startup.
+In a multi-member cluster some entries stay in memory for slow followers: at most KEPT_BYTES, or all
+entries while a follower receives a snapshot and catches up. The byte limits bound both the log's
+memory use and the replay time at startup.
 
-The order makes truncation safe. A segment is deleted only once the backend on disk contains both
-its entries and a later WAL start. The record of X is synced by the next cut's commit at the latest.
+This order makes truncation safe. A segment is deleted only once the backend on disk contains the
+segment's entries and records that the WAL starts after the segment. The backend's record of X is
+synced at the latest by the commit that begins the next truncation.
 """
 
 from collections.abc import Callable
@@ -26,7 +29,8 @@ from petcd.raft.types import ConfState, Entry
 from petcd.server.committer import Committer
 from petcd.server.v2_entries import Withholding, last_v2_entry
 
-# Matters only for large entries: small entries reach --snapshot-count first.
+# The number of WAL bytes after which a truncation starts. This limit matters only for large
+# entries, because small entries reach --snapshot-count first.
 SPAN_BYTES: Final = 16 << 20
 # A follower that lags by more than this gets a snapshot.
 KEPT_BYTES: Final = 64 << 20
@@ -46,7 +50,7 @@ class CuttableWal(Protocol):
 
 
 class WalTruncation:
-    """Decides when to truncate the WAL, and does so between two cycles."""
+    """Decides when to truncate the WAL, and does so between two Raft cycles."""
 
     def __init__(
         self,
@@ -81,8 +85,8 @@ class WalTruncation:
         self._is_wanted = is_wanted
         self._withholding = withholding
         self._waiting = False
-        # The value of `bytes_written` at the last cut. Entries replayed at startup count as written
-        # since then.
+        # The value of `bytes_written` at the last truncation. Entries replayed at startup count as
+        # written since then.
         self._bytes_at_cut = wal.bytes_written - payloads_size(_entries(member.raft_storage))
         self._bytes_at_start = 0  # `bytes_written` when the current truncation began
         self._cut_at = 0
@@ -153,7 +157,7 @@ class WalTruncation:
         self._bytes_at_cut = self._bytes_at_start  # more may have been written since the commit
         storage.create_snapshot(index, conf_state, b"")
         self._forget_entries()
-        # Release only up to the previous cut: the new WAL start is not synced yet.
+        # Release only up to the previous truncation: the new WAL start is not synced yet.
         self._wal.release_to(before)
         if self._segments_max:
             self._wal.purge(self._segments_max)

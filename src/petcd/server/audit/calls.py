@@ -1,8 +1,8 @@
 """Records v3 API calls for the audit log, with a router that wraps the services' router.
 
-    connection -> audited method -> gates -> service
-                                       `-> response -> AuditedCall -> connection
-                                                            `-> AuditLog.note
+    connection -> audited method -> leader and permission checks -> service
+    service -> response -> AuditedCall -> connection
+                               `-> AuditLog.note
 
 If the audit log is disabled, this router is not installed and costs nothing. A unary call is
 recorded when its handler responds, even if the client has disconnected, because the operation still
@@ -130,7 +130,7 @@ class AuditedCall:
     def begin_login(self) -> None:
         """Take the user name from a login request, and record the login even if it is cancelled.
 
-        A cancelled login gets no response, which would otherwise trigger the record.
+        Calls are normally recorded when they get a response, and a cancelled login gets none.
         """
         try:
             self._name = AuthenticateRequest.decode(self._body).name
@@ -271,12 +271,12 @@ class AuditedWatches(AuditedStream):
             return True  # an invalid request ends the call
 
     def send(self, response: bytes) -> None:
-        """Send a response, recording it if it answers a create request."""
+        """Send a response. If it belongs to a create request, record that request."""
         self._note_if_created(response)
         self.call.send(response)
 
     def send_many(self, responses: list[bytes]) -> None:
-        """Send several responses, recording those that answer create requests."""
+        """Send several responses, and record the create requests that they belong to."""
         for response in responses:
             self._note_if_created(response)
         self.call.send_many(responses)
@@ -299,7 +299,7 @@ class AuditedRenewals(AuditedStream):
         object.__setattr__(self, "_known", set())
 
     def send(self, response: bytes) -> None:
-        """Send a response, which answers the oldest open request."""
+        """Send the response to the oldest open request, and record the lease's first renewal."""
         if self._asked and self._asked[0] in self._known:
             self._asked.popleft()
         elif self._asked:

@@ -24,11 +24,12 @@ from petcd.wire.console import AuditLogRequest, AuditLogResponse
 STDOUT: Final = "stdout"
 # How long entries are collected before a write.
 GATHER_S: Final = 0.05
-# Buffer limits, enough for about one second on a busy member. Buffered requests still include their
-# values.
+# Buffer limits, enough for about one second on a busy member. A buffered request still includes the
+# values that it writes, although they are never logged.
 ENTRIES_MAX: Final = 100_000
 BYTES_MAX: Final = 64 << 20
-# Limit on queued page reads, which share the worker with writes and delay them.
+# The maximum number of queued reads by the web console. These reads share the worker thread with
+# the writes and delay them.
 READERS_MAX: Final = 4
 
 

@@ -28,7 +28,7 @@ LINES_MAX: Final = 200
 _SUCCESS: Final = (b'"outcome":"OK"', b'"outcome":"2')
 """Markers of a successful call. They cannot occur inside a string, where quotes are escaped."""
 _RANGES: Final = (b'"range_end', b'"recursive":', b'_base64":')
-"""A line with one of these markers may match a key without containing it literally."""
+"""Substrings of a line whose key is a range or base64, and so may match without appearing in it."""
 
 
 def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:

@@ -17,8 +17,10 @@ COMPACTION_MODES = ("periodic", "revision")
 
 
 def reject_unsupported(settings: Settings) -> list[str]:
-    """Raise ConfigError for an unsupported flag that is unsafe to ignore. Return warnings about the
-    other unsupported flags."""
+    """Raise ConfigError for an unsupported flag that is unsafe to ignore.
+
+    Returns warnings about the other unsupported flags.
+    """
     notes = []
     for name in sorted(settings.given):
         flag = FLAGS[name]

@@ -75,8 +75,8 @@ def _raft_timeouts(settings: Settings) -> list[str]:
 def _revision_retention(settings: Settings) -> list[str]:
     """In revision mode, turn a retention that is a duration into a number of revisions.
 
-    petcd's default retention is a duration, and gives way to etcd's default of 0. etcd reads an
-    explicit duration as its number of nanoseconds.
+    petcd's default retention is a duration, so in this mode it is replaced by etcd's default of 0.
+    As in etcd, an explicit duration is read as its number of nanoseconds.
     """
     flag = FLAGS["auto-compaction-retention"]
     text = settings.text(flag.name)

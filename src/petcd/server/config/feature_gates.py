@@ -19,7 +19,7 @@ ALPHA, BETA = "ALPHA", "BETA"
 
 
 class Gate(NamedTuple):
-    """A feature gate and its equivalent flag. If `flag` is empty, `note` gives the reason."""
+    """A feature gate and its equivalent flag. If the gate has no effect, `note` says why."""
 
     stage: str
     flag: str

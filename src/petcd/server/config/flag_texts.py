@@ -1,4 +1,4 @@
-"""Stores the string of each flag, from any source, and parses it into a typed value."""
+"""Stores each flag's unparsed value, from any source, and parses it into a typed value."""
 
 import re
 from collections.abc import Callable
@@ -30,7 +30,7 @@ class ConfigError(Exception):
 
 
 class Settings:
-    """The string of every flag by name. `given` holds the names that were set explicitly."""
+    """Every flag's unparsed value, by name. `given` holds the names that were set explicitly."""
 
     def __init__(self) -> None:
         self._texts = {flag.name: flag.default for flag in FLAGS.values()}
@@ -51,7 +51,7 @@ class Settings:
         self.given.discard(name)
 
     def text(self, name: str) -> str:
-        """Return the flag's string, or its default if the flag was not given."""
+        """Return the flag's unparsed value, or its default if the flag was not given."""
         return self._texts[name]
 
     def value(self, name: str) -> Any:

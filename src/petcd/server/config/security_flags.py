@@ -1,6 +1,6 @@
 """The flags for TLS, browser access and authentication.
 
-These flags are part of `flag_table`, which explains the fields.
+The `flag_table` module includes these flags and explains the fields of each declaration.
 """
 
 from petcd.server.config.flag import Flag, Kind

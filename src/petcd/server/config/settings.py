@@ -45,9 +45,10 @@ class ProxyConfig:
 
 @dataclass(frozen=True, slots=True)
 class PagesConfig:
-    """Which web pages may call the plain HTTP API.
+    """Which web pages may call the plain HTTP API from a browser.
 
-    Allowed are pages from `origins`, and the member's own pages, recognized by a host in `hosts`.
+    The API accepts requests from pages whose origin is in `origins`. It also accepts requests from
+    the member's own pages, which it recognizes by a host name in `hosts`.
     """
 
     origins: tuple[str, ...]
@@ -319,7 +320,10 @@ def _deduplicated(urls: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _pages_config(settings: Settings) -> PagesConfig:
-    """Build the page rules, ignoring the allow-all defaults of --cors and --host-whitelist."""
+    """Decide which web pages may call the plain HTTP API.
+
+    --cors and --host-whitelist count only if set explicitly, because their defaults allow all.
+    """
     urls = (*settings.value("listen-client-urls"), *settings.value("advertise-client-urls"))
     allowed = settings.value("host-whitelist") if "host-whitelist" in settings.given else ()
     return PagesConfig(

@@ -22,8 +22,11 @@ def makes_certificates(settings: Settings, role: str) -> bool:
 
 
 def notes_on_tls(settings: Settings) -> list[str]:
-    """Warnings about ignored cipher suites, about plaintext URLs despite TLS flags, and about flags
-    that other flags override."""
+    """Return warnings about TLS settings that have no effect.
+
+    They cover ignored cipher suites, URLs that are plaintext despite TLS flags, and flags that
+    other flags override.
+    """
     notes = warnings_about(settings.value("cipher-suites"))
     for role, listen in (("", "listen-client-urls"), ("peer-", "listen-peer-urls")):
         flags = (f"{role}cert-file", f"{role}client-cert-auth", f"{role}auto-tls")

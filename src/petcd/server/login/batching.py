@@ -1,7 +1,7 @@
 """Paces a burst of logins, so that other requests are barely delayed.
 
 * Proposals: the first login is proposed immediately. Logins that follow within 20 ms are proposed
-  batch, because one fsync per login would delay other writes.
+  as a batch, because one fsync per login would delay other writes.
 * Responses: each event loop iteration sends responses for at most 0.1 ms, and then lets the loop
   poll its sockets.
 

@@ -21,10 +21,12 @@ from petcd.wire.walking import bytes_text
 
 # The pause after a comparison, as a multiple of the time that the comparison took.
 PAUSE_FACTOR: Final = 3
-# A warning covers at most this many checked users, so a large cluster reports as the check goes.
+# A warning covers at most this many checked users, so that a cluster with many users gets warnings
+# before the whole check has finished.
 USERS_PER_WARNING: Final = 100
-# A comparison cannot be interrupted and delays shutdown. It takes about a second at this cost, and
-# twice as long for each step above. Costlier hashes are reported as unchecked.
+# The highest bcrypt cost to check, because a comparison cannot be interrupted and delays shutdown.
+# A comparison takes about a second at this cost, and twice as long for each cost above. Users whose
+# hash has a higher cost are reported as unchecked.
 COST_MAX: Final = 14
 
 

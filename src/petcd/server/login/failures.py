@@ -22,7 +22,10 @@ _Key = tuple[str, str | None]
 
 
 class Failures:
-    """Counts of failed logins. Their number is bounded by the checks that fit in five minutes."""
+    """Counts failed logins by address and user.
+
+    Memory is bounded by the number of password checks that can run in five minutes.
+    """
 
     def __init__(self) -> None:
         self._counts: OrderedDict[_Key, tuple[int, float]] = OrderedDict()  # oldest failure first

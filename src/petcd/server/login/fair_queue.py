@@ -66,7 +66,10 @@ class FairQueue(Generic[LoginT]):
         return True
 
     def take(self) -> tuple[str, str, LoginT] | None:
-        """Dequeue the next (address, user, login), if any. The user is held until `release`."""
+        """Dequeue the next (address, user, login), if any.
+
+        No other login of this user and address is dequeued until `release` is called.
+        """
         if not self._ready:
             return None
         address, state = self._ready.popitem(last=False)

@@ -1,12 +1,11 @@
 """Verifies passwords. bcrypt takes about 60 ms, so it runs in worker threads.
 
-* A password that was already verified against the same stored hash is accepted immediately, from a
-  cache of digests keyed with a per-process secret. The shortcut is skipped while logins of the same
-  user and address are queued, running or backing off, because it would allow fast guessing.
-* Any other password waits in the fair queue (`fair_queue`) for a worker.
-* For an unknown user or a user without a password, a worker compares against a dummy hash.
-
-Neither the text nor the timing of a response therefore reveals which user names exist.
+* A password that was already verified against the user's current hash is accepted immediately, from
+  a cache of digests keyed with a per-process secret. The cache is skipped while other logins of
+  that user and address are queued, running or backing off, because it would allow fast guessing.
+* Any other password waits for a worker in a round-robin queue (the `fair_queue` module).
+* For an unknown user or a user without a password, a worker compares against a dummy hash. Neither
+  the text nor the timing of a response therefore reveals which user names exist.
 """
 
 import hashlib

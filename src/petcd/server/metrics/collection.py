@@ -1,7 +1,7 @@
 """Connects a member's counters and timers to the metrics registry.
 
-This takes two steps, because a member opens its data and joins its cluster before it listens for
-clients.
+`observe_member` and `observe_clients` are separate, because a member opens its data and joins its
+cluster before it listens for clients.
 """
 
 from petcd.api.http import HttpEndpoints

@@ -4,10 +4,11 @@ The member waits for a slow client indefinitely, except in two cases in which it
 download:
 
 * The disk is nearly full (see `storage.disk_space`), and the member needs the file's space.
-* The snapshot is streamed from an open database view, and the client has read nothing for a minute.
-  The database grows for as long as the view is open.
+* The snapshot is streamed from an open read transaction, and the client has read nothing for a
+  minute. The database grows for as long as that transaction is open.
 
-The client gets the error on its next read. `maintenance` creates the files and limits their number.
+The client gets the error on its next read. The `maintenance` module creates the files and limits
+their number.
 """
 
 from concurrent.futures import Future

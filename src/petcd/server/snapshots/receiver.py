@@ -69,7 +69,11 @@ class SnapshotReceiver:
         installed: Callable[[int], None],
         log: LogLines,
     ) -> None:
-        """`to_raft` queues a message for the next cycle. `installed` gets the snapshot's index."""
+        """Set up the callbacks.
+
+        `to_raft` queues a message for Raft. `installed` is called with the index of each installed
+        snapshot.
+        """
         self._member = member
         self._wal = wal
         self._save_hard_state = save_hard_state
@@ -126,7 +130,7 @@ class SnapshotReceiver:
         self._next = (message, body)
 
     def _stage(self, message: Message, body: Any) -> Backend:
-        """Build the staged backend from the snapshot body. Runs in a worker."""
+        """Build a temporary database from the snapshot's data. Runs in a worker."""
         snapshot = _snapshot(message)
         metadata = snapshot.metadata
         records = MemberRecords.decode(snapshot.data)
@@ -177,7 +181,7 @@ class SnapshotReceiver:
     # -- installation ------------------------------------------------------------------------------
 
     def cycle_ended(self) -> None:
-        """Drop the prepared snapshot if Raft did not accept it. Call after every cycle."""
+        """Drop the prepared snapshot if Raft did not accept it. Call after every Raft cycle."""
         prepared = self._prepared
         if prepared is None or self._member.node.raft.log.unstable.snapshot is not None:
             return

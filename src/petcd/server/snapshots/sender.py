@@ -2,15 +2,16 @@
 
     Raft: MsgSnap --> view of the committed backend --> body, built in a worker --> network
 
-The message's index, term, configuration and member list are read from the view. Entries after that
-index are retained (`wants`) during the transfer and until the peer has caught up. Otherwise, under
-load, the peer would need one snapshot after another.
+A snapshot's "body" is the copy of the database that follows the Raft message. The body and the
+message's index, term, configuration and member list all come from one read-only view of the
+database. Entries after that index are retained (`SnapshotSender.wants`) during the transfer and
+until the peer has caught up. Otherwise, under load, the peer would need one snapshot after another.
 
-If a snapshot does not help a peer, for example because its disk is full, Raft requests another with
+If a peer cannot use a snapshot, for example because its disk is full, Raft requests another with
 every heartbeat. Retries therefore use exponential backoff. A body that failed to arrive is reused
 until the log is truncated past its index.
 
-When this member's disk is nearly full, snapshot bodies are discarded first, because both they and
+When this member's disk is nearly full, it discards the snapshot bodies first, because both they and
 the entries retained for them take space.
 
 Raft chooses the recipients, and the network streams the body. Source: etcd's merged snapshot
@@ -38,20 +39,20 @@ from petcd.storage.snapshot_store import Saved, SnapshotStore
 
 # Limit on concurrent transfers, as in etcd. Further peers wait until Raft retries.
 IN_FLIGHT_MAX: Final = 16
-# How long entries are retained for a peer to catch up, and how long a body is kept for a retry. If
-# the transfer took longer, its duration is used instead, because a large snapshot is also slow to
-# install.
+# How long entries are retained for a peer to catch up, and how long a snapshot's data is kept for a
+# retry. If the transfer took longer than this, its duration is used instead, because a large
+# snapshot is also slow to install.
 CATCH_UP_S: Final = 30.0
 # Backoff between unsuccessful attempts. The last value repeats.
 PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
-# Interval of the disk space check while a body exists.
+# The interval at which free disk space is checked while a snapshot's data is kept.
 CHECK_INTERVAL_S: Final = 1.0
-# A body is rebuilt after this many failed attempts, in case the body itself is faulty.
+# A snapshot is rebuilt after this many failed attempts to send it, in case its data is faulty.
 TRIES_OF_A_BODY_MAX: Final = 10
 
 
 class Made(NamedTuple):
-    """A snapshot and its body."""
+    """A Raft snapshot and its body, which is the copy of the database."""
 
     snapshot: Snapshot
     saved: Saved
@@ -111,7 +112,8 @@ class SnapshotSender:
     def wants(self, index: int) -> bool:
         """Whether entries up to `index` must be retained for a peer.
 
-        This is the case while a peer is receiving a snapshot, or is catching up after one.
+        This is the case while a peer is receiving a snapshot, or is catching up after installing
+        it.
         """
         member = self._member
         for peer_id, peer in list(self._peers.items()):
@@ -165,7 +167,7 @@ class SnapshotSender:
         return peer
 
     def _make(self, view: View) -> Made:
-        """Build the snapshot and its body from `view`. Runs in a worker."""
+        """Build the snapshot and its data from a read-only database view. Runs in a worker."""
         return Made(snapshot_of(view), self._store.save(view))
 
     def _made(self, message: Message, peer: _Peer, future: "Future[Made]") -> None:
@@ -196,7 +198,7 @@ class SnapshotSender:
         self._network.send_snapshot(message, made.saved.body, made.saved.size_bytes)
 
     def _check_disk_space(self, peer: _Peer, made: Made) -> None:
-        """Discard the body if the disk becomes nearly full, which makes the transfer fail."""
+        """Discard the snapshot's data if the disk becomes nearly full. The transfer then fails."""
         disk_space = made.saved.disk_space
         if peer.made is not made or disk_space is None:
             return
@@ -236,7 +238,7 @@ class SnapshotSender:
 
 
 class _MetaRows:
-    """The rows of bucket `meta` in a view."""
+    """The rows of the `meta` bucket in a read-only view of the database."""
 
     def __init__(self, view: View) -> None:
         self._rows = dict(view.scan(META, b"", None))

@@ -119,8 +119,8 @@ def _block_member_start(data_dir: str) -> Iterator[None]:
 def _read_wal(source: LmdbReader, wal_dir: str) -> Replay:
     """Read the WAL after the newest snapshot recorded in the database.
 
-    If the database records no snapshot, no segment has been purged: each Raft log compaction is
-    recorded on disk before the next one happens.
+    If the database records no snapshot, no segment has been purged, because a member records each
+    Raft log compaction on disk before it starts the next compaction.
     """
     return read_wal(wal_dir, load_wal_start(source) or (0, 0))
 
@@ -156,7 +156,7 @@ def _skip_reason(entry: Entry) -> str:
 
 
 def _committed(replay: Replay, source: LmdbReader) -> int:
-    """Return the last index that cannot be overwritten. With a single voter, no entry can be."""
+    """Return the last index that a new leader cannot overwrite: `LAST` if there is one voter."""
     if len(load_conf_state(source).voters) <= 1:
         return LAST
     return replay.hard_state.commit

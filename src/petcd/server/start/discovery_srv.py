@@ -86,7 +86,7 @@ def _named(
 
 
 def check_local(initial_cluster: str, name: str) -> None:
-    """Raise DiscoveryFailed unless the records include this member. Not used for proxies."""
+    """Raise DiscoveryFailed unless the SRV records include this member. Not used for proxies."""
     if not any(part.startswith(f"{name}=") for part in initial_cluster.split(",")):
         raise DiscoveryFailed(f'cannot find local etcd member "{name}" in SRV records')
 

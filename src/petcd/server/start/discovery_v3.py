@@ -120,7 +120,8 @@ class V3Registry:
             call.send(WatchRequest(create_request=create).encode())
             while True:
                 answer = await _next(call, WatchResponse)
-                # Canceled means compacted, so the caller must read the registry again.
+                # A canceled watch means that the revision was compacted, so the caller must read
+                # the registry again.
                 if answer.events or answer.canceled:
                     return
         finally:

@@ -148,8 +148,8 @@ def _read(member_dir: str, wal_dir: str) -> EtcdMember:
 def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
     """Return the path and applied index of the database to resume from.
 
-    A database received from the leader is stored next to the old one until it is installed, and
-    etcd may have crashed before installing it.
+    etcd stores a database received from the leader next to the old database until it installs the
+    new file, and may have crashed before doing so.
     """
     path = os.path.join(snap_dir, "db")
     applied = _applied(path)
@@ -231,7 +231,8 @@ def _apply_entry(membership: Membership, entry: Entry) -> None:
 def request_in(entry: Entry) -> tuple[int, bytes]:
     """Return (field number, body) of the InternalRaftRequest in an entry.
 
-    The number is 0 if the entry has no request, and -1 for a bare v2 request.
+    The number is 0 if the entry has no request, and -1 for a v2 request that is not wrapped in an
+    InternalRaftRequest.
     """
     if entry.type != EntryType.NORMAL or not entry.data:
         return 0, b""

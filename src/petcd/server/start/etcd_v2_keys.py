@@ -32,7 +32,10 @@ _ACCESS_CONTROL = "/2/enabled"
 
 
 class V2Content(NamedTuple):
-    """The v2 keys. `is_protected`: v2 authentication, with its own users and roles, was enabled."""
+    """An etcd member's v2 keys.
+
+    `is_protected` is True if v2 authentication, which has its own users and roles, was enabled.
+    """
 
     keys: list[Key]
     is_protected: bool

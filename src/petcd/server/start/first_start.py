@@ -46,7 +46,7 @@ from petcd.transport.http1.client import HttpClient
 from petcd.transport.name_lookups import NameLookups
 from petcd.wire.internal import Metadata
 
-# Per-peer timeout for checking whether an initial member has run before. Same as etcd.
+# Per-peer timeout for checking whether an initial member has run before. etcd's value.
 BOOTSTRAP_TIMEOUT_S = 1.0
 
 
@@ -84,8 +84,8 @@ async def clusters_at(
 ) -> list[RemoteCluster]:
     """Return the clusters that respond at `urls`, stopping at the cluster with ID `wanted_id`.
 
-    The result can include unrelated clusters: old ones that still run, or new ones on the same
-    hosts.
+    The result can include unrelated clusters that use these URLs, such as an old cluster that still
+    runs or a newer one.
     """
     found: list[RemoteCluster] = []
     for url in urls:

@@ -47,7 +47,7 @@ async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) ->
 
 
 async def look_up_urls(urls: Collection[str], lookups: NameLookups, log: Log) -> dict[str, str]:
-    """Map each URL whose host resolves to the same URL with an IP address as its host."""
+    """Map each URL to a copy whose host is an IP address. Unresolved URLs are omitted."""
     hosts = {url: host for url in urls if (host := _host_to_resolve(url)) is not None}
     addresses = await look_up_hosts(hosts.values(), lookups, log)
     found = {}
@@ -67,7 +67,7 @@ def _host_to_resolve(url: str) -> str | None:
 
 
 def are_same_urls(ours: Sequence[str], theirs: Sequence[str], found: Mapping[str, str]) -> bool:
-    """Return whether both URL lists are equal, given `found`, a result of `look_up_urls`."""
+    """Return whether two URL lists are equal once resolved. `found` is from `look_up_urls`."""
     return sorted(found.get(url, url) for url in ours) == sorted(
         found.get(url, url) for url in theirs
     )

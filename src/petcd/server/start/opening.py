@@ -85,7 +85,7 @@ class Opened:
 
 
 class Opening:
-    """Assembles members. `progress` receives the number of rows read while the index is built."""
+    """Builds `Member` objects. `progress` receives the rows read while the key index is built."""
 
     def __init__(
         self,
@@ -104,7 +104,7 @@ class Opening:
         identity: Metadata,
         members: Sequence[MemberInfo],
     ) -> Opened:
-        """Build an initial member of a new cluster. `members` must be equal on all of them."""
+        """Build an initial member of a new cluster. `members` must match on every member."""
         member, quota = self._assemble(backend, MemoryStorage(), identity)
         bootstrap(member, members)
         return Opened(member, wal, backend, quota, 0, True)

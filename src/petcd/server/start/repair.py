@@ -133,8 +133,10 @@ def is_named_by_alarm(member: Member) -> bool:
 
 
 def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
-    """Raise NamedByAlarm if the database has a CORRUPT alarm for this member. Call before loading
-    it."""
+    """Raise NamedByAlarm if the database has a CORRUPT alarm for this member.
+
+    Call this before loading the rest of the database.
+    """
     alarms = AlarmStore(backend)
     alarms.load()
     named = {alarm.memberID for alarm in alarms.get(AlarmType.CORRUPT)}
@@ -245,8 +247,7 @@ async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: s
 
 
 async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> list[MemberInfo]:
-    """Return a majority of the voters that have the same hash. Raises RepairFailed if none exists.
-    """
+    """Return a majority of the voters whose hashes match. Raises RepairFailed if there is none."""
     voters = [member for member in cluster.members if not member.is_learner]
     others = [member for member in voters if member.id != own_id]
     peers = ClusterMembers(client, cluster.cluster_id)
@@ -371,7 +372,8 @@ def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int
         is_there = intact.has(position.index, position.term)
         start = intact.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)
-        mark_noted(backend)  # Any member that can send its database has written all v2 notes.
+        # The sender already records which keys are v2 directory markers, so no backfill is needed.
+        mark_noted(backend)
         backend.commit()
     finally:
         backend.close()

@@ -30,8 +30,7 @@ from petcd.wire.internal import Metadata
 
 
 class RestoreRejected(Exception):
-    """The target is not empty, the snapshot format is too new, or the revision bump is too large.
-    """
+    """The target is not empty, the snapshot is too new, or the revision bump is too large."""
 
 
 def restore(
