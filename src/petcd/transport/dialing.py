@@ -40,7 +40,7 @@ class Dialer:
 
 
 class Closable(Protocol):
-    """The result of an attempt in `race`, which closes the results that it does not return."""
+    """The result of a connection attempt. `race` closes every result that it does not return."""
 
     def close(self) -> None:
         """Release the resource."""

@@ -80,7 +80,8 @@ def status_text(code: int, message: str) -> str:
 
 
 def status_message(text: str) -> str:
-    """Return the message of a `status_text`, or `text` itself if it does not have that form."""
+    """Extract the message from a string formatted by `status_text`. Return any other string
+    unchanged."""
     if text.startswith("rpc error: code = ") and " desc = " in text:
         return text.partition(" desc = ")[2]
     return text
@@ -134,7 +135,8 @@ def _timeout_fault(value: bytes) -> str:
 
 
 def format_timeout(seconds: float) -> bytes:
-    """Format a `grpc-timeout` of at most eight digits, rounded up to never expire early."""
+    """Format a `grpc-timeout` of at most eight digits. Rounding is upward, so that the call never
+    times out early."""
     if seconds <= 0:
         return b"0n"
     for unit, size in ((b"u", 1e-6), (b"m", 1e-3), (b"S", 1.0), (b"M", 60.0)):
@@ -190,5 +192,5 @@ def status_of_http(http_status: int) -> int:
 
 
 def status_of_reset(code: int) -> tuple[int, str]:
-    """gRPC code for a stream that was reset with an HTTP/2 error code, and that code's name."""
+    """Return the gRPC status code and the HTTP/2 error name for a stream's RST_STREAM code."""
     return _OF_RESET.get(code, INTERNAL), ERROR_NAMES.get(code, str(code))

@@ -29,11 +29,13 @@ Field = tuple[bytes, bytes]
 
 _FIRST_DYNAMIC: Final = len(STATIC_TABLE)
 _INTEGER_MAX: Final = 1 << 28
-"""Far above any valid length or index. It stops an endless run of continuation bytes."""
+"""The largest integer that the decoder accepts, far above any valid length or index. The limit
+stops an endless sequence of continuation bytes."""
 
 
 RESIZE_CHANGES: Final = 128
-"""What a table size update adds to `HpackDecoder.changes`. Inserting an entry adds 1."""
+"""The amount by which a table size update increases `HpackDecoder.changes`. Inserting an entry
+increases it by 1."""
 
 
 class HpackError(ValueError):
@@ -45,7 +47,10 @@ class HpackError(ValueError):
 
 
 class HpackDecoder:
-    """Decodes one direction of a connection. `size` <= `max_size` <= `HEADER_TABLE_BYTES`."""
+    """Decodes the header blocks that one peer sends on a connection.
+
+    The dynamic table's `size` never exceeds `max_size`, which never exceeds `HEADER_TABLE_BYTES`.
+    """
 
     __slots__ = ("changes", "max_size", "size", "table")
 

@@ -88,11 +88,12 @@ HttpHandler = Callable[[HttpRequest, HttpResponder], None]
 
 
 class RequestBudget:
-    """Limits the plain HTTP work of one connection per event-loop iteration.
+    """Limits how many plain HTTP requests one connection serves per event-loop iteration.
 
-    An engine calls `may_serve` before each request and increments `served`. When its output is
-    empty, the engine calls `ended` to learn whether it must ask the driver for another iteration.
-    At the start of an iteration, `begins` reports whether deferred requests can now be served.
+    The connection's HTTP engine calls `may_serve` before each request and increments `served`. Once
+    its output is written, the engine calls `ended` to learn whether deferred requests need another
+    iteration. At the start of an iteration, `begins` reports whether deferred requests can now be
+    served.
     """
 
     __slots__ = ("_asked", "_waits", "served")
@@ -118,7 +119,8 @@ class RequestBudget:
         return True
 
     def begins(self) -> bool:
-        """Start an iteration. Return whether it was requested for deferred requests."""
+        """Start an event-loop iteration. Return True if `ended` requested this iteration in order
+        to serve deferred requests."""
         if not self._asked:
             return False
         self._asked = self._waits = False
@@ -142,7 +144,7 @@ class BodySink(Protocol):
         """Whether input should pause. The sink calls `more_wanted` when it can take more."""
 
     more_wanted: Callable[[], None]
-    """Set by the connection."""
+    """A callback, set by the connection, that the sink calls when it can accept more input."""
 
     def write(self, piece: bytes) -> None:
         """Consume the next chunk of the body."""
@@ -152,5 +154,5 @@ class BodySink(Protocol):
 
 
 SinkOpener = Callable[[HttpRequest, HttpResponder], BodySink | None]
-"""Called when a request's headers have arrived, with an empty body. Returns a sink, or None to
-buffer the whole body for the normal handler."""
+"""A function that is called when a request's headers have arrived, so `request.body` is still
+empty. It returns a sink for the body, or None to buffer the whole body for the normal handler."""

@@ -29,13 +29,13 @@ CLIENT_STREAM_WINDOW: Final = 1 << 20
 """A stream's receive window in the client. It is larger because responses can be long and a client
 uses only its own memory."""
 CONNECTION_WINDOW: Final = 16 << 20
-"""A connection's receive window. Credit is returned as soon as bytes arrive, because each stream
-has its own limit."""
+"""A connection's receive window. Received bytes count as consumed immediately, because each
+stream's own window already limits memory."""
 CONNECTION_CREDIT_AT: Final = CONNECTION_WINDOW // 2
 """The connection sends a WINDOW_UPDATE after receiving this many bytes."""
 RESERVE_BYTES: Final = 32 << 20
-"""The total credit beyond `STREAM_WINDOW` that a connection's streams may hold for long messages.
-Further streams wait in order. grpc-go has no such limit."""
+"""The total flow-control credit beyond `STREAM_WINDOW` that a connection's streams may hold for
+long messages. Streams that need more wait in FIFO order. grpc-go has no such limit."""
 KEPT_BYTES_MAX: Final = 128 << 20
 """The most request bytes that a connection buffers before handlers receive them: incomplete
 messages and bodies, and requests held by backpressure. The stream that exceeds the limit is
@@ -53,7 +53,7 @@ HEADER_LIST_BYTES_MAX: Final = 64 << 10
 HEADER_FIELDS_MAX: Final = 100
 """The most fields in a header block (CVE-2016-6581: many references to one large table entry)."""
 HEADER_TABLE_BYTES: Final = 4096
-"""HPACK dynamic table, the protocol's default."""
+"""The maximum size of the HPACK dynamic table. This is the protocol's default."""
 HEADER_CACHE_ENTRIES_MAX: Final = 128
 """Header blocks cached per connection. Real clients send about one distinct block per method."""
 ANNOUNCED_TABLE_BYTES: Final = 3072
@@ -78,13 +78,15 @@ RAPID_RESETS_PER_S: Final = 50.0
 """The allowed sustained rate of rapid resets. nghttp2 allows 33 per second."""
 IDLE_FRAMES_MAX: Final = 10_000
 IDLE_FRAMES_WITHIN_S: Final = 60.0
-"""The most control frames (SETTINGS, PING, PRIORITY, RST_STREAM, WINDOW_UPDATE, empty DATA, unknown
-types) within this time without any request or response data in between. If the frames took longer,
-the count restarts: a watch that is idle for a day legitimately collects many pings."""
+"""A peer may send at most `IDLE_FRAMES_MAX` control frames (SETTINGS, PING, PRIORITY, RST_STREAM,
+WINDOW_UPDATE, empty DATA, unknown types) within this time, unless request or response data comes in
+between. If the frames arrive more slowly, the count restarts: a watch that is idle for a day
+legitimately causes many pings."""
 SETTINGS_ENTRIES_MAX: Final = 64
 """The most entries in a SETTINGS frame. The protocol defines eight settings."""
 PING_STRIKES_MAX: Final = 2
-"""How many too frequent pings are tolerated before GOAWAY `too_many_pings`, as in grpc-go."""
+"""How many pings may arrive too early before the server sends GOAWAY `too_many_pings`, as in
+grpc-go."""
 PING_IDLE_INTERVAL_S: Final = 7200.0
 """The minimum interval between a client's pings while it has no open stream, as in grpc-go."""
 UNSENT_WRITES_MAX: Final = 10_000
@@ -101,7 +103,7 @@ STREAM_OUTPUT_HIGH_BYTES: Final = 64 << 10
 """A stream with more unsent bytes gets no more receive credit, so a peer that does not read cannot
 keep sending requests."""
 STREAM_OUTPUT_LOW_BYTES: Final = 16 << 10
-"""`on_drain` is called when a stream's unsent bytes fall to this."""
+"""`on_drain` is called when a stream's unsent output falls to this many bytes."""
 
 UNLIMITED_STREAMS: Final = (1 << 32) - 1
 """etcd's default for `--max-concurrent-streams`."""
@@ -113,8 +115,9 @@ HTTP_PIPELINE_BYTES_MAX: Final = 128 << 10
 """Pipelined input buffered while a request is in progress. Beyond this size, reading pauses."""
 HTTP_REQUESTS_PER_ITERATION: Final = 16
 HTTP_OUTPUT_PER_ITERATION: Final = 64 << 10
-"""Per connection and event-loop iteration: the most requests served, and the response bytes after
-which no further request starts. This stops a pipelining client from starving other clients."""
+"""In one event-loop iteration, a connection serves at most `HTTP_REQUESTS_PER_ITERATION` requests,
+and starts no further request after producing this many response bytes. This stops a pipelining
+client from starving other clients."""
 HALF_CLOSED_S: Final = 30.0
 """How long a response may take after the client has half-closed the connection. The server cannot
 tell such a client from a disconnected client."""

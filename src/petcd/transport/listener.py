@@ -26,8 +26,8 @@ from petcd.transport.tls.server_socket import TlsSocket
 _SWEEP_S = 1.0
 _BACKLOG = 1024
 _SILENT_S = 0.5
-"""How long a graceful stop waits for connected clients that have sent nothing yet. Their first call
-may already be in transit."""
+"""How long a graceful stop waits for connected clients that have sent nothing yet. Such a client's
+first call may already be in transit."""
 _FINAL_STATUS_S = 0.1
 """How long clients get to read their calls' final status after the grace period."""
 
@@ -82,7 +82,8 @@ class Listener(ConnectionGroup):
         `offer` restricts what the socket serves. With `allow_plaintext`, a TLS socket also serves
         clients that do not use TLS.
         """
-        # Two sockets can bind one port until one of them listens, and uvloop hides that error.
+        # Two sockets can bind the same port, and the conflict appears only in `listen`. uvloop
+        # hides that error, so call `listen` here first.
         try:
             bound.listen(_BACKLOG)
         except OSError as error:

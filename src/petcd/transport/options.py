@@ -15,18 +15,21 @@ class TransportLimits:
     """The configurable limits of a listener. Where etcd has the setting, the default is etcd's."""
 
     max_concurrent_streams: int = UNLIMITED_STREAMS
-    """Announced to clients when below 2^32-1 (`--max-concurrent-streams`)."""
+    """The most concurrent streams per connection (`--max-concurrent-streams`). The server announces
+    the limit to clients if it is below 2^32-1."""
     hard_concurrent_streams: int = 100_000
     """Streams beyond this number are rejected even if no limit is announced. etcd has no such
     limit."""
     max_connections: int = 20_000
-    """Per listener. Further connections are closed immediately. etcd has no such limit."""
+    """The most connections per listener. Further connections are closed immediately. etcd has no
+    such limit."""
     max_message_bytes: int = (1536 + 512) << 10
     """Default receive limit of a method: etcd's max-request-bytes + 512 KiB."""
     max_http_body_bytes: int = 4 << 20
     """The largest plain HTTP request body. A 1.5 MiB value takes 2 MiB in base64."""
     long_body_target: str = ""
-    """The one request target for which `max_long_body_bytes` applies instead."""
+    """The only request target whose body limit is `max_long_body_bytes` instead of
+    `max_http_body_bytes`."""
     max_long_body_bytes: int = 0
     output_bytes_max: int = 16 << 20
     """While a connection has more unsent bytes than this, its new requests wait."""
@@ -38,11 +41,11 @@ class TransportLimits:
     """`--grpc-keepalive-timeout`: the connection closes if nothing arrives this long after a ping.
     """
     preface_timeout_s: float = 5.0
-    """The time a client has after connecting to show which protocol it uses."""
+    """How long a new client may take to send the first bytes, which identify its protocol."""
     header_timeout_s: float = 10.0
     """The time from a request's first byte to the end of its headers (slowloris protection)."""
     idle_timeout_s: float = 300.0
-    """An HTTP/1.1 connection without a request is closed after this."""
+    """The server closes an HTTP/1.1 connection that has had no request for this long."""
     body_bytes_per_s_min: int = 240
     """After `header_timeout_s`, an HTTP/1.1 request whose body arrives at a lower average rate gets
     status 408."""

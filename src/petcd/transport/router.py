@@ -140,7 +140,7 @@ class Router:
         return list(self._methods.values())
 
     def rejection(self, path: bytes) -> tuple[int, str]:
-        """Status code and grpc-go's text for a path that `find` doesn't know."""
+        """Return the status code and grpc-go's error text for an unknown method path."""
         text = path.decode("utf-8", "replace").removeprefix("/")
         service, slash, name = text.rpartition("/")
         if not slash:

@@ -34,15 +34,19 @@ from petcd.transport.tls.handshakes import Handshakes
 from petcd.transport.tls.source_addresses import SourceAddresses
 
 _DEADLINE_TICK_S = 0.02
-"""The timer checks new deadlines within this time."""
+"""The listener's timer first checks a new call's deadline at most this long after the call starts.
+"""
 DEADLINE_GRACE_S = 0.05
-"""How long after its deadline a call is ended with DEADLINE_EXCEEDED.
+"""How long after a call's deadline the server ends the call with DEADLINE_EXCEEDED.
 
 etcd's Go client retries any call, even a write, that gets this status before the client's own timer
-has fired. The grace period covers a millisecond clock, clock drift and a late timer in the client.
-Clients enforce their deadlines themselves, so none waits longer because of it."""
+has fired. The grace period allows for a clock with millisecond resolution, clock drift and a late
+timer in the client. Clients enforce their own deadlines, so the grace period never makes a client
+wait longer.
+"""
 _TIMER_SLACK_S = 0.002
-"""uvloop's timers can fire 1.5 ms early, and the timer would then have to be set again."""
+"""Extra delay for the deadline timer. uvloop's timers can fire 1.5 ms early, and an early timer
+would have to be set again."""
 _REASONS_MAX = 10
 """The most distinct rejection reasons that are reported per second."""
 _SOCKET_BUFFER_BYTES = 256 << 10
@@ -55,11 +59,12 @@ _TLS_HANDSHAKE = b"\x16"
 """The first byte that a TLS client sends."""
 _NO_TLS = "the client speaks TLS (https://), this port does not (http://)"
 _DETECTION_BYTES = 3
-"""`PRI` starts the HTTP/2 preface, and no supported HTTP/1.1 request."""
+"""How many bytes identify the protocol. The HTTP/2 preface starts with `PRI`, and no supported
+HTTP/1.1 request does."""
 _NO_LINGER = struct.pack("ii", 1, 0)
 """With this SO_LINGER value, closing a socket resets the connection."""
 _ACKNOWLEDGED = slice(120, 128)
-"""`tcpi_bytes_acked` in Linux's `struct tcp_info`."""
+"""The position of the field `tcpi_bytes_acked` in Linux's `struct tcp_info`."""
 
 
 def _no_http(request: HttpRequest, respond: HttpResponder) -> None:
@@ -67,7 +72,8 @@ def _no_http(request: HttpRequest, respond: HttpResponder) -> None:
 
 
 class Offer(NamedTuple):
-    """What one socket serves. Anything else is reported as an unknown method or path."""
+    """The gRPC methods and the HTTP handler that one socket serves. Other requests get an
+    unknown-method or not-found error."""
 
     router: Router
     http_handler: HttpHandler | None
@@ -77,7 +83,7 @@ class ServerConnection(asyncio.Protocol):
     """One accepted socket. `engine` is None until the client's protocol is known."""
 
     def __init__(self, listener: ConnectionGroup, offer: Offer | None = None) -> None:
-        """Without an `offer`, the socket serves everything that the listener has."""
+        """If `offer` is None, the socket serves the listener's gRPC methods and HTTP handler."""
         self.listener = listener
         self.offer: Offer | ConnectionGroup = listener if offer is None else offer
         self.time = listener.loop.time
@@ -92,8 +98,8 @@ class ServerConnection(asyncio.Protocol):
         self.closing = self.draining = False
         self.reading = True
         self.taken = 0
-        """The value of `_delivered_bytes` at the last sweep, while the socket is full or closing.
-        """
+        """The result of `_delivered_bytes` at the last timeout check (`sweep`). It is updated only
+        while the socket is full or closing."""
 
     # -- asyncio's callbacks ---------------------------------------------------------------------
 
@@ -309,8 +315,8 @@ class ServerConnection(asyncio.Protocol):
         self.flush()
 
     def drain(self, reason: str) -> None:
-        """Start this connection's part of `Listener.stop`. Does nothing until the client's protocol
-        is known."""
+        """Start a graceful shutdown of this connection, for `Listener.stop`. Does nothing until the
+        client's protocol is known."""
         engine = self.engine
         if engine is None or self.draining:
             return
@@ -351,7 +357,8 @@ class ConnectionGroup:
         self.sources = SourceAddresses()
         """DNS lookups for the check of TLS clients' source addresses."""
         self.receiving: ServerConnection | None = None
-        """The connection that `after_receive` runs for. It flushes itself afterwards."""
+        """The connection whose input triggered the running `after_receive` callback. That
+        connection flushes its own output after the callback."""
         self._dirty: list[ServerConnection] = []
         self._timed: set[ServerConnection] = set()
         self._timer: asyncio.TimerHandle | None = None
@@ -361,7 +368,8 @@ class ConnectionGroup:
         self._all_gone: asyncio.Future[None] | None = None
         self.held = False
         self.is_closed = False
-        """Also checked by sockets that were accepted just before `close` and arrive later."""
+        """Whether the listener has closed. A socket that was accepted just before `close` checks
+        this flag when its `connection_made` runs, and aborts."""
         self.stop_reason = ""
         """The reason for a graceful stop in progress, or empty."""
         self._date = b""
@@ -376,8 +384,8 @@ class ConnectionGroup:
         self._dirty.append(connection)
 
     def has_unbatched_response(self) -> bool:
-        """During `after_receive`: whether the input was a single call that already has its
-        response."""
+        """Return whether the input just read was a single call whose response is already queued.
+        Valid only inside the `after_receive` callback."""
         engine = None if self.receiving is None else self.receiving.engine
         return isinstance(engine, Http2ServerEngine) and engine.has_unbatched_response()
 
@@ -446,7 +454,8 @@ class ConnectionGroup:
     # -- time ------------------------------------------------------------------------------------
 
     def note_deadline(self, connection: ServerConnection, at: float) -> None:
-        """Register a call on the connection whose deadline is the loop time `at`."""
+        """Schedule a deadline check for a connection that has a call expiring at the loop time
+        `at`."""
         self._timed.add(connection)
         self._set_timer(min(at + DEADLINE_GRACE_S, self.loop.time() + _DEADLINE_TICK_S))
 
@@ -483,10 +492,11 @@ class ConnectionGroup:
 
 
 def _delivered_bytes(transport: asyncio.Transport) -> int:
-    """A number that grows whenever the client receives data.
+    """Return a number that grows whenever the client receives data.
 
-    The transport's buffer size is only a fallback: the kernel accepts more data only when a third
-    of its own multi-megabyte buffer is free.
+    On Linux, this is the kernel's count of acknowledged bytes. The size of asyncio's write buffer
+    is only a fallback, because it changes rarely: the kernel accepts more data only when a third of
+    its own multi-megabyte buffer is free.
     """
     sock = transport.get_extra_info("socket")
     if sys.platform == "linux" and sock is not None and sock.family != socket.AF_UNIX:

@@ -45,7 +45,8 @@ class BodyReader:
         self.body = bytearray()
         """The bytes read. A caller that streams the body may clear this buffer."""
         self.taken = 0
-        """Bytes of the body so far."""
+        """The number of body bytes read so far, including bytes that the caller has cleared from
+        `body`."""
         self._limit = limit
         self._chunked = length < 0
         self._left = max(length, 0)

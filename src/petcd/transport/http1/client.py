@@ -33,14 +33,15 @@ from petcd.transport.tls.handshake_errors import reason_of
 IDLE_MAX_S = 4.5
 """A connection that has been idle for longer is not reused."""
 IDLE_CONNECTIONS_MAX = 128
-"""Idle connections per address. A member forwards lease renewals over these connections, one at a
-time on each, and the leader's network or disk latency may be 100 ms."""
+"""The most idle connections kept per address. A member forwards lease renewals to the leader over
+these connections. Many are needed, because each carries one renewal at a time and the leader's
+network or disk latency may be 100 ms."""
 RESPONSE_BYTES_MAX = 16 << 20
 """The largest response to a short request. Member lists and errors take hundreds of bytes."""
 KEEPALIVE_S = 30
 """TCP keepalive period for quiet watches and streams, as in etcd."""
 SOCKET_BUFFER_BYTES = 256 << 10
-"""A sender waits when this many bytes of a body are unsent."""
+"""A sender waits while more than this many bytes of a request body are unsent."""
 
 Address = tuple[str, int, bool]
 """Host, port and whether to use TLS. For a Unix socket, the host is the path and the port is 0."""
@@ -166,7 +167,8 @@ class HttpClient:
         body: bytes = b"",
         timeout_s: float = 5.0,
     ) -> Response:
-        """Make a short request. Raises `ExchangeFailed` or `OSError` without a timely response."""
+        """Send a request and return the whole response, which must be short. Raises
+        `ExchangeFailed` or `OSError` if no response arrives within `timeout_s`."""
         length = [(b"content-length", b"%d" % len(body))] if body or method == "POST" else []
         request = _request_head(method, url, target, [*headers, *length]) + body
         sink = _BufferingSink(self.loop)
@@ -318,7 +320,7 @@ def address_of(url: str) -> Address:
             return path, 0, parts.scheme == "unixs"
         host, port, secure = parts.hostname, parts.port, parts.scheme == "https"
         if host is not None:
-            host.encode("idna")  # as a lookup would; rejects empty and overlong labels
+            host.encode("idna")  # encode as a DNS lookup would, to reject empty and overlong labels
     except ValueError:
         host = None
     if not host or parts.scheme not in ("http", "https"):
@@ -327,7 +329,8 @@ def address_of(url: str) -> Address:
 
 
 def _host_in(path: str) -> str:
-    """The host to verify for a Unix socket: `m1` for a path like `m1:2380`, otherwise localhost."""
+    """Return the host name that a Unix socket server's certificate must match: `m1` for a path like
+    `m1:2380`, otherwise localhost."""
     host, colon, port = path.rpartition(":")
     return host if colon and port.isdigit() and "/" not in host else "localhost"
 

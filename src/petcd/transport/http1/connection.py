@@ -114,7 +114,7 @@ class Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         sink, reader = self._sink, self._reader
-        if sink is None:  # data without a request
+        if sink is None:  # the server sent data while no request was pending
             self.close()
             return
         try:
@@ -140,7 +140,9 @@ class Connection(asyncio.Protocol):
         self._transport = None
         self._writable.set()
         self._on_gone(self)
-        if isinstance(exc, ssl.SSLError):  # TLS 1.3 rejects a client certificate this late
+        # in TLS 1.3, the server rejects a client certificate only after the client's handshake has
+        # completed
+        if isinstance(exc, ssl.SSLError):
             exc = TlsFailed(reason_of(exc, "the server"))
         sink = self._sink
         if sink is None:

@@ -38,7 +38,7 @@ class HttpError(Exception):
 
 
 class RequestLine:
-    """`minor` is the version's second digit: 1 for HTTP/1.1."""
+    """A parsed request line. `minor` is the HTTP version's second digit: 1 for HTTP/1.1."""
 
     __slots__ = ("method", "minor", "target")
 

@@ -63,7 +63,8 @@ def _written_name(name: bytes) -> bytes:
 
 
 class LastHeaders:
-    """Caches a connection's last status line and headers, which responses mostly repeat."""
+    """Caches the encoded status line and headers of a connection's last response, because the next
+    response usually repeats them."""
 
     __slots__ = ("headers", "lines", "status", "written")
 
@@ -128,12 +129,13 @@ class Http1Output:
         self.minor = 1
         self.on_output: Callable[[], None] = lambda: None
         self.needs_reset = False
-        """Whether a response delimited by connection close was aborted. Only a TCP reset shows the
-        client that it is incomplete."""
+        """Whether the handler aborted a response whose end is marked only by closing the connection
+        (HTTP/1.0). A TCP reset is then the only way to show the client that the response is
+        incomplete."""
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that the socket has not taken."""
+        """The number of output bytes not yet written to the socket."""
         return self._out_bytes
 
     def put(self, data: bytes) -> None:
@@ -195,7 +197,7 @@ class Http1Responder:
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that the socket has not taken."""
+        """The number of output bytes not yet written to the socket."""
         return self._engine.queued_bytes
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:

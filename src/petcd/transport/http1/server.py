@@ -118,8 +118,8 @@ class Http1ServerEngine(Http1Output):
         self._rest = b""
         self._head_from = 0
         self._head = b""
-        """The bytes that `_line` and `_section` were parsed from, unless they are too long to
-        cache. Many clients repeat them."""
+        """The raw request line and headers that `_line` and `_section` were parsed from, or empty
+        if they are too long to cache. Many clients send identical bytes in each request."""
         self._body_bytes_max = 0
         self._line: RequestLine | None = None
         self._section: HeaderSection | None = None
@@ -153,7 +153,7 @@ class Http1ServerEngine(Http1Output):
         self._work()
 
     def _work(self) -> None:
-        """Serve buffered requests until one is incomplete or its response is pending."""
+        """Serve buffered requests, stopping at an incomplete request or a pending response."""
         self._working = True
         try:
             while (self._responder is None or self._sink is not None) and not self.closed:
@@ -236,7 +236,7 @@ class Http1ServerEngine(Http1Output):
         self._body_bytes_max = self.limits.body_bytes_max(line.target)
 
     def _serve_whole(self) -> bool:
-        """Serve the request if its whole body is already buffered. Return whether it was."""
+        """Serve the request if its whole body is already buffered. Return True if it was served."""
         assert self._section is not None
         length, rest = self._section.length, self._rest
         if self.open_sink is not None or not 0 <= length <= min(len(rest), self._body_bytes_max):
@@ -389,7 +389,8 @@ class Http1ServerEngine(Http1Output):
         self.on_output()
 
     def _read_switched(self) -> None:
-        """After a switch, read only while the client reads too. Nothing else limits the output."""
+        """Update `wants_input` after a protocol switch. Input pauses while the client does not
+        read, because nothing else limits the buffered output."""
         if self._switched is not None:
             self.wants_input = self._takes_more and not self.write_paused
 

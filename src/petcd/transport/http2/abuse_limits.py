@@ -44,8 +44,8 @@ class AbuseLimits:
             raise Http2Error(ENHANCE_YOUR_CALM, "too many resets")
 
     def ping(self, sent_since_ping: bool, allowed_s: float, now: float) -> None:
-        """Record a PING. It is allowed if `allowed_s` has passed, or the server has sent response
-        data, since the previous PING."""
+        """Record a client's PING. The PING is acceptable if, since the previous PING, `allowed_s`
+        seconds have passed or the server has sent response data."""
         elapsed = now - self._last_ping
         self._last_ping = now
         if sent_since_ping:

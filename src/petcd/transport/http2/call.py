@@ -1,14 +1,16 @@
-"""The server side of a gRPC call: the `Call` that handlers use, and the dispatcher that runs them.
+"""The server side of a gRPC call: the `Call` that handlers use, and the dispatcher that runs the
+handlers.
 
 A UNARY handler receives the complete request. It responds exactly once, immediately or later, with
 `reply` or `fail`. A streaming handler sets `on_message`, `on_half_close` and `on_cancel`, and
 responds with `send` and `finish`.
 
-A call can also end without its handler: by the client, a deadline, an invalid message or the loss
-of the leader. `cancelled` then becomes true, `on_cancel` is called once, and further responses are
-discarded, so handlers need not check.
+A call can also end before its handler finishes it: the client cancels it, its deadline passes, a
+message is invalid, or the member loses its leader. `cancelled` then becomes true, `on_cancel` is
+called once, and further responses are discarded, so handlers need not check whether the call is
+still open.
 
-`responses` encodes the frames.
+The `responses` module encodes the frames.
 """
 
 from __future__ import annotations
@@ -47,14 +49,15 @@ class UnaryCall(Protocol):
 
 
 class CancellableCall(UnaryCall, Protocol):
-    """A unary call that may block for a long time. `on_cancel` reports that the client has left."""
+    """A unary call that may block for a long time. `on_cancel` is called if the client cancels the
+    call or disconnects."""
 
     on_cancel: Callable[[], Any] | None
 
 
 class Call(ResponseStream):
-    """One gRPC call. `deadline` is a time of the connection's clock, or None. `context` is free for
-    the handler to use."""
+    """One gRPC call. `deadline` is an absolute time on the connection's clock, or None. The handler
+    may store any value in `context`."""
 
     __slots__ = (
         "context",
@@ -261,7 +264,8 @@ def no_date() -> bytes:
 
 
 class Http2Dispatcher(Http2Responses):
-    """The part of a server connection that its calls use: running handlers, with backpressure."""
+    """The part of a server connection that `Call` objects use. It runs handlers, and delays new
+    calls while too much output is unsent."""
 
     __slots__ = (
         "common_name",
@@ -288,7 +292,8 @@ class Http2Dispatcher(Http2Responses):
         self.peer = peer
 
     def dispatch(self, call: Call, body: bytes) -> None:
-        """Run a complete unary call, or hold the call while output is backed up."""
+        """Run the handler of a unary call whose request is complete. While too much output is
+        unsent, queue the call in `held` instead."""
         call.state = OPEN
         call.half_closed = True
         if self.queued_bytes and self.is_full():

@@ -60,9 +60,10 @@ BDP_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
 """The PING that grpc-go sends after a request to estimate the bandwidth-delay product and size its
 windows. It sends no further such PING until this one is acknowledged."""
 PONG_PAUSE_S: Final = 0.01
-"""The acknowledgement of `BDP_PING` is held for this long and then sent with the next call, unless
-data is waiting for window space. Otherwise each short call would cost two more packets, each of
-which wakes the client."""
+"""How long the client delays its acknowledgement of `BDP_PING`. After the delay, the
+acknowledgement is sent with the next call. There is no delay if data is waiting for flow-control
+credit. Without the delay, each short call would cost two more packets, each of which wakes the
+client."""
 _NEVER: Final = b"\xff" * 5
 """A frame header that matches no valid frame."""
 
@@ -189,8 +190,8 @@ class Http2ClientEngine(CallSender):
         super().ack_ping(pong)
 
     def _begin(self, call: ClientCall) -> None:
-        """Start or queue a call on the slow path. It may send a lot of data, so a held PING
-        acknowledgement goes first to let the server grow its windows."""
+        """Start or queue a call on the slow path. The call may send a lot of data, so any delayed
+        PING acknowledgement is sent first, which lets the server grow its flow-control windows."""
         if self.due_pong:
             self._send_pong()
         if self.closed or self.goaway is not None:
@@ -314,7 +315,8 @@ class Http2ClientEngine(CallSender):
         return after
 
     def _message_frame(self, data: bytes, pos: int, end: int) -> int:
-        """The fast path for streams: a DATA frame with exactly one message, while credit is ample.
+        """The fast path for streaming calls: handle a DATA frame that holds exactly one message, if
+        the stream's receive window needs no update yet.
 
         Returns the position after the frame, or -1 for any other input.
         """
@@ -382,7 +384,8 @@ class Http2ClientEngine(CallSender):
     def _on_response(self, call: ClientCall, fields: list[Field]) -> None:
         if first(fields, b":status")[:1] == b"1":
             return  # an interim response; the final response follows
-        if fields is not self.good_head:  # `heads` returns the same list for the same block
+        # `self.heads` caches one list per block, so comparing identity is enough
+        if fields is not self.good_head:
             rejection = _http_rejection(fields)
             if rejection is not None:
                 self.cancel(call, rejection[0], rejection[1])

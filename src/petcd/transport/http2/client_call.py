@@ -71,7 +71,8 @@ class ClientCall(MessageStream):
         self.on_headers: Callable[[], Any] | None = None
         self.on_end: Callable[[], Any] | None = None
         self.waiter: Any = None
-        """A future that completes when the call ends. This is faster than `on_end`."""
+        """An optional future that is completed when the call ends. It is faster than an `on_end`
+        callback."""
 
     def send(self, body: bytes, last: bool = False) -> None:
         """Send a message. `last` also half-closes the call. Does nothing after the call ends."""
@@ -135,7 +136,8 @@ class ClientCall(MessageStream):
                 self.on_end()
 
     def sent(self) -> None:
-        """Do nothing: the stream stays open until the server ends its half."""
+        """Do nothing: after the client's last frame, the stream stays open until the server ends
+        it."""
 
 
 class CallSender(Http2Connection):

@@ -110,13 +110,14 @@ class Http2Connection(Http2Output):
         self.control(f.frame(f.PING, f.FLAG_ACK, f.CONNECTION, data))
 
     def on_pong(self, data: bytes) -> None:
-        """Our PING was acknowledged."""
+        """Called when the peer acknowledges a PING."""
 
     def on_setting(self, number: int, value: int) -> None:
         """Called for each setting that this class does not handle."""
 
     def last_peer_sid(self) -> bytes:
-        """Return the ID, for GOAWAY, of the peer's newest stream that may have been processed."""
+        """Return the last stream ID to put in GOAWAY: the peer's newest stream that may have been
+        processed."""
         return self.last_sid
 
     def on_stream_error(self) -> None:
@@ -124,7 +125,8 @@ class Http2Connection(Http2Output):
         whole connection."""
 
     def on_overfull(self, stream: Stream) -> None:
-        """Called when this stream's input takes the connection's buffers over `KEPT_BYTES_MAX`."""
+        """Called when this stream's input makes the connection's buffered bytes exceed
+        `KEPT_BYTES_MAX`."""
 
     def on_drained(self, stream: Stream) -> None:
         self.replenish(stream)
@@ -255,7 +257,8 @@ class Http2Connection(Http2Output):
                 raise Http2Error(f.FLOW_CONTROL_ERROR, "initial window too large")
             grown = value > self.peer_window
             self.peer_window = value
-            self.idle_frames += len(self.streams) >> 4  # charge the peer for the loop below
+            # the loop below is costly, so count it toward the peer's limit on control frames
+            self.idle_frames += len(self.streams) >> 4
             for stream in self.streams.values():
                 sender = stream.sender
                 if sender is None:
@@ -352,8 +355,8 @@ class Http2Connection(Http2Output):
             self.on_overfull(stream)
 
     def replenish(self, stream: Stream) -> None:
-        """Return credit for consumed data. For a long message, also request credit from the
-        reserve."""
+        """Send flow-control credit for the data that a stream has consumed. For a message longer
+        than the stream's window, also request credit from the connection's shared reserve."""
         receiver = stream.receiver
         if receiver is None or stream.half_closed or stream.read_paused or stream.state == DONE:
             return
@@ -397,7 +400,8 @@ class Http2Connection(Http2Output):
             self._credit(stream, receiver, credit)
 
     def release(self, receiver: Receiver) -> None:
-        """Return a message's credit to the reserve."""
+        """Return the extra flow-control credit that a long message borrowed to the connection's
+        shared reserve."""
         receiver.waiting = False
         if receiver.reserved:
             self.reserve_used -= receiver.reserved
@@ -406,7 +410,8 @@ class Http2Connection(Http2Output):
             self._grant_reserve()
 
     def return_credit(self) -> None:
-        """Return connection-level credit. `receive` calls this when half of the window is used."""
+        """Send a WINDOW_UPDATE for the connection. `receive` calls this when half of the
+        connection's window is used."""
         self.out.append(f.window_update(f.CONNECTION, self.received))
         self.received = 0
 
@@ -446,7 +451,7 @@ class Http2Connection(Http2Output):
         self.abort(stream, code)
 
     def abort(self, stream: Stream, code: int) -> None:
-        """Remove a stream that can no longer send. If it was still open, call its `aborted`."""
+        """Remove a stream that can no longer send. If it was still open, call `stream.aborted`."""
         was_open = stream.state != DONE
         self.forget(stream)
         if was_open:

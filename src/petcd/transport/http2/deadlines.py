@@ -1,8 +1,8 @@
 """Tracks the deadlines of one connection's calls.
 
 Most calls finish long before their deadline, so nothing is recorded when a call starts. Instead,
-`expire` scans the streams opened since its last run, newest first, and adds the calls that are
-still open to a heap. `armed` is true while a run is scheduled.
+`expire` scans the streams opened since its previous scan, newest first, and adds the calls that are
+still open to a heap. `armed` is true while a call to `expire` is scheduled.
 """
 
 from __future__ import annotations
@@ -15,7 +15,8 @@ from petcd.transport.http2.stream import DONE, Stream
 
 
 class Deadlines:
-    """Every open call with a deadline is in the heap or was opened after `_seen`."""
+    """The deadlines of one connection. Every open call with a deadline is either in the heap or has
+    a stream ID above `_seen`, the newest ID that `expire` has scanned."""
 
     __slots__ = ("_heap", "_seen", "armed")
 

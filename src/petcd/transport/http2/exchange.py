@@ -174,11 +174,11 @@ class Http2Exchange(Stream):
 
 
 class Exchanges:
-    """Passes a connection's complete requests to the handler, in this loop iteration or a later
-    one.
+    """Passes a connection's complete plain HTTP requests to the handler, a limited number per
+    event-loop iteration.
 
-    Unsent responses from earlier iterations do not delay requests unless the connection is full,
-    because a client may send more requests before it reads any response.
+    Unsent responses from earlier iterations delay requests only if they exceed the connection's
+    output limit, because a client may send more requests before it reads any response.
     """
 
     __slots__ = ("_budget", "_engine", "_left_bytes", "_waiting")
@@ -202,7 +202,7 @@ class Exchanges:
         self._waiting.pop(sid, None)
 
     def begin_iteration(self) -> None:
-        """Serve queued requests, if this iteration was requested for them."""
+        """Serve queued requests, if `wants_iteration` requested this event-loop iteration."""
         if not self._budget.begins():
             return
         self._engine.idle = False
@@ -212,8 +212,9 @@ class Exchanges:
                 self._serve(exchange)
 
     def wants_iteration(self) -> bool:
-        """Called when the output is empty. Return whether to request another iteration. A full
-        connection requests none, because it could not serve anything."""
+        """Return whether queued requests need another event-loop iteration. The engine calls this
+        when its output is empty. The result is False while the connection exceeds its output limit,
+        because no request could be served."""
         engine = self._engine
         self._left_bytes = engine.queued_bytes
         return not engine.is_full() and self._budget.ended()

@@ -14,9 +14,11 @@ from petcd.transport.grpc_status import percent_encode
 from petcd.transport.hpack import Field, encode_block, encode_literal
 
 HEAD_START: Final = b"\0\0\x02\x01\x04"
-"""The HEADERS frame header of an indexed response, up to the stream ID."""
+"""The first five bytes (all but the stream ID) of the response's HEADERS frame header, when the
+response refers to entries in the client's HPACK table."""
 TAIL_START: Final = b"\0\0\x01\x01\x05"
-"""The trailers' frame header of an indexed response, up to the stream ID."""
+"""The first five bytes (all but the stream ID) of the trailers' frame header, when the response
+refers to entries in the client's HPACK table."""
 TAIL_BLOCK: Final = b"\xbe"
 """`grpc-status: 0` at index 62."""
 _HEAD_BLOCK: Final = b"\x88\xbf"
@@ -35,7 +37,7 @@ _OK: Final = (b"grpc-status", b"0")
 
 class ResponseBlocks:
     """Builds a connection's response header blocks. The fast path requires `indexed`, which is true
-    once both fields are in the client's table."""
+    once content-type and `grpc-status: 0` are both in the client's HPACK table."""
 
     __slots__ = ("_head", "_literal", "_resize", "_tail", "indexed")
 
@@ -47,7 +49,8 @@ class ResponseBlocks:
         self.indexed = False
 
     def use_literals(self) -> None:
-        """Stop using the client's table, because it is smaller than the default."""
+        """Stop using the client's HPACK table, because the client has set its size below the
+        default."""
         self._head = b"\x88" + encode_literal(*_CONTENT_TYPE)
         self._tail = encode_literal(*_OK)
         self._literal = True

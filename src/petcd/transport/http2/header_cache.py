@@ -24,8 +24,9 @@ from petcd.transport.router import Router
 class HeaderCache:
     """Maps header blocks to `RequestHeaders`.
 
-    The fast path may read `heads` directly, because those entries include their timeout. After
-    `read` or `read_new`, take the request's timeout from `timeout_s`.
+    The server's fast path may read the `heads` dictionary directly, because its entries include the
+    request's timeout. After calling `read` or `read_new`, take the timeout from this cache's
+    `timeout_s` instead.
     """
 
     __slots__ = ("_decoder", "_http", "_router", "_shapes", "_timed", "heads", "timeout_s")

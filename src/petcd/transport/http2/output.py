@@ -79,10 +79,11 @@ class Http2Output:
         """The part of `queued_bytes` that belongs to streaming responses."""
         self.unsent_control_bytes = 0
         self.iteration_bytes = 0
-        """Bytes of DATA in `out`. Once a chunk is full, further DATA goes to the stream queues,
-        where it counts toward backpressure."""
+        """The number of DATA bytes in `out`. Once this exceeds `OUTPUT_CHUNK_BYTES`, further DATA
+        goes to the stream queues, where it counts toward backpressure."""
         self.idle_frames = 0
-        """The peer's control frames since the last progress, limited by `IDLE_FRAMES_MAX`."""
+        """The number of control frames that the peer has sent since the last request or response
+        data. `IDLE_FRAMES_MAX` is the limit."""
         self.sent_since_ping = False  # whether response data was sent since the peer's last PING
 
     def on_drained(self, stream: Stream) -> None:
@@ -112,7 +113,8 @@ class Http2Output:
         return data
 
     def pause_writing(self) -> None:
-        """Handle a full socket: DATA now waits in the stream queues, where it is counted."""
+        """Handle a full socket: further DATA waits in the stream queues, where it counts toward
+        backpressure."""
         self.write_paused = True
         self.set_fast_limit()
 
@@ -137,7 +139,8 @@ class Http2Output:
                 raise Http2Error(f.ENHANCE_YOUR_CALM, "too many unread control frames")
 
     def send_block(self, sid: bytes, flags: int, block: bytes) -> None:
-        """HEADERS, with CONTINUATION when the block is longer than the peer's frames."""
+        """Send a header block as a HEADERS frame, plus CONTINUATION frames if the block exceeds the
+        peer's maximum frame size."""
         self.out.append(f.headers_frames(sid, flags, block, self.peer_frame_bytes))
         if self.idle:
             self.wake()
@@ -196,8 +199,8 @@ class Http2Output:
             self.ready.append(sender)
 
     def pump(self) -> None:
-        """Move queued DATA into `out`, round-robin with one frame per stream, until the windows or
-        the output chunk are used up."""
+        """Move queued DATA into `out`, round-robin with one frame per stream, until the
+        flow-control windows are used up or `chunk_bytes` have been moved."""
         budget = self.chunk_bytes
         ready = self.ready
         before = self.queued_bytes

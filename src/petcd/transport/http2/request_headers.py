@@ -130,7 +130,7 @@ def classify_request(fields: list[Field], router: Router, http: bool) -> Request
 
 
 def _malformed(fields: list[Field]) -> str:
-    """Why a request breaks HTTP/2 (RFC 9113, 8.2 and 8.3), or empty."""
+    """Return why a request is malformed in HTTP/2 (RFC 9113, 8.2 and 8.3), or "" if it is valid."""
     pseudo: set[bytes] = set()
     regular = False
     for name, value in fields:

@@ -38,7 +38,7 @@ from petcd.transport.router import Method
 
 
 def no_time() -> float:
-    """The default `clock`, with which every call takes no time."""
+    """The default `clock`. It always returns 0, so every measured call latency is 0."""
     return 0.0
 
 
@@ -118,7 +118,8 @@ class Http2Responses(Http2Connection):
             self.wake()
 
     def reply_many(self, calls: list[_StreamT], bodies: list[bytes]) -> None:
-        """Respond to several unary calls of one method. Body lengths must be non-decreasing."""
+        """Respond to several unary calls of one method. No body may be shorter than the body before
+        it."""
         method, streams, size = calls[0].method, self.streams, len(bodies[0])
         if (
             size != len(bodies[-1])
@@ -156,7 +157,7 @@ class Http2Responses(Http2Connection):
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 
     def begin(self, call: ResponseStream, metadata: list[Field]) -> None:
-        """Send the response headers, unless they have been sent."""
+        """Send the response headers, unless they have already been sent."""
         if not call.headers_sent:
             call.headers_sent = True
             self.send_block(call.sid, 0, self.response_blocks.head() + encode_block(metadata))

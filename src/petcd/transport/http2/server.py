@@ -54,12 +54,15 @@ from petcd.transport.router import UNARY, Method, Router
 
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
-"""Payloads of the server's PINGs, which identify the acknowledgements."""
+"""The payloads of the server's PINGs. The client echoes a payload, which shows which PING it
+acknowledges."""
 _EXPIRED: Final = Rejection(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
-"""The response to a timeout of zero. Older Go clients send that when they retry a call after its
-deadline, and the first attempt may still be applied."""
+"""The response to a call whose timeout is zero. Older Go clients send a zero timeout when they
+retry a call after its deadline. The retry must not run, because the first attempt may still be
+applied."""
 MANY_CALLS: Final = 4
-"""The minimum batch size. Fewer calls are faster to handle individually."""
+"""The fewest calls that are passed to a batch handler. Fewer calls are faster to handle
+individually."""
 
 
 def no_clock(at: float) -> None:
@@ -168,8 +171,9 @@ class Http2ServerEngine(Http2Dispatcher):
     def _fast_frames(self, data: bytes, pos: int) -> int:
         """The fast path: process frames that open a call or carry its whole request message.
 
-        Returns the position of the first other frame. Consecutive calls of a method with
-        `take_many` are collected into a batch. Only the headers of new calls may come between them.
+        Returns the position of the first frame that this path cannot handle. If a method has a
+        batch handler (`take_many`), its consecutive calls are collected into a batch. Any frame
+        other than the headers of a new call ends the batch.
         """
         end = len(data)
         limit = end - 14
@@ -323,7 +327,8 @@ class Http2ServerEngine(Http2Dispatcher):
         self.control(headers + f.rst_stream(sid, f.NO_ERROR))
 
     def take_output(self) -> bytes:
-        """Serve held calls and deferred HTTP requests, then return the bytes to write."""
+        """Serve the gRPC calls and HTTP requests that were deferred, then return the bytes to
+        write."""
         if self.held:
             self.on_queue_shrunk()
         self.exchanges.begin_iteration()
@@ -337,7 +342,8 @@ class Http2ServerEngine(Http2Dispatcher):
     def on_reset(self, sid: bytes, code: int) -> None:
         stream = self.streams.get(sid)
         if stream is not None:
-            self.idle_frames -= 1  # not an idle frame: it counts toward the reset limit instead
+            # this frame counts toward the limit on resets instead of `IDLE_FRAMES_MAX`
+            self.idle_frames -= 1
             self.abuse.reset(stream.started, self.now)
             self.abort(stream, code)
 
@@ -413,16 +419,17 @@ class Http2ServerEngine(Http2Dispatcher):
 
     @property
     def lingers(self) -> bool:
-        """Whether the connection closed on a protocol error. The driver then lingers, so that the
-        client can read the reason."""
+        """Whether the connection closed because of a protocol error. The caller then keeps the
+        socket open briefly, so that the client can read the reason."""
         return self.error is not None
 
     @property
     def wants_input(self) -> bool:
         """Whether the driver should keep reading from the socket.
 
-        Reading pauses only while the socket is full, when no input can help. If only the
-        flow-control windows are full, reading must continue so that WINDOW_UPDATE frames arrive.
+        Reading pauses only while the socket's send buffer is full, because no input can unblock the
+        output then. If only the flow-control windows are exhausted, reading must continue so that
+        WINDOW_UPDATE frames arrive.
         """
         return not self.write_paused or len(self.out) < UNSENT_WRITES_MAX
 

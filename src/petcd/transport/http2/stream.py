@@ -111,8 +111,9 @@ class Stream:
 
     @property
     def is_streaming(self) -> bool:
-        """Whether the response is open-ended, like a watch. Its producer checks `queued_bytes`
-        itself, and its backlog must not delay other calls."""
+        """Whether the response is open-ended, like a watch. The handler of such a response limits
+        its own output by checking `queued_bytes`, and that queued output must not delay other
+        calls."""
         return False
 
     def feed(self, payload: bytes) -> None:
@@ -124,7 +125,8 @@ class Stream:
         raise NotImplementedError
 
     def kept_bytes(self) -> int:
-        """Return the buffered request bytes that no handler has received, excluding `receiver`."""
+        """Return the number of buffered request bytes that no handler has received yet, not
+        counting the bytes in `receiver.buffer`."""
         return 0
 
     def drop_request(self) -> None:
@@ -148,7 +150,8 @@ class Stream:
         return 0 if self.sender is None else self.sender.queued_bytes
 
     def pause_reading(self) -> None:
-        """Stop granting credit on this stream. The peer can still use the credit that it has."""
+        """Stop granting flow-control credit on this stream. The peer can still use its remaining
+        credit."""
         self.read_paused = True
 
 
@@ -190,7 +193,8 @@ class MessageStream(Stream):
             self.take(message)
 
     def accepts(self, compressed: int, size: int) -> bool:
-        """Check a message prefix. If this returns False, it has already ended the stream."""
+        """Return whether a gRPC message prefix is acceptable. If not, this method also ends the
+        stream."""
         raise NotImplementedError
 
     def take(self, message: bytes) -> None:

@@ -53,8 +53,8 @@ _SHIFTS: Final = [_shift(n) for n in range(128)]
 
 
 _timeouts: dict[bytes, tuple[Field, float, int]] = {}
-"""Maps an encoded timeout to its field, its seconds and its size in the table. Clients with equal
-timeouts send a small set of values."""
+"""Maps an encoded timeout to its header field, its value in seconds and its size in the HPACK
+table. Clients that always use one timeout send only a few distinct values."""
 
 
 def _new_timeout(literal: bytes) -> tuple[Field, float, int] | None:
@@ -79,9 +79,11 @@ class TimedHeaders:
     def __init__(self, decoder: HpackDecoder) -> None:
         self._decoder = decoder
         self._known: dict[bytes, tuple[RequestHeaders, int]] = {}
-        """Maps a key to the headers and the oldest absolute number that the block refers to."""
+        """Maps a cache key to the parsed headers and to the absolute number (see the module
+        docstring) of the oldest HPACK entry that the block refers to."""
         self._at = 0
-        """The offset of the timeout in a block, or 0 until such a block has arrived."""
+        """The offset of the timeout in the client's header blocks, or 0 until a cacheable block has
+        arrived."""
         self.timeout_s = 0.0
 
     def find(self, block: bytes) -> RequestHeaders | None:
@@ -115,8 +117,9 @@ class TimedHeaders:
         return known[0]
 
     def learn(self, block: bytes, at: int, fields: int, changes: int, head: RequestHeaders) -> None:
-        """Cache a decoded block. It has `fields` fields, with the timeout at position `at`.
-        `changes` is the decoder's change count before the block."""
+        """Cache a header block that has just been decoded. `fields` is its number of fields, `at`
+        is the timeout's position, and `changes` is the value of `HpackDecoder.changes` before
+        decoding."""
         if at + 2 > len(block) or block[at] != _LITERAL or not at:
             return
         stop = at + 2 + (block[at + 1] & 0x7F)

@@ -13,9 +13,9 @@ WAIT: Final = 0
 PING: Final = 1
 """Send a PING now."""
 DISCONNECT: Final = 2
-"""Nothing has arrived since the PING, so close the connection."""
+"""Close the connection, because the client has sent nothing since the server's PING."""
 TOO_SLOW: Final = 3
-"""A preface or header block takes too long."""
+"""The client is taking too long to complete its preface or a header block."""
 
 
 class ClientTimeouts:

@@ -23,7 +23,8 @@ _PARSE_ERRORS = (
     *(x509.DuplicateExtension, x509.UnsupportedGeneralNameType),
 )
 _WARNING_FILTERS = threading.Lock()
-"""`warnings.catch_warnings` changes global state, and clients connect from several threads."""
+"""A lock for `warnings.catch_warnings`, which changes global state. Clients may connect from
+several threads."""
 
 
 class MalformedCertificate(ValueError):
@@ -34,10 +35,11 @@ class Certificate:
     """One certificate. Its signature and validity have not been checked."""
 
     def __init__(self, der: bytes) -> None:
-        """Raises MalformedCertificate."""
+        """Parse a DER-encoded certificate. Raises MalformedCertificate."""
         self.der = der
         self.is_strict = True
-        """False if `x509` is a rewritten copy, which is good only for reading fields."""
+        """False if the `x509` attribute was parsed from a re-encoded copy (see `lenient_der`). The
+        copy's signature is invalid, so use it only to read fields."""
         # `cryptography` warns about things that Go accepts, such as the serial number 0.
         with _WARNING_FILTERS, warnings.catch_warnings(action="ignore"):
             try:
@@ -67,7 +69,8 @@ class Certificate:
         return next((each.value for each in self.extensions if isinstance(each.value, kind)), None)
 
     def is_signed_by(self, issuer: Certificate) -> bool:
-        """Whether the issuer's name and signature match. This alone establishes no trust."""
+        """Whether `issuer` has this certificate's issuer name and made its signature. This alone
+        establishes no trust."""
         try:
             self.x509.verify_directly_issued_by(issuer.x509)
         except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):

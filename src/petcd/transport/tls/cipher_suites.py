@@ -42,9 +42,10 @@ UNAVAILABLE = (
 """Broken suites that Go still implements and that OpenSSL is built without."""
 
 _DEFAULT = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!AESCCM"
-"""Forward secrecy only, as in Go."""
+"""The default cipher list. As in Go, it has only suites with forward secrecy."""
 _SECURITY_LEVEL = "@SECLEVEL=1"
-"""Level 2 would reject 1024-bit RSA keys, which Go accepts. `go_rules` checks keys and hashes."""
+"""OpenSSL's security level. Level 2 would reject 1024-bit RSA keys, which Go accepts. The
+`go_rules` module checks keys and hashes instead."""
 
 
 def cipher_list(settings: TlsSettings) -> str | None:

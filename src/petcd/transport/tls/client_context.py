@@ -23,7 +23,8 @@ from petcd.transport.tls.verification import Verifier, parse_chain
 
 
 class VerifiedObject(ssl.SSLObject):
-    """A connection on memory buffers, as event loops use it."""
+    """A TLS connection over memory buffers, as used by event loops, that verifies the server before
+    any read or write."""
 
     host = ""
     is_verified = False
@@ -44,7 +45,8 @@ class VerifiedObject(ssl.SSLObject):
 
 
 class VerifiedSocket(ssl.SSLSocket):
-    """A connection on a socket. `ssl` implements all other I/O methods with these three."""
+    """A TLS socket that verifies the server before any read or write. `ssl` implements all other
+    I/O methods through `read`, `write` and `send`."""
 
     host = ""
     is_verified = False
@@ -70,7 +72,8 @@ class VerifiedSocket(ssl.SSLSocket):
 
 
 class ClientContext(ssl.SSLContext):
-    """Create one with `new_client_context`. Every connection needs a `server_hostname`."""
+    """A client's `ssl.SSLContext` that verifies servers by Go's rules. Create it with
+    `new_client_context`. Every connection needs a `server_hostname`."""
 
     sslobject_class = VerifiedObject
     sslsocket_class = VerifiedSocket
@@ -84,7 +87,7 @@ class ClientContext(ssl.SSLContext):
         server_side: bool = False,
         server_hostname: str | None = None,
     ) -> ssl.SSLObject:
-        """As in `ssl`, without session resumption."""
+        """Like `ssl.SSLContext.wrap_bio`, but without session resumption."""
         assert not server_side
         wrapped = super().wrap_bio(incoming, outgoing, server_hostname=_sni(server_hostname))
         assert isinstance(wrapped, VerifiedObject)
@@ -98,7 +101,8 @@ class ClientContext(ssl.SSLContext):
         do_handshake_on_connect: bool = True,
         server_hostname: str | None = None,
     ) -> ssl.SSLSocket:
-        """As in `ssl`, for a connected socket and without session resumption."""
+        """Like `ssl.SSLContext.wrap_socket`, but only for a connected socket and without session
+        resumption."""
         wrapped = super().wrap_socket(
             sock, do_handshake_on_connect=False, server_hostname=_sni(server_hostname)
         )
@@ -114,7 +118,7 @@ class ClientContext(ssl.SSLContext):
 
 
 def new_client_context(settings: TlsSettings, *, verify: bool) -> ClientContext:
-    """Load the files of the settings into a new context. Raises TlsError."""
+    """Create a context from the certificate, key and CA files in `settings`. Raises TlsError."""
     lowest, highest, ciphers = negotiation(settings)
     context = ClientContext(ssl.PROTOCOL_TLS_CLIENT)
     context.verifier = (
@@ -123,7 +127,8 @@ def new_client_context(settings: TlsSettings, *, verify: bool) -> ClientContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols(PROTOCOLS)
-    context.options |= ssl.OP_NO_RENEGOTIATION  # the verified certificate cannot be replaced
+    # so that the server cannot replace the verified certificate
+    context.options |= ssl.OP_NO_RENEGOTIATION
     context.minimum_version = ssl.TLSVersion(lowest)
     context.maximum_version = ssl.TLSVersion(highest)
     context.set_ciphers(ciphers)
@@ -134,7 +139,7 @@ def new_client_context(settings: TlsSettings, *, verify: bool) -> ClientContext:
 
 def presented_chain(connection: Any) -> list[Certificate]:
     """The certificates that the server presented, leaf first. Raises CertificateRejected."""
-    # The method is public from Python 3.13 on.
+    # `get_unverified_chain` is public only in Python 3.13 and later.
     chain = connection._sslobj.get_unverified_chain() or ()
     return parse_chain([ssl.PEM_cert_to_DER_cert(each.public_bytes()) for each in chain])
 
@@ -150,7 +155,8 @@ def _verify(connection: VerifiedObject | VerifiedSocket) -> None:
 
 
 def _sni(host: str | None) -> str | None:
-    """Go's servers reject a server name with a trailing dot (RFC 6066, section 3)."""
+    """Return the SNI name for a host. It has no trailing dot, because Go's servers reject such a
+    name (RFC 6066, section 3)."""
     return (host or "").rstrip(".") or None
 
 
@@ -158,6 +164,6 @@ def _load_key_pair(context: ssl.SSLContext, cert_file: str, key_file: str) -> No
     try:
         context.load_cert_chain(cert_file, key_file, password=lambda: b"")  # never prompt
     except OSError as error:
-        read_key_pair(cert_file, key_file)  # names the cause; OpenSSL only says "PEM lib"
+        read_key_pair(cert_file, key_file)  # raises a clearer error; OpenSSL only says "PEM lib"
         reason = (getattr(error, "reason", None) or str(error)).lower().replace("_", " ")
         raise TlsError(f"cannot use the certificate {cert_file}: {reason}") from None

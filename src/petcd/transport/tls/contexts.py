@@ -1,4 +1,4 @@
-"""The TLS of one role, for servers and for clients, with certificate reloading.
+"""Server-side and client-side TLS contexts that reload their certificate files.
 
 `ServerTls` and `ClientTls` check their files for changes before each new connection, and reload
 them if needed. Certificates can therefore be renewed without a restart, and open connections are
@@ -24,20 +24,22 @@ if TYPE_CHECKING:
 __all__ = ["VERSIONS", "ClientTls", "ServerTls", "TlsError", "TlsSettings", "client_context"]
 
 _LOAD_ATTEMPTS = 5
-"""How often loading is tried if the files keep changing while they are read."""
+"""The most attempts to load the files if they keep changing while they are read."""
 
 FileStamp = tuple[int, int, int] | None
 _Context = TypeVar("_Context")
 
 
 class _ReloadingTls(Generic[_Context]):
-    """One side of one role. `on_fault` receives a message when changed files are unusable."""
+    """The base of `ServerTls` and `ClientTls`: a TLS context that is reloaded when its files
+    change. `on_fault` receives a message when changed files are unusable."""
 
     other = ""
-    """The other side, for messages."""
+    """How error messages refer to the remote side: "the client" or "the server"."""
 
     def __init__(self, settings: TlsSettings, on_fault: Callable[[str], None]) -> None:
-        """Raises TlsError. If the settings name no files, loading waits for the first use."""
+        """Load the files in `settings`. If it names no files, the context is created on first use.
+        Raises TlsError."""
         self.settings = settings
         self._on_fault = on_fault
         self._revoked: frozenset[int] = frozenset()
@@ -58,9 +60,10 @@ class _ReloadingTls(Generic[_Context]):
         return self._context
 
     def _denial(self, chain: Sequence[Certificate], *, is_verified: bool) -> str | None:
-        """Apply the CRL and the allowed names to the presented chain. None means allowed."""
+        """Check a presented chain against the CRL and the allowed CNs and host names. Return the
+        reason to reject it, or None."""
         settings, other = self.settings, self.other
-        # As in etcd, the serial number of any presented certificate counts.
+        # As in etcd, the CRL applies to every presented certificate, not only to the leaf.
         if any(certificate.serial_number in self._revoked for certificate in chain):
             return f"{other}'s certificate is revoked"
         if not (settings.allowed_cns or settings.allowed_hostnames):
@@ -97,7 +100,8 @@ class _ReloadingTls(Generic[_Context]):
     def _load(self) -> _Context:
         from petcd.transport.tls.pem_files import read_revoked
 
-        if self.settings.crl_file:  # first: a revocation must apply even if another file is broken
+        # load the CRL first: it must apply even if another file is broken
+        if self.settings.crl_file:
             self._revoked = read_revoked(self.settings.crl_file)
         return self._make_context()
 
@@ -106,7 +110,7 @@ class _ReloadingTls(Generic[_Context]):
 
 
 class ServerTls(_ReloadingTls["ServerContext"]):
-    """The TLS of a listener."""
+    """The TLS configuration of a listener. It reloads its files when they change."""
 
     other = "the client"
 
@@ -117,7 +121,7 @@ class ServerTls(_ReloadingTls["ServerContext"]):
         return ServerSession(self.context())
 
     def rejection(self, session: ServerSession) -> str | None:
-        """Why a client whose handshake completed must not be served, or None."""
+        """Return the reason to reject a client after a completed handshake, or None."""
         if session.rejection is not None:
             return session.rejection
         if self.settings.requires_client_certificate() and not session.chain:
@@ -131,7 +135,7 @@ class ServerTls(_ReloadingTls["ServerContext"]):
 
 
 class ClientTls(_ReloadingTls[ssl.SSLContext]):
-    """The TLS of outgoing connections. With `verify=False`, every server is trusted."""
+    """The TLS configuration of outgoing connections. `verify=False` trusts every server."""
 
     other = "the server"
 
@@ -149,7 +153,7 @@ class ClientTls(_ReloadingTls[ssl.SSLContext]):
         super().__init__(settings, on_fault)
 
     def rejection(self, connection: ssl.SSLObject) -> str | None:
-        """Why a server whose handshake completed must not be used, or None."""
+        """Return the reason to reject a server after a completed handshake, or None."""
         from petcd.transport.tls.client_context import presented_chain
 
         if not (self._revoked or self.settings.allowed_cns or self.settings.allowed_hostnames):

@@ -37,7 +37,8 @@ _NAME_TYPES = (x509.DNSName, x509.IPAddress, x509.RFC822Name, x509.UniformResour
 
 
 class Usage(enum.Enum):
-    """What a certificate is presented for. The value is the extended key usage's name."""
+    """Whether a certificate authenticates a server or a client. The value is the name of the
+    extended key usage."""
 
     SERVER = "serverAuth"
     CLIENT = "clientAuth"
@@ -57,7 +58,8 @@ def validity_problem(certificate: Certificate, now: datetime.datetime) -> str | 
 
 
 def certificate_problem(certificate: Certificate, usage: Usage) -> str | None:
-    """Checks what applies to every certificate of a chain. Go ignores a leaf's key usage."""
+    """Checks the rules that apply to every certificate in a chain. The key usage extension is not
+    checked here, because Go ignores it in a leaf."""
     if certificate.serial_number < 0:
         return "negative serial number"
     for extension in certificate.extensions:
@@ -146,14 +148,16 @@ def _signature_problem(certificate: Certificate) -> str | None:
 
 
 def _is_plain_pss(parameters: padding.PSS, digest: hashes.HashAlgorithm) -> bool:
-    """`cryptography` has no public accessors for these two fields."""
+    """Whether RSA-PSS uses `digest` as its mask hash, with a salt as long as the digest. This reads
+    two private fields, because `cryptography` has no public accessors for them."""
     mask_digest = getattr(parameters.mgf, "_algorithm", None)
     salt_bytes = getattr(parameters, "_salt_length", None)
     return isinstance(mask_digest, type(digest)) and salt_bytes == digest.digest_size
 
 
 def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> str | None:
-    """`issued` is the part of the chain below the issuer, leaf first."""
+    """Checks an issuer's subject, path length limit and excluded names against `issued`, the part
+    of the chain below the issuer, leaf first."""
     if issued[-1].issuer != issuer.subject:  # OpenSSL ignores case, spaces and string types
         return f'the issuer name differs from the subject of the CA "{issuer.name}"'
     basic = issuer.extension(x509.BasicConstraints)

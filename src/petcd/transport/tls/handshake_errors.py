@@ -1,4 +1,7 @@
-"""Describes failed handshakes for logs. `other` is "the client" or "the server"."""
+"""Describes failed handshakes for logs.
+
+The `other` argument names the remote side: "the client" or "the server".
+"""
 
 from __future__ import annotations
 

@@ -53,8 +53,8 @@ class Handshakes:
         return len(self._started_at)
 
     def begin(self, connection: Handshaking) -> None:
-        """Track a new connection. At the limit, the oldest handshake is dropped: a normal handshake
-        takes milliseconds."""
+        """Track a new connection. At `HANDSHAKES_MAX`, the oldest handshake is dropped, which is
+        probably stalled because a normal handshake takes milliseconds."""
         if len(self._started_at) >= HANDSHAKES_MAX:
             next(iter(self._started_at)).time_out(_TOO_SLOW)
         self._started_at[connection] = self._loop.time()

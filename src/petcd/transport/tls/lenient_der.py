@@ -38,7 +38,8 @@ class _Item(NamedTuple):
 
 
 def to_strict(der: bytes, depth: int = 0) -> bytes:
-    """Rewrite the three lenient encodings. Raises ValueError if the input is not DER otherwise."""
+    """Rewrite the three non-strict encodings listed in the module docstring. Raises ValueError if
+    the input is otherwise not valid DER."""
     if depth > _DEPTH_MAX:
         raise ValueError("nested too deeply")
     is_nesting = der.startswith(_NESTING_EXTENSIONS)
@@ -55,7 +56,8 @@ def to_strict(der: bytes, depth: int = 0) -> bytes:
 
 
 def issuer_and_subject(der: bytes) -> tuple[bytes, bytes]:
-    """The two names of a certificate in their original encoding. Raises ValueError."""
+    """Return a certificate's issuer and subject names in their original encoding. Raises
+    ValueError."""
     (certificate,) = _items(der)
     signed, _, _ = _items(certificate.content)
     fields = [item for item in _items(signed.content) if item.tag != _VERSION]

@@ -101,7 +101,8 @@ def _read_key(path: str) -> PrivateKey:
     if not any(label.endswith(b"PRIVATE KEY") for label in _BEGIN.findall(data)):
         raise TlsError(f"no private key in {path}: {_describe(data, 'PRIVATE KEY', 'pkey')}")
     try:
-        # The key is the operator's own, and testing its primes takes up to a third of a second.
+        # Skip RSA key validation: the operator supplies the key, and testing its primes takes up to
+        # a third of a second.
         key = serialization.load_pem_private_key(data, None, unsafe_skip_rsa_key_validation=True)
     except TypeError:
         raise TlsError(

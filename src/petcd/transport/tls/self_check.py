@@ -1,8 +1,9 @@
 """Finds TLS configurations that will not work, before any peer or client connects.
 
 The check runs real handshakes in memory, between a member's own server side and client side. It
-therefore sees only this member's certificates, and assumes that other members' are alike. Nothing
-here decides whom to trust: the chain search below only explains a failure.
+therefore sees only this member's certificates, and assumes that other members have similar
+certificates. This module makes no trust decisions: it searches for a certificate chain only to
+explain a failure.
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ def check_client_port(settings: TlsSettings) -> list[Problem]:
     """Check the certificate that clients see. Raises TlsError for unusable files."""
     problems = _negotiation_problems(settings)
     if settings.trusted_ca_file:
-        # Clients may trust another CA than the server does, so a plain rejection means nothing.
+        # Clients may trust a different CA than the server does, so report only chains that etcd
+        # supports and petcd does not.
         problem = _chain_problem(settings, Usage.SERVER)
         problems += [problem] if problem and problem.is_unsupported else []
     return problems
@@ -114,7 +116,8 @@ def _is_ecdsa_without_signing(leaf: Certificate) -> bool:
 
 
 def _mutual_handshake_problem(serving: TlsSettings, dialing: TlsSettings) -> Problem | None:
-    """Both chains are valid, but the server screens a client's leaf before it sees the chain."""
+    """Check a handshake with mutual TLS. It can fail even if both chains are valid, because the
+    server checks the client's leaf certificate before it sees the rest of the chain."""
     failure = handshake_failure(serving, dialing)
     if failure is None:
         return None

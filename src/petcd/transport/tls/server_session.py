@@ -32,16 +32,18 @@ _HEADER_BYTES = 5
 _RECORD_BYTES = 16 << 10
 """The most application data in one record."""
 _OUTPUT_BYTES = 16 << 10
-"""Enough for the server's part of a usual handshake."""
+"""The read size for OpenSSL's output buffer. It fits the server's messages of a typical handshake.
+"""
 _CHAIN_DEPTH_MAX = 10
-"""Bounds the signatures that OpenSSL checks in a chain that is not trusted yet."""
+"""The maximum chain depth, which limits how many signatures OpenSSL checks for an untrusted client.
+"""
 
 
 class ServerContext:
     """The loaded certificate, key and trusted CAs of a listener."""
 
     def __init__(self, settings: TlsSettings) -> None:
-        """Raises TlsError."""
+        """Load the files in `settings`. Raises TlsError."""
         lowest, highest, ciphers = negotiation(settings)
         self.openssl = context = SSL.Context(SSL.TLS_SERVER_METHOD)
         context.set_min_proto_version(lowest)
@@ -50,7 +52,8 @@ class ServerContext:
         context.set_options(
             SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION | SSL.OP_CIPHER_SERVER_PREFERENCE
         )
-        # In TLS 1.3, OP_NO_TICKET turns tickets into references to the cache, which is off.
+        # In TLS 1.3, OP_NO_TICKET makes session tickets refer to the server's session cache, so the
+        # cache must be disabled too.
         context.set_options(SSL.OP_NO_TICKET)
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # saves 34 KiB for each idle connection
@@ -81,7 +84,8 @@ class ServerSession:
         self._tls.set_app_data(_Screening(context.verifier))
         self._partial_record = b""
         self._unread_records = 0
-        """An upper bound. Counting records saves a failing read, which costs more than a read."""
+        """An upper bound on the records that are received but not yet decrypted. Counting them
+        avoids a final read that fails, which costs more than a successful read."""
         self._is_trusted = False
         self.chain: Sequence[Certificate] = ()
         """The client's verified certificate, followed by the other certificates that it sent."""
@@ -219,7 +223,8 @@ class _Screening:
         self.rejected: CertificateRejected | None = None
 
     def may_continue(self, leaf: crypto.X509, code: int) -> bool:
-        """`code` is what OpenSSL, which has been given no trusted CAs, objects to in the leaf."""
+        """Return whether the handshake may continue. `code` is the X509_V_ERR code that OpenSSL
+        reports for the leaf. OpenSSL has no trusted CAs here, so it finds every issuer unknown."""
         if code == verification.EXPIRED:
             self.rejected = CertificateRejected(code, "certificate has expired")
         elif code == verification.NOT_YET_VALID:
@@ -237,7 +242,8 @@ class _Screening:
             return
         if code == verification.UNKNOWN_ISSUER:
             raise CertificateRejected(code, "unable to get local issuer certificate")
-        if leaf.is_signed_by(leaf):  # otherwise an intermediate may have the leaf's subject
+        # if not self-signed, the issuer may be an intermediate CA with the leaf's subject
+        if leaf.is_signed_by(leaf):
             raise CertificateRejected(code, "self-signed certificate")
 
 

@@ -1,13 +1,15 @@
-"""TLS on one accepted socket: a protocol for the socket, a transport for the `ServerConnection`.
+"""TLS on one accepted socket. `TlsSocket` acts as the socket's asyncio protocol, and as the asyncio
+transport of the `ServerConnection`.
 
 ```
-  socket -> data_received -> decrypt -> ServerConnection.data_received   (once per socket read)
-  ServerConnection.write -> encrypt -> socket.write                      (once per flush)
+socket -> data_received -> decrypt -> ServerConnection.data_received   (once per socket read)
+ServerConnection.write -> encrypt -> socket.write                      (once per flush)
 ```
 
-The event loop's own TLS is not used, so that a batch of responses stays one write, a plaintext
-client gets an explanation, a failed handshake has a reason for the log, and certificates can be
-verified by Go's rules. `contexts` decides which certificates are accepted.
+petcd does not use the event loop's own TLS, for four reasons: a batch of responses must stay one
+write, a plaintext client must get an explanation, a failed handshake needs a reason for the log,
+and certificates must be verified by Go's rules. The `contexts` module decides which certificates
+are accepted.
 """
 
 from __future__ import annotations
@@ -32,11 +34,12 @@ handshake is a few KiB."""
 _PLAINTEXT_RESPONSE = (
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
 )
-"""The response of Go's net/http."""
+"""What Go's net/http sends to a plaintext client on a TLS port."""
 
 
 class TlsSocket(asyncio.Protocol):
-    """Runs the handshake, then connects `above`. Until then `listener.handshakes` tracks it."""
+    """Runs the TLS handshake, then passes decrypted data to the `ServerConnection` in `above`.
+    During the handshake, `listener.handshakes` tracks this socket."""
 
     def __init__(
         self,
@@ -82,7 +85,8 @@ class TlsSocket(asyncio.Protocol):
             self._queue_handshake_data(data)
 
     def _deliver(self, records: bytes = b"") -> None:
-        """Decrypt new input and any input left from the handshake, for the connection above."""
+        """Decrypt new input and any input left from the handshake, and pass it to the
+        `ServerConnection`."""
         session = self._session
         assert session is not None
         data = session.decrypt(records)
@@ -131,7 +135,8 @@ class TlsSocket(asyncio.Protocol):
         self._listener.handshakes.queue(self)
 
     def _handle_plaintext(self, data: bytes) -> None:
-        """The first bytes are not TLS: give the socket to the connection above, or reject it."""
+        """Handle a client that does not start with TLS: hand the socket to the `ServerConnection`
+        if plaintext is allowed, and otherwise reject the client."""
         assert self._socket is not None
         if not self._allow_plaintext:
             self._socket.write(_PLAINTEXT_RESPONSE)
@@ -203,7 +208,8 @@ class TlsSocket(asyncio.Protocol):
             self._deliver()
 
     def _open(self, rejection: str | None) -> bool:
-        """Connect `above`, to serve requests or to send the rejection. False if it has closed."""
+        """Start the `ServerConnection`, which either serves requests or sends `rejection` to the
+        client. Return False if the socket is closing."""
         self._ready = True
         self._rejected = rejection is not None
         self._listener.handshakes.end(self)
@@ -231,7 +237,7 @@ class TlsSocket(asyncio.Protocol):
         if output and self._socket is not None:
             self._socket.write(output)
 
-    # -- the transport for the connection above --------------------------------------------------
+    # -- the transport interface that `ServerConnection` uses --------------------------------------
 
     def write(self, data: bytes) -> None:
         """Encrypt the data and write it to the socket in one call."""

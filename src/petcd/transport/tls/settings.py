@@ -1,4 +1,4 @@
-"""The TLS settings of one role. Names and meanings follow etcd's flags."""
+"""TLS settings for a listener or a client. Names and meanings follow etcd's flags."""
 
 from __future__ import annotations
 

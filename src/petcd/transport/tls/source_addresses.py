@@ -36,7 +36,8 @@ Query = tuple[str, Hosts]
 
 
 def hosts_to_resolve(identity: Identity, address: str) -> Hosts | None:
-    """The host names of which one must resolve to the address, or None if no lookup is needed."""
+    """Return the certificate's host names, one of which must resolve to `address`. Return None if
+    the certificate is valid for the address without a lookup."""
     has_names = identity.ip_addresses or identity.dns_names
     return identity.dns_names if has_names and not identity.is_valid_for(address) else None
 

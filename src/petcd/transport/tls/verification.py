@@ -101,7 +101,7 @@ class Verifier:
                 failures.insert(0, CertificateRejected(UNSPECIFIED, problem))
             else:
                 return
-        # A wrong signature only shows that another CA has the same name.
+        # Do not report a bad signature: it only shows that a different CA has the issuer's name.
         specific = (each for each in failures if each.verify_code != BAD_SIGNATURE)
         unknown = CertificateRejected(UNKNOWN_ISSUER, "unable to get local issuer certificate")
         raise next(specific, unknown)
@@ -131,7 +131,8 @@ def _validate_with_cryptography(
     candidates = 0
 
     def check_issuer(_: object, issuer: x509.Certificate, __: x509.BasicConstraints) -> None:
-        """Rejecting an issuer here makes the validator try the next candidate."""
+        """Apply Go's rules to a candidate issuer. Raising an error makes the validator try the next
+        candidate."""
         nonlocal candidates
         candidates += 1
         if candidates > CANDIDATES_MAX:
