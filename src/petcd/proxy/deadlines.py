@@ -12,10 +12,11 @@ from __future__ import annotations
 from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE
 
 CLOCK_ERROR_S = 0.002
-"""How far a recorded deadline can precede the real one on a loop with a millisecond clock."""
+"""How much too early a recorded deadline can be if the event loop's clock has millisecond
+resolution."""
 MEMBER_MARGIN_S = 0.02
-"""Extra time that a member gets, so that the proxy's timer normally ends the call first. The margin
-also covers members whose timers fire slightly early."""
+"""Extra time added to the timeout that is sent to a member, so that the proxy's timer normally ends
+the call first. The margin also covers members whose timers fire slightly early."""
 
 
 def member_timeout_s(deadline: float | None, now: float) -> float | None:

@@ -18,8 +18,8 @@ from petcd.wire.codec import DecodeError
 
 
 class EndpointSync:
-    """Refreshes the endpoints of the proxy, and of its own `clients`, every `interval_s` seconds.
-    """
+    """Every `interval_s` seconds, refreshes the endpoints that the proxy forwards to, and the
+    endpoints of the proxy's internal `clients`."""
 
     def __init__(
         self,
@@ -46,7 +46,7 @@ class EndpointSync:
                 self._upstreams.replace(urls)
                 self._connections.keep_only(urls)
             for client in self._clients:
-                with suppress(ClientError):  # `_ask` logs the same failure.
+                with suppress(ClientError):  # `_ask` logs failures to fetch the member list.
                     await client.members.sync()
 
     async def _ask(self) -> list[str]:

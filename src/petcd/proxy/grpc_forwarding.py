@@ -188,7 +188,9 @@ class _ForwardedCall:
             return
         if self._sent_bytes > REPLAY_BYTES_MAX:
             self._kept = None
-            if not upstream.sid:  # Still queued behind the connection's concurrent stream limit.
+            # The call still waits for a stream, because of the member's limit on concurrent
+            # streams.
+            if not upstream.sid:
                 self._over = True
                 upstream.cancel()
                 call.fail(RESOURCE_EXHAUSTED, "httpproxy: the member has too many concurrent calls")
@@ -249,7 +251,8 @@ def plain_fields(fields: Iterable[Field]) -> list[Field]:
 
 
 def metadata_of(fields: Iterable[Field]) -> list[Field]:
-    """Convert a request's metadata for `Http2ClientEngine.open`, and add the `PROXIED` marker.
+    """Convert a request's metadata for `Http2ClientEngine.open`, and add the `PROXIED` metadata
+    field.
 
     `open` expects decoded `-bin` values, and one field may hold several comma-separated values. The
     transport has already validated the names and values.

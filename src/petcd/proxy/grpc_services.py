@@ -37,7 +37,8 @@ from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, Method, Router
 
 FAILURE_WAIT_S = 1.0
-"""How long a failed member is skipped. A restarted member can be serving again this soon."""
+"""How long the proxy skips a failed member. The time is short because a member can restart within
+it."""
 DIAL_TIMEOUT_S = 5.0
 DIALLING = DialSettings(DIAL_TIMEOUT_S)
 
@@ -54,13 +55,13 @@ class GrpcProxySettings:
     dialing: DialSettings = DIALLING
     tls: ProxyTls = PLAIN
     files: Tls | None = None
-    """The TLS settings for connections to members, in the form that the proxy's own client takes.
-    """
+    """The TLS settings with which the proxy's internal `AsyncClient` connects to members."""
     metrics_url: str = ""
     """An additional URL that serves `/metrics` and `/health`."""
     namespace: bytes = b""
     advertise_client_url: str = ""
-    """If empty, MemberList returns the members' own addresses."""
+    """The address that MemberList reports for this proxy. If empty, MemberList returns the members'
+    own addresses."""
     resolver_prefix: str = ""
     resolver_ttl_s: int = 0
     auto_sync_interval_s: float = 0.0
@@ -69,7 +70,9 @@ class GrpcProxySettings:
 
 
 class GrpcServices:
-    """The proxy's services. Create inside a running event loop; call `start` and `stop` once each.
+    """The proxy's gRPC services.
+
+    Create this object inside a running event loop, and call `start` and `stop` once each.
     """
 
     def __init__(self, settings: GrpcProxySettings, log: Log) -> None:
@@ -98,8 +101,8 @@ class GrpcServices:
         self._syncing: asyncio.Task[None] | None = None
 
     def _client(self) -> AsyncClient[bytes]:
-        """Create a client for the proxy's own keys, which are in the same namespace as its clients'
-        keys."""
+        """Create a client for the keys that the proxy itself writes (registration and leasing). It
+        uses the namespace that applies to the proxy's clients."""
         given = self._settings
         client = AsyncClient(given.urls, codec=BYTES, tls=given.files, namespace=given.namespace)
         self._clients.append(client)
@@ -126,8 +129,8 @@ class GrpcServices:
         return router
 
     def _keep_alive(self, call: Call) -> None:
-        """Route a LeaseKeepAlive call. A client with a token may be denied, so it gets its own
-        stream."""
+        """Route a LeaseKeepAlive call. A client with an auth token gets a dedicated stream, because
+        a member ends the whole stream when it denies a renewal."""
         handle = self._forwarding.handle if credentials_of(call) else self._renewals.keep_alive
         handle(call)
 

@@ -61,8 +61,7 @@ class Timeouts:
         self.response_s = response_s
 
     def until_response_s(self, target: str) -> float | None:
-        """Return how long to wait for the start of the response to `target`, or None for no limit.
-        """
+        """Return the timeout for the response headers of `target`, or None for no limit."""
         bounded = target.startswith("/v2/") and not _is_watch(target)
         return (
             min(self.read_s or self.response_s, self.response_s) if bounded else self.read_s
@@ -199,7 +198,7 @@ class _Exchange:
                 return await self._began
         except (ExchangeFailed, TimeoutError) as error:
             began = self._began
-            # A response can precede the write's end.
+            # The member may respond before the request is completely written.
             has_result = began.done() and not began.cancelled()
             return began.result() if has_result else error
 

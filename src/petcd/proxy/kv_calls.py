@@ -80,8 +80,8 @@ class KvCalls:
         self.cache.saw(client, revision)
 
     async def recover_order(self, log: Log) -> None:
-        """Read the cluster's current revision, which bounds what clients saw before this proxy
-        started."""
+        """Read the cluster's current revision at startup. No client can have seen a higher revision
+        before this proxy started."""
         log.info("waiting for linearized read from cluster to recover ordering")
         request = RangeRequest(key=b"_", keys_only=True).encode()
         members = self._forwarding
@@ -103,7 +103,8 @@ class KvCalls:
                 await asyncio.sleep(RETRY_S)
 
     def passed(self, call: Call, message: bytes) -> None:
-        """Observe a member's response to a call that was forwarded without KV handling."""
+        """Record the revision in a forwarded response that this class did not handle. A response to
+        an Auth call other than Authenticate also clears the caches."""
         path = call.head.first(b":path") or b""
         if path.startswith(AUTH) and path != AUTH + b"Authenticate":
             self.cache.clear()  # Permissions may have changed.
@@ -199,8 +200,8 @@ class KvCalls:
     def _write(
         self, call: Call, name: bytes, body: bytes, writes: list[Write], operation: RequestOp
     ) -> None:
-        """Forward a write. Its keys are evicted twice, because a concurrent read may cache old
-        data."""
+        """Forward a write. Its keys are evicted from the cache both before and after the write,
+        because a concurrent read may cache old data in between."""
 
         def on_response(message: bytes, _: str) -> None:
             self._wrote(writes)

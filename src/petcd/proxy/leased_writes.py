@@ -1,12 +1,13 @@
-"""Writes through a gRPC proxy that uses the leasing cache (see `leasing`).
+"""Writes through a gRPC proxy that uses the leasing cache (see the `leasing` module).
 
-Each write is wrapped in a guarded transaction:
+A proxy that caches a key records this in an ownership key. Each write is wrapped in a transaction
+that checks the ownership keys:
 
 ```
-  if no written key has an ownership newer than those known  --> apply the write
-  else                                                       --> read the ownership keys
-                                                                  |  revoke each one, back off
-                                                                  '--> retry
+if no written key has an owner unknown to this proxy  --> apply the write
+else                                                  --> read the ownership keys
+                                                          |  revoke each one, back off
+                                                          '--> retry
 ```
 """
 
@@ -30,12 +31,12 @@ from petcd.wire.kv import (
 )
 
 WAIT_S_MIN, WAIT_S_MAX = 0.005, 0.2
-"""Backoff between attempts, while an owner releases a key."""
+"""The backoff between write attempts, which gives the owning proxy time to release the key."""
 Write = tuple[bytes, bytes]
 
 
 class LeasedWrite:
-    """One Put, DeleteRange or Txn, which is sent on construction.
+    """One Put, DeleteRange or Txn. The constructor sends the request.
 
     `writes` lists the keys and ranges that the operation may modify.
     """
@@ -55,7 +56,8 @@ class LeasedWrite:
         self._writes = list(dict.fromkeys(writes))
         self._on_response = on_response
         self._known: dict[Write, int] = {}
-        """For each range, the revision up to which all ownerships in it belong to this proxy."""
+        """For each written range, a revision such that this proxy holds all of the range's
+        ownership keys that were created up to that revision."""
         self._touched: list[tuple[bytes, Owned]] = []
         self._wait_s = WAIT_S_MIN
         self._try()
@@ -89,7 +91,7 @@ class LeasedWrite:
         )
 
     def _guard(self, write: Write) -> Compare:
-        """Build the comparison that no key in `write` has an owner unknown to this proxy."""
+        """Build a comparison that fails if a key in `write` has an owner unknown to this proxy."""
         key, range_end = write
         owned = None if range_end else self._leasing.owned.get(key)
         known = self._known.get(write, 0) if owned is None else owned.since
@@ -124,8 +126,8 @@ class LeasedWrite:
             self._try()
 
     def _unknown(self) -> bool:
-        """Release the affected keys: the write may still be applied, which would make their cached
-        values stale."""
+        """Handle a write with an unknown outcome by releasing the affected keys. The write may
+        still be applied, which would make their cached values stale."""
         for key, owned in self._touched:
             if self._leasing.owned.get(key) is owned:
                 self._leasing.release(key, owned.since)
@@ -134,8 +136,8 @@ class LeasedWrite:
     # -- owners ----------------------------------------------------------------------------------
 
     def _other_owners(self, response: TxnResponse) -> list[KeyValue]:
-        """Return the ownership keys in a failed transaction's response that are not this proxy's.
-        """
+        """Return the ownership keys that a failed transaction read and that this proxy does not
+        hold."""
         others = []
         for write, result in zip(self._writes, response.responses, strict=True):
             assert result.response_range is not None and response.header is not None

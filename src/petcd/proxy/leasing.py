@@ -62,10 +62,10 @@ clock may run faster than the proxy's."""
 RETRY_S = 1.0
 REVOKED_S = 2.0
 """How long the proxy waits before it tries again to acquire a key that it lost or failed to
-acquire. Every attempt is a write."""
+acquire. The wait limits load, because every attempt is a write to the cluster."""
 RESPONSE_S_MAX = 10.0
-"""An ownership is released if the response that grants it takes longer than this, because a
-revocation in the meantime may already have been forgotten."""
+"""If the response to an acquisition takes longer than this, the proxy releases the key immediately.
+The ownership may have been revoked in the meantime, and the proxy may no longer remember that."""
 OWNED_MAX = 10_000
 LOST_MAX = 100_000
 """The maximum number of keys for which a loss or a failed acquisition is remembered."""
@@ -121,9 +121,11 @@ class Leasing:
         self._time = asyncio.get_running_loop().time
         self._lease: AsyncLease | None = None
         self._lost: OrderedDict[bytes, tuple[int, float]] = OrderedDict()
-        """For each lost key: the revision up to which any ownership has ended, and the time."""
+        """For each key that the proxy lost: a revision, and the time of the loss. Any ownership
+        acquired at or before that revision has ended."""
         self._refused: OrderedDict[bytes, float] = OrderedDict()
-        """When acquiring each key last failed. Entries expire, since clients can read any key."""
+        """For each key, the time of the last failed acquisition. Entries expire, because clients
+        can read any number of keys."""
         self._forgot_at = -inf
         self._releases: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
@@ -152,8 +154,8 @@ class Leasing:
             await asyncio.sleep(RETRY_S)
 
     async def _own(self) -> None:
-        """Hold a lease and watch the ownership keys. If either fails, end both and drop all keys.
-        """
+        """Hold a lease and watch the ownership keys. If the lease or the watch fails, end both and
+        drop all owned keys from the cache."""
         async with self._client.watch(prefix=self.prefix) as events:
             self._end = events.cancel
             lease = await self._client.lease(TTL_S, on_lost=lambda _: self._end())
@@ -194,7 +196,8 @@ class Leasing:
             self._end()  # End the lease, so that writers do not wait for the key forever.
 
     def has(self, ownership: KeyValue) -> bool:
-        """Return whether an ownership key is the one by which this proxy currently owns a key."""
+        """Return whether this proxy currently owns a key through exactly this ownership key, as
+        identified by its create revision."""
         owned = self.owned.get(ownership.key[len(self.prefix) :])
         return owned is not None and owned.since == ownership.create_revision
 
@@ -218,7 +221,8 @@ class Leasing:
             owned.writes += 1
 
     def wrote(self, key: bytes, range_end: bytes, revision: int) -> None:
-        """Record a write to a key or range, and drop the keys whose ownership keys it covered."""
+        """Record a write to a key or range. If the write overwrote or deleted ownership keys, drop
+        the corresponding keys from the cache."""
         self._refused.pop(key, None)
         written = (key, range_end)
         if overlap((self.prefix, prefix_end(self.prefix)), written):
@@ -229,8 +233,8 @@ class Leasing:
     # -- reading ---------------------------------------------------------------------------------
 
     def read(self, call: Call, request: RangeRequest) -> bool:
-        """Handle a read if it is eligible for leasing. Returns False if the caller must forward it.
-        """
+        """Handle a read if it is eligible for leasing. Return False if the caller must forward the
+        read to a member."""
         plain = RangeRequest(key=request.key, keys_only=request.keys_only)
         if request != plain or not request.key or request.key.startswith(self.prefix):
             return False
@@ -307,7 +311,8 @@ class Leasing:
             self._refused.popitem(last=False)
 
     def _release_leftover(self, found: RangeResponse | None, lease: AsyncLease) -> None:
-        """Release an ownership that this proxy holds unknowingly, because the response was lost."""
+        """Release an ownership key that has this proxy's lease but is unknown to the proxy. This
+        happens when the response to an acquisition is lost."""
         for ownership in () if found is None else found.kvs:
             if ownership.lease == lease.id and not self.has(ownership):
                 self.release(ownership.key[len(self.prefix) :], ownership.create_revision)

@@ -56,8 +56,8 @@ class MemberConnections:
         return None
 
     def dial(self, url: str) -> asyncio.Task[Connection]:
-        """Return the task that connects to a member, starting it if needed. It may raise OSError.
-        """
+        """Return the task that connects to a member, starting the task if needed. Awaiting the task
+        may raise OSError."""
         task = self._dialling.get(url)
         if task is None:
             task = asyncio.get_running_loop().create_task(self._dial(url))

@@ -39,8 +39,8 @@ CONFIG_PATH = "/v2/config/local/proxy"
 IDLE_CONNECTIONS_MAX = 128
 """The maximum number of idle HTTP/1.1 connections to one member, as in etcd's proxy."""
 EAGER_BELOW_S = 30.0
-"""If the refresh interval is at least this long, the proxy refreshes every `EAGER_S` seconds for as
-long as it knows no members."""
+"""If the refresh interval is at least this long and the proxy knows no members, the proxy refreshes
+every `EAGER_S` seconds instead."""
 EAGER_S = 1.0
 STOP_GRACE_S = 1.0
 

@@ -22,7 +22,8 @@ ENTRIES_MAX = 2048
 RESPONSE_BYTES_MAX = 256 << 10
 """Larger responses are not cached, which limits the cache to 512 MiB."""
 AGE_S = 1.0
-"""How long a write that bypasses this proxy can stay invisible. etcd's proxy has no limit."""
+"""The maximum age of an entry, and therefore how long a write that bypasses this proxy can stay
+invisible. etcd's proxy has no limit."""
 WRITES_KEPT = 1024
 CLIENTS_MAX = 20_000
 """The number of clients whose revisions are tracked; equal to a listener's connection limit."""
@@ -59,7 +60,8 @@ class RangeCache:
         """The keys of `_places` that are ranges rather than single keys."""
         self._writes: deque[tuple[bytes, bytes]] = deque(maxlen=WRITES_KEPT)
         self.written = 0
-        """Counts writes. A read samples it when it is sent, so that `add` can find later writes."""
+        """The number of writes so far. Callers save this value when they send a read and pass it to
+        `add`, which then detects the writes made since."""
         self._seen: OrderedDict[str, int] = OrderedDict()
 
     def __len__(self) -> int:

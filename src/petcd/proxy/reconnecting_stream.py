@@ -61,7 +61,8 @@ class StreamOwner(Protocol):
 
 
 class ReconnectingStream:
-    """A stream that connects on construction, which requires a running event loop.
+    """A gRPC stream that reconnects whenever it is lost. The constructor starts connecting, so it
+    requires a running event loop.
 
     `preferred` is the URL of the member to try first.
     """
@@ -123,7 +124,8 @@ class ReconnectingStream:
             wait_s = min(2 * wait_s, WAIT_S_MAX)
 
     def _order(self) -> list[str]:
-        """Return all members, with those that failed recently last: they may have recovered."""
+        """Return all members' URLs in the order to try them. Members that failed recently come
+        last, but are included because they may have recovered."""
         available = self._upstreams.available()
         return sorted(
             self._upstreams.urls, key=lambda url: (url not in available, url != self._preferred)

@@ -101,8 +101,7 @@ class _Client:
 
 
 class _SharedStream:
-    """One stream to a member, and the clients that share it. It closes when the last client leaves.
-    """
+    """A stream to a member, shared by several clients. It closes when the last client leaves."""
 
     def __init__(self, calls: RenewalCalls, member: str) -> None:
         self._calls = calls
@@ -111,7 +110,8 @@ class _SharedStream:
         self._asked: dict[int, list[_Client]] = {}
         """For each lease, the clients that wait for the renewal in flight."""
         self._next: dict[int, list[_Client]] = {}
-        """For each lease, the clients whose requests arrived after that renewal was sent."""
+        """For each lease, the clients that wait for the next renewal, because their requests
+        arrived while a renewal was in flight."""
         self._is_open = False
         self._stream = ReconnectingStream(
             upstreams=calls.upstreams,
@@ -178,8 +178,7 @@ class _SharedStream:
                 client.response(message)
 
     def unavailable(self, reason: str) -> None:
-        """Fail the clients with pending keep-alives: they must learn that their leases may expire.
-        """
+        """Fail the clients with pending keep-alives, so they learn that their leases may expire."""
         self._asked.clear()
         self._next.clear()
         for client in [client for client in self._clients if client.is_waiting]:

@@ -41,8 +41,8 @@ class Route:
         """The URL of the member that is being tried."""
 
     def next(self, found: Callable[[Connection], None], over: Callable[[str], None]) -> None:
-        """Call `found` with a connection to the next reachable member, or `over` with the reason if
-        no member is left."""
+        """Call `found` with a connection to the next reachable member. If no member is left, call
+        `over` with an error message."""
         if not self._left:
             none = "zero endpoints currently available"
             over(f"unable to get response from {self._tried} endpoint(s)" if self._tried else none)
@@ -70,7 +70,8 @@ class Route:
 async def read_from_any(
     upstreams: Upstreams, connections: MemberConnections, path: bytes, request: bytes
 ) -> bytes:
-    """Send one of the proxy's own reads and return the first member's successful response.
+    """Send a read that the proxy itself needs to each member in order, and return the first
+    successful response.
 
     Raises ClientError if every member fails.
     """

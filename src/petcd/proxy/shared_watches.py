@@ -143,7 +143,8 @@ class SharedWatches:
         self.header: ResponseHeader | None = None
         """The header of the member's latest response."""
         self.joined_events = 0
-        """The number of responses that coalescing saved the member from sending."""
+        """The number of responses that the member did not have to send because watches were
+        coalesced."""
         self._send = send
         self._rewriting = rewriting
         self._last_id = 0
@@ -159,13 +160,13 @@ class SharedWatches:
         return len(self._watches)
 
     def joined(self) -> int:
-        """Return the number of watches on the member that coalescing currently saves."""
+        """Return how many additional watches the member would currently have without coalescing."""
         return sum([len(watch.clients) - 1 for watch in self._watches.values()])
 
     # -- requests from clients ---------------------------------------------------------------------
 
     def add(self, client: ClientWatch) -> None:
-        """Start delivering events to a client watch, from its position."""
+        """Start delivering events to a client watch, from the revision `client.position`."""
         watch = self._new(client.selection, client.position)
         self._attach(client, watch)
         if self._is_open:
@@ -258,11 +259,13 @@ class SharedWatches:
         self._join(watch.selection)
         if watch.clients and start > now:
             self._recreate(watch, 0)
-        elif watch.clients and not start and watch.position <= now:  # Its revision has passed.
+        # The cluster has reached the watch's start revision in the meantime.
+        elif watch.clients and not start and watch.position <= now:
             self._recreate(watch, watch.position)
 
     def _recreate(self, watch: MemberWatch, start: int) -> None:
-        """Replace a watch with one that starts at `start`, or at the current revision if 0."""
+        """Replace a watch on the member with a new watch that starts at revision `start`, or at the
+        current revision if `start` is 0."""
         again = self._new(watch.selection, watch.position)
         self._move(watch, again)
         self._create(again, start)

@@ -10,7 +10,7 @@ from petcd.transport.tls.contexts import ServerTls
 
 
 class ProxyTls(NamedTuple):
-    """The TLS of each kind of connection. None means plaintext."""
+    """The TLS configuration for each kind of connection. None means plaintext."""
 
     calls: ClientTls | None = None
     """For gRPC calls to members."""

@@ -19,7 +19,7 @@ from petcd.transport.http2.client_call import ClientCall
 
 
 class UnaryForwarder:
-    """A unary call with failover, which starts on construction.
+    """A unary call with failover. The constructor starts the call.
 
     `on_response` receives the response and the member's URL, and must complete the client's call.
     `last` is a member to try only if no other member responds. `on_no_response` is called if there

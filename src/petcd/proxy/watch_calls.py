@@ -57,7 +57,7 @@ class WatchCalls:
         self._saw = saw
         self._streams: dict[Sharing, _SharedStream] = {}
         self._joined_events = 0
-        """Coalesced responses on streams that have since closed."""
+        """The number of responses that coalescing saved on streams that have since closed."""
 
     def watch(self, call: Call) -> None:
         """Attach a new Watch call to its shared stream, opening that stream if necessary."""
@@ -80,18 +80,18 @@ class WatchCalls:
             stream.close()
 
     def joined_watches(self) -> int:
-        """Return the number of watches on members that coalescing currently saves."""
+        """Return how many more watches the members would currently have without coalescing."""
         return sum([stream.watches.joined() for stream in self._streams.values()])
 
     def joined_events(self) -> int:
-        """Return the total number of responses that coalescing saved members from sending."""
+        """Return how many responses the members did not have to send because watches were
+        coalesced."""
         now = sum([stream.watches.joined_events for stream in self._streams.values()])
         return self._joined_events + now
 
 
 class _SharedStream:
-    """One stream to a member, and the clients that share it. It closes when the last client leaves.
-    """
+    """A stream to a member, shared by several clients. It closes when the last client leaves."""
 
     def __init__(self, calls: WatchCalls, sharing: Sharing, on_end: Callable[[], None]) -> None:
         self.watches = SharedWatches(self._send, calls.rewriting)
@@ -99,7 +99,8 @@ class _SharedStream:
         self._on_end = on_end
         self._time = asyncio.get_running_loop().time
         self._report_no_leader_at: float | None = None
-        """None while a member serves the stream; infinite once the whole cluster was down."""
+        """The time from which clients that require a leader get the "no leader" error. It is None
+        while a member serves the stream, and infinite after no member was reachable."""
         self._stream: ReconnectingStream = ReconnectingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,
@@ -140,8 +141,9 @@ class _SharedStream:
     def unavailable(self, reason: str) -> None:
         """Fail the clients that require a leader if the running cluster has lost its quorum.
 
-        All clients wait while no member is reachable. They also wait while the cluster starts up
-        afterwards, because the first member to start has no leader until the others follow.
+        While no member is reachable, all clients wait instead of failing. They keep waiting while
+        the cluster restarts, because the first member to start has no leader until the others have
+        started too.
         """
         if reason != NO_LEADER:
             self._report_no_leader_at = inf

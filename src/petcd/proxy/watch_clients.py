@@ -178,7 +178,8 @@ class WatchClient:
                 creating.is_cancelled |= creating.asked_id == watch_id
 
     def _send_progress(self, header: ResponseHeader) -> None:
-        """Send a progress notification, but only if every watch has reached its revision."""
+        """Send a progress notification, but only if every watch is up to date with
+        `header.revision`."""
         watches = [watch for watch in self._watches.values() if not watch.is_over]
         if watches and all(watch.has_all_until(header.revision) for watch in watches):
             self.send(WatchResponse(header=header, watch_id=NO_WATCH_ID).encode())
@@ -241,5 +242,6 @@ class WatchClient:
         if self._is_full:
             self._is_full = False
             for watch in self._watches.values():
-                if not watch.is_over and watch.source is None:  # Newer watches are not paused.
+                # A watch with a source was created during the pause, and is already running.
+                if not watch.is_over and watch.source is None:
                     self._shared.add(watch)
