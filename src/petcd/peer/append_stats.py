@@ -48,8 +48,8 @@ class AppendRate:
         )
 
     def numbers(self, way: str, now_s: float) -> dict[str, object]:
-        """Return the statistics under etcd's names for `way` ("recv" or "send"), without zero
-        rates."""
+        """Return the statistics with the same field names as etcd. `way` is "recv" or "send". Rates
+        of zero are omitted."""
         packages, size = self.per_second(now_s)
         found: dict[str, object] = {f"{way}AppendRequestCnt": self.count}
         if packages:
@@ -59,7 +59,8 @@ class AppendRate:
 
 
 class FollowerStats:
-    """Append statistics of one follower. `_sum_ms` and `_squares` accumulate all latencies."""
+    """The MsgApp statistics of one follower. `_sum_ms` is the sum of all latencies, and `_squares`
+    is the sum of their squares."""
 
     __slots__ = ("_current_ms", "_max_ms", "_min_ms", "_squares", "_sum_ms", "fail", "success")
 

@@ -53,7 +53,8 @@ class Timeouts:
 
     @property
     def heartbeat_s(self) -> float:
-        """The idle time after which a link heartbeat is sent on a stream."""
+        """The idle time after which a stream sends a link heartbeat (a keepalive, not a Raft
+        heartbeat)."""
         return self.read_s / 3
 
     @property
@@ -67,7 +68,7 @@ DEFAULT_TIMEOUTS = Timeouts()
 
 @dataclass(slots=True)
 class Context:
-    """Shared by all peers of one member."""
+    """The state that all peer connections of one member share."""
 
     identity: Identity
     clock: Clock
@@ -79,13 +80,14 @@ class Context:
     """Called when a peer reports that this member was removed from the cluster."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS
     removal_is_logged: bool = False
-    """Ensures that the removal is logged once, although every peer reports it on every dial."""
+    """Whether this member's removal from the cluster has been logged. The removal is logged only
+    once, although every peer reports it on every dial."""
 
     def received(self, message: Message) -> bool:
         """Deliver a peer's message to the member. Return False if the message is rejected.
 
-        Messages from removed members are rejected. So are messages to another member ID, which come
-        from a peer that has this member's address on record for that ID.
+        Messages from removed members are rejected. So are messages addressed to another member ID,
+        which a peer sends if it believes that the other member is at this member's address.
         """
         if message.to != self.identity.member_id or self.events.is_removed(message.from_):
             self.log.warn(
@@ -99,7 +101,8 @@ class Context:
 
 
 class PeerStatus:
-    """Whether a peer is connected, and since when. A failure on any channel marks it inactive."""
+    """Whether a peer is connected, and since when. A failure of any stream or request to the peer
+    marks it inactive."""
 
     def __init__(self, context: Context, member_id: int) -> None:
         self._context = context

@@ -9,7 +9,8 @@ class PeerEvents(Protocol):
     """Receives network events. All methods are called on the event loop's thread."""
 
     def received(self, message: Message) -> None:
-        """A Raft message arrived. The member handles it in the next Raft cycle."""
+        """A Raft message arrived. The member handles it in the next Raft cycle (one batch of
+        messages, proposals and reads)."""
         ...
 
     def unreachable(self, member_id: int) -> None:
@@ -21,9 +22,11 @@ class PeerEvents(Protocol):
         ...
 
     def snapshot_received(self, message: Message, snapshot: Any) -> None:
-        """A snapshot arrived. `snapshot` is the path of its file, or an object of the simulator."""
+        """A snapshot arrived. `snapshot` is the path of its file or, in the simulator, an in-memory
+        object."""
         ...
 
     def is_removed(self, member_id: int) -> bool:
-        """Return whether `member_id` was removed from the cluster, so its requests are rejected."""
+        """Return whether `member_id` was removed from the cluster. The network rejects requests
+        from removed members."""
         ...

@@ -46,7 +46,7 @@ class Identity:
     version: str = ETCD_VERSION
 
     def headers(self, to: int | None = None) -> list[Header]:
-        """Return the request headers. Pass `to` when opening a stream from that member."""
+        """Return the request headers. To open a stream, pass the remote member's ID as `to`."""
         headers = [
             (b"x-server-from", format_id(self.member_id).encode()),
             (b"x-server-version", self.version.encode()),

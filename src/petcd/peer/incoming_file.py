@@ -21,7 +21,8 @@ from petcd.storage.disk_space import DiskSpace
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
 COPIES_ON_DISK = 2
-"""Space is needed for the file and for the database built from it next to the current one."""
+"""How many times the snapshot's size must be free on the disk: once for the received file, and once
+for the database that is built from it alongside the current database."""
 
 
 class IncomingFile:
@@ -39,13 +40,15 @@ class IncomingFile:
         """The duration of the file's fsync, in seconds."""
 
     def expect(self, size_bytes: int) -> None:
-        """Check that a file of this size and its copy fit on the disk. Raises OSError if not."""
+        """Check that the disk has space for a file of this size and for the database built from it.
+        Raises OSError if not."""
         self._check_free_space(COPIES_ON_DISK * size_bytes)
 
     def write(self, data: bytes) -> None:
         """Append data, creating the file on the first call.
 
-        Raises OSError if the write fails or if the disk has no space left for a copy of the file.
+        Raises OSError if the write fails, or if the disk no longer has space for the database that
+        will be built from the file.
         """
         with self._lock:
             self._open().write(data)
@@ -58,7 +61,8 @@ class IncomingFile:
         self._disk_space.demand(size_bytes)
 
     def commit(self, name: str) -> Path:
-        """Sync the file and rename it to `name`, unless that file exists. Raises OSError."""
+        """Sync the file and rename it to `name`. If a file with that name exists, keep the existing
+        file and delete the new file. Raises OSError."""
         path = self._directory / name
         with self._lock:
             file = self._open()

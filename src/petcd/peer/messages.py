@@ -68,7 +68,8 @@ _routes: dict[tuple[int, int], bytes] = {}
 class Route:
     """The receiver and sender IDs of the messages from one peer, and their encoding.
 
-    An ID usually takes ten bytes, and the IDs are the same in all messages of a stream.
+    An encoded ID usually takes ten bytes, and all messages of a stream have the same two IDs, so
+    the decoder compares the bytes instead of parsing them.
     """
 
     __slots__ = ("end", "prefix", "sender", "to")
@@ -145,9 +146,10 @@ def _encode_snapshot(snapshot: Snapshot) -> bytes:
 
 
 def decode_message(data: bytes, route: Route | None = None) -> Message:
-    """Decode a raftpb.Message. `route` enables the fast path for messages with its two IDs.
+    """Decode a raftpb.Message. Messages whose receiver and sender match `route` take a fast path.
 
-    Raises `MalformedPeerData` if the data is invalid or the message type is local.
+    Raises `MalformedPeerData` if the data is invalid or has a message type that is local to a
+    member.
     """
     message = None
     if route is not None:

@@ -58,7 +58,8 @@ from petcd.transport.tls.contexts import ClientTls
 TICKS_PER_TIMEOUT = 10
 """How many times per read timeout the streams are checked for inactivity."""
 REMOTES_MAX = 64
-"""The maximum number of remotes whose URLs are stored. etcd has no limit."""
+"""The most "remotes" whose URLs are stored. A remote is a member that has contacted this member but
+is not yet a known peer. etcd has no limit."""
 
 
 class PeerNetwork:
@@ -187,7 +188,7 @@ class PeerNetwork:
         return None if peer is None else peer.status.since
 
     def is_streaming_from(self, member_id: int, url: str) -> bool:
-        """Return whether a stream from this peer is open at this URL."""
+        """Return whether this member is reading a stream from the peer, dialed at `url`."""
         peer = self._peers.get(member_id)
         return peer is not None and peer.is_streaming_from(url)
 

@@ -92,11 +92,11 @@ class Peer:
 
     @property
     def streaming(self) -> bool:
-        """Whether the peer has opened both streams from this member."""
+        """Whether the peer has opened both streams on which this member sends messages to it."""
         return self._appends.working and self._messages.working
 
     def is_streaming_from(self, url: str) -> bool:
-        """Return whether a stream from the peer is open at this URL."""
+        """Return whether this member is reading a stream from the peer, dialed at `url`."""
         return any(reader.reading and reader.url == url.rstrip("/") for reader in self._readers)
 
     @property
@@ -139,5 +139,6 @@ class Peer:
             remote_peer_id=self.status.id,
             remote_peer_active=self.status.active,
         )
-        # Defer the callback, because the caller is in the middle of a Raft cycle.
+        # Defer the callback, because the caller is still processing the current batch of Raft
+        # output.
         self._context.clock.call_soon(self._context.events.unreachable, self.member_id)

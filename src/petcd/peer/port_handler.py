@@ -105,7 +105,8 @@ class PortHandler:
             handler(request, respond)
 
     def open_sink(self, request: HttpRequest, respond: HttpResponder) -> BodySink | None:
-        """Return a body sink for a snapshot request, or None. For `Listener.open_sink`."""
+        """Return a body sink for a snapshot request, or None for any other request. This method is
+        the listener's `open_sink` callback."""
         if request.method != "POST" or path_of(request) != "/raft/snapshot":
             return None
         sink = SnapshotSink(
@@ -222,7 +223,8 @@ class PortHandler:
 
 
 def _is_raft_path(path: str) -> bool:
-    """Return whether this path's handler checks the cluster ID itself, in etcd's order."""
+    """Return whether this path's handler checks the cluster ID itself. Those handlers run their
+    checks in the same order as etcd."""
     return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
 
 

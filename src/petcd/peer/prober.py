@@ -30,7 +30,7 @@ class Prober:
     def __init__(
         self, context: Context, peer_id: int, picker: UrlPicker, wall: Callable[[], float]
     ) -> None:
-        """`wall` returns the Unix time in seconds."""
+        """`wall` is a function that returns the Unix time in seconds."""
         self._context = context
         self._members = ClusterMembers(context.client, context.identity.cluster_id)
         self._peer_id = format_id(peer_id)

@@ -60,7 +60,8 @@ class RemoteCluster:
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """A member's server version and cluster version, which is `not_decided` until agreed."""
+    """A member's server version and cluster version. The cluster version is `not_decided` until the
+    leader has set it."""
 
     server: str
     cluster: str
@@ -142,12 +143,13 @@ class ClusterMembers:
     async def comparable_hashes(
         self, members: Iterable[MemberInfo], own: PeerHash, timeout_s: float
     ) -> dict[int, PeerHash | None]:
-        """Query all members' HashKV at the revision of `own`, with its compact revision if
-        possible.
+        """Query all members' HashKV at the revision of this member's hash `own`, preferring results
+        that have the same compact revision as `own`.
 
-        A member that compacted at exactly this revision returns the hash stored by that compaction,
-        which starts at the previous compaction. If nothing was written since, that member's hash at
-        its current revision is comparable and is used instead.
+        If a member compacted at exactly this revision, it returns the hash that it stored during
+        that compaction. That hash starts at the previous compaction, so it is not comparable. If
+        nothing has been written since, this method uses that member's hash at its current revision
+        instead.
         """
         by_id = {member.id: member for member in members}
         results = await self.hashes(by_id.values(), own.revision, timeout_s)

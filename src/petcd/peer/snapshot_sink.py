@@ -192,7 +192,7 @@ class SnapshotSink:
                 self.more_wanted()
             name = f"{index:016x}.snap.db"
             path = await loop.run_in_executor(self._executor, file.commit, name)
-        except BaseException:  # includes a disconnect during the final fsync
+        except BaseException:  # also handles cancellation by a disconnect during the fsync
             self._executor.submit(file.discard)
             raise
         self._context.counters.snapshot_syncs.observe(file.sync_s)

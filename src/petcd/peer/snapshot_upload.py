@@ -84,7 +84,8 @@ class SnapshotUploader:
         counters.in_flight += 1
         try:
             await self._post(url, frame(message), body, size_bytes)
-        except Exception as error:  # Raft pauses replication until any failure is reported
+        # Report every kind of failure: until then, Raft pauses replication to this peer.
+        except Exception as error:
             self._failed(url, message, size_bytes, error)
         else:
             self._status.activate()

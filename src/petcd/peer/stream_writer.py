@@ -49,7 +49,8 @@ class StreamWriter:
         return waiting + self._pending_bytes
 
     def attach(self, respond: HttpResponder) -> None:
-        """Attach the peer's new connection, and end its previous connection if there is one."""
+        """Attach the response of the peer's new stream request, and end the previous response, if
+        any."""
         self.detach()
         self._respond = respond
         self._encoder = self._kind.writer()
@@ -95,7 +96,7 @@ class StreamWriter:
             self._context.counters.sent_appends.add(now, appends, len(data))
 
     def tick(self, now: float) -> None:
-        """Send a link heartbeat if the stream is idle."""
+        """Send a link heartbeat (a keepalive, not a Raft heartbeat) if the stream is idle."""
         silent_s = now - self._wrote_at
         if self._respond is not None and silent_s >= self._context.timeouts.heartbeat_s:
             self._pending.append(self._encoder.heartbeat)

@@ -59,7 +59,8 @@ class MessageWriter:
 
 
 class AppendWriter:
-    """Writes the append stream. `_term` and `_index` are where the last message ended."""
+    """Writes the append (MsgApp) stream. `_term` and `_index` are the Raft log position at which
+    the previous message ended."""
 
     __slots__ = ("_index", "_term")
 
@@ -151,11 +152,12 @@ class MessageReader:
 
 
 class AppendReader:
-    """Decodes the append stream of one peer and skips link heartbeats.
+    """Decodes the append (MsgApp) stream of one peer and skips link heartbeats.
 
-    `_term` and `_index` are where the last message ended. While a message of kind 1 is being
-    decoded, `_entries` holds the entries so far, `_left` counts the remaining entries, and
-    `_bytes_left` is the size limit for them in bytes. Otherwise `_entries` is None.
+    `_term` and `_index` are the Raft log position at which the previous message ended. While an
+    entries-only message (kind 1) is being decoded, `_entries` holds the entries so far, `_left`
+    counts the remaining entries, and `_bytes_left` is their size limit in bytes. Otherwise
+    `_entries` is None.
     """
 
     __slots__ = (
