@@ -20,7 +20,8 @@ from petcd.transport.http2.stream import prefix_rejection
 from petcd.transport.router import Method
 
 Slices = Generator[None, None, list[bytes]]
-"""A generator that yields between time slices and returns the parts of a response body."""
+"""A generator that builds a response body in steps and returns the body's parts. It yields after
+each step, so that other requests can run."""
 
 # Headers with this prefix are passed to the method as gRPC metadata.
 _METADATA: Final = b"grpc-metadata-"
@@ -44,7 +45,8 @@ def metadata_head(request: HttpRequest) -> RequestHeaders:
 
 
 def json_bytes_max(message_bytes_max: int) -> int:
-    """Return the JSON body limit for a protobuf size limit, allowing for base64's extra third."""
+    """Return the JSON body size limit that corresponds to a protobuf size limit. It is larger
+    because base64 adds a third."""
     return 2 * message_bytes_max
 
 
@@ -69,7 +71,8 @@ class GatewayCall:
 
     def __init__(self, request: HttpRequest, method: Method, loop: AbstractEventLoop) -> None:
         self.engine = request
-        """Identifies the client through its `peer` and `common_name` attributes."""
+        """The HTTP request. Handlers read the client's `peer` and `common_name` from `call.engine`,
+        as they do for a gRPC call."""
         self.method = method
         self.started = loop.time()
         self.identity: Any = None
@@ -170,7 +173,8 @@ class JsonCall(GatewayCall):
         return self._respond.closed
 
     def reply(self, body: bytes) -> None:
-        """Send the encoded response message as JSON. Large messages use time slices."""
+        """Send the encoded response message as JSON. A large message is converted over several
+        event-loop iterations."""
         if self._respond.closed:
             return
         self.method.msg_sent += 1
@@ -214,7 +218,8 @@ def send_slices(
     *,
     loop: AbstractEventLoop,
 ) -> None:
-    """Build a large response one time slice per loop iteration, and send it when complete."""
+    """Build a large response by running one step of `slices` per event-loop iteration, and send the
+    response when it is complete."""
     if respond.closed:
         return
     try:

@@ -26,7 +26,7 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import UNARY, Router
 
-# Minimum number of tracked streams before finished streams are pruned.
+# Finished streams are pruned only once at least this many streams are tracked.
 _STREAMS_MIN: Final = 64
 
 

@@ -160,8 +160,8 @@ def send_retry(
 ) -> bool:
     """Make a browser retry after a temporary error. Return whether a response was sent.
 
-    EventSource never reconnects after an error status, but it does after a stream ends. A temporary
-    error is therefore sent as an empty event stream with status 200.
+    A browser's EventSource reconnects after a stream ends, but never after an error status. A
+    temporary error is therefore sent as an empty event stream with status 200.
     """
     is_retryable = response.status in _RETRYABLE and TYPE in (request.header(b"accept") or b"")
     if is_retryable:

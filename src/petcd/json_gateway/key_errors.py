@@ -20,7 +20,8 @@ from petcd.transport.grpc_status import (
 from petcd.transport.http import Header
 
 TEXT: Final[Header] = (b"content-type", b"text/plain; charset=utf-8")
-# Responses can contain user data, which browsers must not run as a page of this server.
+# Responses can contain user data, so these headers stop browsers from running a response as a page
+# of this server.
 SAFE: Final[list[Header]] = [
     (b"x-content-type-options", b"nosniff"),
     (b"content-security-policy", b"default-src 'none'; sandbox"),

@@ -78,7 +78,8 @@ class KeyRequest:
                 raise KeyRequestError(f"?{name} {why}")
 
     def is_on(self, name: str) -> bool:
-        """Return a boolean parameter, true if it has no value. Raises `KeyRequestError`."""
+        """Return a boolean query parameter. A parameter without a value, such as `?prefix`, is
+        true. Raises `KeyRequestError`."""
         if name not in self._options:
             return False
         text = self._options[name].decode("latin-1").lower()

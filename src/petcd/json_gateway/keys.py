@@ -258,7 +258,8 @@ def _put(request: KeyRequest) -> Waits:
             revision, _ = yield from _run_if(condition, RequestOp(request_put=put))
     except (MethodError, KeyRequestError) as error:
         is_indeterminate = isinstance(error, MethodError) and error.code in INDETERMINATE
-        if ttl_s and not is_indeterminate:  # revoking would delete a key that may have been written
+        # Keep the lease if the put may have been applied: revoking it would delete the key.
+        if ttl_s and not is_indeterminate:
             yield from _revoke_unused(lease)
         raise
     lease_field = b',"lease":"%d"' % lease if lease else b""

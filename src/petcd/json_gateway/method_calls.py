@@ -1,12 +1,13 @@
 """Serves an HTTP request by calling a sequence of gRPC methods.
 
-    request -> steps -- method, message --> handler
-                     <-- response or error --
-               steps -> HTTP response or watch
+    request -> generator -- method, message --> handler
+                         <-- response or error --
+               generator -> HTTP response or watch
 
-The steps are a generator and do not depend on a member. They work with any router of gRPC methods:
-a member's own router, or one that forwards calls to a cluster. The methods receive the request's
-credentials, so permissions, limits, the audit log and metrics are the same as for gRPC.
+The logic of a request is a generator that yields gRPC calls and does not depend on a member. It
+works with any router of gRPC methods: a member's own router, or a router that forwards calls to a
+cluster. The methods receive the request's credentials, so permissions, limits, the audit log and
+metrics are the same as for gRPC.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ class HttpResponse(NamedTuple):
 
 
 class Watch(NamedTuple):
-    """A watch to open. If `has_missed` is true, the client must be told that it missed events."""
+    """A watch to open. If `has_missed` is true, the stream first notifies the client that it has
+    missed events."""
 
     wanted: WatchCreateRequest
     has_missed: bool = False
@@ -50,7 +52,8 @@ class MethodError(Exception):
 Wait = tuple[bytes, Message]
 """A gRPC call to make: the method's path and the request message."""
 Waits = Generator[Wait, bytes, HttpResponse | Watch]
-"""The steps of one HTTP request. A failed call raises `MethodError` inside the generator."""
+"""A generator that serves one HTTP request. It yields gRPC calls and receives their responses. A
+failed call raises `MethodError` inside the generator."""
 
 
 class _MethodCall(GatewayCall):
@@ -104,7 +107,8 @@ class _MethodCall(GatewayCall):
 
 
 class CallSequence:
-    """Runs the steps of one HTTP request, and stops if the client disconnects."""
+    """Makes the gRPC calls that a request's generator (`waits`) yields, one at a time. Stops if the
+    client disconnects."""
 
     __slots__ = ("_done", "_loop", "_request", "_respond", "_router", "_waits")
 

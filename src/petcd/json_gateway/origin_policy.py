@@ -40,7 +40,8 @@ class OriginError(Exception):
 
 
 class OriginPolicy:
-    """The origin and host policy of plain mode.
+    """Decides which origins and Host headers are allowed in plain mode (petcd's extensions to the
+    JSON gateway).
 
     `origins` lists the explicitly allowed origins, and `hosts` lists additional names of this
     server. In either list, `*` allows everything.
@@ -53,8 +54,8 @@ class OriginPolicy:
     def admit(self, request: HttpRequest, more: Sequence[Header]) -> list[Header]:
         """Check a request and return the response headers. Raises `OriginError` if it is denied.
 
-        The result is based on `more`, but keeps the CORS headers only for allowed cross-origin
-        requests.
+        `more` lists the headers that the response would otherwise get. Its CORS headers are kept
+        only for allowed cross-origin requests.
         """
         host = (request.header(b"host") or b"").decode("latin-1")
         if host and not self._is_ours(host):

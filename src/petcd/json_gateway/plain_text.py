@@ -1,4 +1,4 @@
-"""Converts between bytes and their JSON form in plain mode.
+"""Converts between bytes and their JSON form in plain mode, where keys and values are text.
 
     valid UTF-8       "config/colour"
     anything else     {"base64":"/wA="}

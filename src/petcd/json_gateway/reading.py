@@ -177,7 +177,8 @@ def _encode_list(out: list[bytes], row: Row, value: Any) -> None:
 
 
 def _encode_field(out: list[bytes], row: Row, value: Any, writes_zero: bool) -> None:
-    """Append one field to `out`. As usual in protobuf, omit zero values unless `writes_zero`."""
+    """Append one field to `out`. A zero value is omitted, as usual in protobuf, unless
+    `writes_zero` is true."""
     kind = row.kind
     if kind >= BYTES:
         if row.is_text:

@@ -131,7 +131,7 @@ BLOCKING_PATHS: Final = frozenset((PREFIX + "lock/lock", PREFIX + "election/camp
 
 
 class Route(NamedTuple):
-    """The gRPC method of a path, and the JSON shapes of its request and response."""
+    """The gRPC method of a path, and the JSON field descriptions of its request and response."""
 
     method: Method
     request: Shape
@@ -139,7 +139,8 @@ class Route(NamedTuple):
 
 
 def routes_to(router: Router, is_plain: bool) -> dict[str, Route]:
-    """Return the routes for a router's methods, by path. With `is_plain`, bytes are text."""
+    """Return the routes for a router's methods, by path. If `is_plain` is true, the routes
+    represent keys and values as text instead of base64."""
     routes: dict[str, Route] = {}
     for service, paths in TABLE.items():
         for path, (name, request, response) in paths.items():

@@ -1,10 +1,11 @@
 """Describes the JSON form of each message class, derived from the field tables of `wire`.
 
-Fields are named as in the .proto file, and requests may also use lowerCamelCase. `reading` and
-`writing` are driven by these shapes, so no message needs its own conversion code.
+Such a description is called a shape. Fields are named as in the .proto file, and requests may also
+use lowerCamelCase. The `reading` and `writing` modules work from shapes, so no message needs its
+own conversion code.
 
 Each message has two shapes. One matches etcd. The other is for plain mode, where bytes are text
-(`plain_text`) and zero or empty fields are included.
+(see `plain_text`) and zero or empty fields are included.
 """
 
 from __future__ import annotations
@@ -100,7 +101,7 @@ class Row:
 
 
 class Shape:
-    """The fields of a message, indexed by both of their names and by wire tag.
+    """The fields of a message, indexed by name (.proto and lowerCamelCase) and by wire tag.
 
     `zeros` maps field numbers to the JSON that plain mode writes for absent fields.
     """

@@ -116,7 +116,8 @@ class _Field:
         """The number of leading parts that are already joined."""
 
     def join(self) -> None:
-        """Join the newest parts. Joining millions of parts at the end would block for a second."""
+        """Join the parts added since the last call. Joining millions of parts only at the end would
+        block the event loop for a second."""
         self.parts[self.joined :] = [b"".join(self.parts[self.joined :])]
         self.joined = len(self.parts)
 
@@ -124,7 +125,8 @@ class _Field:
 def write_slices(
     shape: Shape, data: bytes, pos: int, end: int
 ) -> Generator[None, None, list[bytes]]:
-    """Convert a large message like `write_message`, yielding between time slices.
+    """Convert a large message like `write_message`, but yield periodically so that other requests
+    can run.
 
     Return the JSON as a list of parts. Used for ranges and transactions over many keys.
     """
