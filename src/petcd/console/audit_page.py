@@ -22,7 +22,8 @@ from petcd.wire.console import AuditLogRequest, AuditLogResponse
 AUDIT_LOG: Final = b"/petcd.Console/AuditLog"
 
 ReadBack = Callable[[AuditLogRequest, Callable[[AuditLogResponse | OSError], None]], None]
-"""Reads audit records off the event loop, and calls the callback on the event loop."""
+"""A function that reads audit records outside the event loop, and then calls the callback on the
+event loop."""
 
 
 class AuditPage:

@@ -44,8 +44,8 @@ _RANGE: Final = b"/etcdserverpb.KV/Range"
 _STATUS: Final = b"/etcdserverpb.Maintenance/Status"
 _DEFRAGMENT: Final = b"/etcdserverpb.Maintenance/Defragment"
 STATUS_TIMEOUT_S: Final = 4.0
-"""Time for a member to accept a connection and return its status; slightly above the dial timeout.
-"""
+"""How long a member has to accept a connection and return its status. This is slightly longer than
+the dial timeout."""
 _STREAMS: Final = {
     **dict.fromkeys(("Watch", "LeaseKeepAlive"), BIDI),
     **dict.fromkeys(("Snapshot", "Observe"), SERVER_STREAM),
@@ -64,7 +64,8 @@ def forwarded(forwarding: GrpcForwarding) -> Router:
 
 
 def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
-    """Return a router for the console's own methods. Each item of `each` forwards to one member."""
+    """Return a router for the console's own methods. `forwarding` sends calls to any member, and
+    `each` holds one forwarder per member."""
     read = partial(_pass_on, forwarding, _RANGE)
     router = Router()
     for path, kind, walk in (
@@ -95,7 +96,8 @@ def _read_all(
             raise CallError(CANCELLED, "the client disconnected")
         body = yield inner_call(call, read, wanted)
         found = RangeResponse.decode(body)
-        header = header or found.header  # Use the first response's header, as `lookups` does.
+        # Use the first response's header, so that a watch from its revision misses no change.
+        header = header or found.header
         try:
             wanted = walk.send(Read(found.kvs, found.count))
         except StopIteration as end:
@@ -170,7 +172,8 @@ class _UnaryAsStream:
         self._response = b""
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Propagate `on_cancel`, so that a blocking call such as Lock ends on disconnect."""
+        """Set an attribute. `on_cancel` is also set on the wrapped call, so that a blocking call
+        such as Lock ends when the client disconnects."""
         if name == "on_cancel" and not isinstance(self._call, InnerCall):
             self._call.on_cancel = value
         object.__setattr__(self, name, value)

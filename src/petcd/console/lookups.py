@@ -30,18 +30,19 @@ CHILDREN: Final = b"/petcd.Console/Children"
 SEARCH: Final = b"/petcd.Console/Search"
 CHILDREN_PER_SLICE: Final = 50
 KEYS_PER_READ: Final = 2_000
-"""This many keys stay in the CPU cache between two passes over them."""
+"""The number of keys per read. It is small enough that the keys stay in the CPU cache between the
+two passes over them."""
 READS_PER_SLICE: Final = 5
 KEYS_PER_SLICE: Final = 5_000
-"""Keys per time slice of an unordered search. Other requests run after each slice, so smaller
-slices would make a search slower on a busy member."""
+"""How many keys an unordered search scans before it lets other requests run. A smaller number would
+make a search slower on a busy member."""
 VALUES_PER_SLICE: Final = 500
 
 Request = ChildrenRequest | SearchRequest
 Response = ChildrenResponse | SearchResponse
 Slice = tuple[list[tuple[bytes, bytes]], int, bytes]
-"""The key-value pairs to examine, the number of keys scanned, and the next key (empty at the end).
-"""
+"""The result of one read in a search: the key-value pairs to examine, the number of keys scanned,
+and the next key (empty at the end of the range)."""
 
 
 class Lookups:
@@ -80,8 +81,8 @@ class Lookups:
         def proceed() -> None:
             work = steps(request)
             call.on_cancel = work.close
-            # The response may or may not include changes after this revision, so the page starts
-            # its watch from here.
+            # The response may or may not include changes after this revision, so the web page
+            # starts its watch from this revision.
             self._host.drive(work, self._respond, (call, request, self._store.revision))
 
         if self._host.callers.are_checked:
@@ -104,7 +105,7 @@ class Lookups:
             call.fail(CANCELLED, "the client disconnected")
             return
         callers = self._host.callers
-        if callers.are_checked:  # permission can be revoked between time slices
+        if callers.are_checked:  # permission can be revoked while the request runs
             outcome = callers.denial(call, self._check, request) or outcome
         if isinstance(outcome, ChildrenResponse | SearchResponse):
             outcome.header = header_message(self._host, revision)
@@ -114,7 +115,8 @@ class Lookups:
             call.fail(*status_of(outcome))
 
     def list_children(self, request: ChildrenRequest) -> Generator[None, None, ChildrenResponse]:
-        """Return one page of children. Each child costs one index lookup, whatever its size."""
+        """Return one page of children. Each child costs one index lookup, regardless of how many
+        keys are under it."""
         walk = children(request)
         try:
             wanted = next(walk)
@@ -129,7 +131,8 @@ class Lookups:
         return response
 
     def search_range(self, request: SearchRequest) -> Generator[None, None, SearchResponse]:
-        """Search a range. Rows are read from the backend only for a search in values."""
+        """Search a key range. Stored values are read from the backend only if the request searches
+        values."""
         key = request.key or FROM_KEY
         if not request.in_values and key == request.range_end == FROM_KEY:
             response = yield from self._search_unordered(request)
@@ -155,7 +158,8 @@ class Lookups:
     def _search_unordered(
         self, request: SearchRequest
     ) -> Generator[None, None, SearchResponse | None]:
-        """Search all keys in memory order, which is faster than key order.
+        """Search all keys in the order in which they are stored in memory, which is faster than key
+        order.
 
         Returns None if the matches fill a page, or if keys are created or deleted during the scan.
         The caller must then search in key order.

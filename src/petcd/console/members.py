@@ -21,7 +21,8 @@ from petcd.wire.maintenance import StatusResponse
 
 MEMBERS: Final = b"/petcd.Console/Members"
 DEFRAGMENT: Final = b"/petcd.Console/Defragment"
-"""Served only by `petcd console`, because members cannot call each other as a user."""
+"""The console's Defragment method. Only `petcd console` serves it, because a member cannot call
+another member on behalf of a user."""
 
 AskStatus = Callable[[int, Callable[[int, bytes], None]], None]
 """Queries a member by ID, and calls back with the HTTP status and an encoded StatusResponse."""

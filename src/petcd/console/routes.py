@@ -59,8 +59,8 @@ ELSEWHERE: Final = "cross-origin requests are not allowed: open the console at i
 class ConsoleRoutes:
     """Handles requests under /console.
 
-    `router` provides the console's methods, and `pages` checks the host and origin. If
-    `is_read_only` is true, the page hides all controls that write.
+    `router` provides the console's methods, and `pages` is the policy that checks the Host and
+    Origin headers. If `is_read_only` is true, the web page hides all controls that write.
     """
 
     def __init__(
@@ -102,7 +102,8 @@ class ConsoleRoutes:
             send_status(respond, 405, [*PROTECTION, (b"allow", b"POST")])
         else:
             if isinstance(respond, Http1Responder):
-                respond.is_endless = True  # the page aborts a search when the user keeps typing
+                # a disconnect cancels the call: the page aborts outdated searches
+                respond.is_endless = True
             call = JsonCall(request, respond, route, more=PROTECTION, loop=self._loop)
             call.serve(request.body, self._message_bytes_max)
 

@@ -1,9 +1,10 @@
 """The server of `petcd console`: serves the web console locally and forwards requests to members.
 
-Any client of this server acts with the server's client certificate, if one is configured. Requests
-therefore need an access key, which is generated at startup and included in the URL that the command
-prints. Other users of the machine and pages from other sites do not know the key. The key is in the
-URL fragment, so it does not appear in request logs. Users of the cluster log in on the page.
+This server connects to members with its own client certificate, if one is configured, so its
+clients get that certificate's permissions. Requests therefore need an access key, which is
+generated at startup and included in the URL that the command prints. Other users of the machine and
+pages from other sites do not know the key. The key is in the URL fragment, so it does not appear in
+request logs. If the cluster requires a password, the user logs in on the page.
 """
 
 from __future__ import annotations

@@ -64,7 +64,7 @@ def bounded(limit: int, most: int) -> int:
 
 
 def children(request: ChildrenRequest) -> Walk[ChildrenResponse]:
-    """List the children of one level, starting at the request's key."""
+    """List the children at one level of the key tree, starting at the request's key."""
     key, end, separator = request.key or FROM_KEY, request.range_end, request.separator
     limit = bounded(request.limit, CHILDREN_MAX)
     read = yield _first_from(key, end)
