@@ -203,7 +203,7 @@ async def repair(
     finally:
         with suppress(FileNotFoundError):
             os.unlink(path)
-    return update_waiter(data_dir)
+    return put_in_place(data_dir)
 
 
 # -- peers -----------------------------------------------------------------------------------------
@@ -393,7 +393,7 @@ def _restart_wal_at(directory: str, intact: IntactWal, position: Position) -> No
         wal.close()
 
 
-def update_waiter(data_dir: DataDir) -> str:
+def put_in_place(data_dir: DataDir) -> str:
     """Atomically replace the database with the staged one, and return the corrupt file's path.
 
     Only the first corrupt database is retained. Otherwise a faulty disk and a supervisor that keeps

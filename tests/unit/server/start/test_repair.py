@@ -25,7 +25,7 @@ from petcd.server.start.repair import (
     known_urls,
     read_intact_wal,
     stage,
-    update_waiter,
+    put_in_place,
 )
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, StorageFailed
@@ -92,7 +92,7 @@ def test_term_and_vote_stay_and_entries_that_may_be_committed(
     state: HardState,
 ) -> None:
     stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, index, term))
-    aside = update_waiter(data_dir)
+    aside = put_in_place(data_dir)
     assert Path(aside).read_bytes() == b"rotten"
     backend = LmdbBackend(data_dir.db_path)
     assert (load_applied(backend), load_wal_start(backend)) == ((index, term), start)
@@ -121,7 +121,7 @@ def test_of_many_damaged_databases_the_first_is_kept(data_dir: DataDir, tmp_path
     state = state_at(tmp_path, 3, 2)
     for _ in range(2):
         stage(data_dir, read_intact_wal(data_dir.wal_path), state)
-        first = update_waiter(data_dir)
+        first = put_in_place(data_dir)
         assert Path(first).read_bytes() == b"rotten"
     assert list(Path(data_dir.snap_path).glob("db.damaged-*")) == [Path(first)]
 
@@ -152,7 +152,7 @@ def test_a_lock_file_that_a_backup_holds_goes_with_the_damaged_database(
     lock = Path(data_dir.db_path + LOCK)
     lock.write_bytes(b"of the damaged one")
     stage(data_dir, read_intact_wal(data_dir.wal_path), state_at(tmp_path, 3, 2))
-    update_waiter(data_dir)
+    put_in_place(data_dir)
     assert not lock.exists()
 
 
