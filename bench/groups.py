@@ -164,7 +164,7 @@ async def large(kind: str, sizes: Sizes, say: Say) -> Values:
 async def v2(kind: str, sizes: Sizes, say: Say) -> Values:
     """The v2 API, which etcd serves with --enable-v2 only."""
     if not has_v2(kind):
-        raise LoadFailed(f"etcd {real_version()} has no API 2")
+        raise LoadFailed(f"etcd {real_version()} has no v2 API")
     if not available():
         raise LoadFailed("h2load is not installed (Debian: nghttp2-client)")
     async with running(kind, "--enable-v2") as server:
@@ -189,7 +189,7 @@ async def ctl(kind: str, sizes: Sizes, say: Say) -> Values:
         say("etcdctl get")
         values = {"ctl-get": await ctl_get(server, "3")}
         if both:
-            say("etcdctl get, API 2")
+            say("etcdctl get, v2 API")
             values["ctl-get-v2"] = await ctl_get(server, "2")
     return values
 

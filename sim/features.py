@@ -47,7 +47,7 @@ class Features(NamedTuple):
         if self.slow_watchers:
             parts.append("slow watchers")
         if self.v2:
-            parts.append("clients of API 2")
+            parts.append("v2 API clients")
         if self.users:
             parts.append("users with changing permissions")
         return ", ".join(parts)
