@@ -1,6 +1,7 @@
 """Whole members on loopback: founding, joining, leaving, and what is refused."""
 
 import asyncio
+import json
 import shutil
 import socket
 import time
@@ -255,6 +256,7 @@ def test_the_last_member_goes_on_alone_when_it_is_told_to(make):
     cluster = make("a", "b", "c")
     cluster.start("a", "b", "c")
     put(cluster, "a", b"kept")
+    others = sorted(m.ID for m in members(cluster, "a") if m.name != "a")
     for name in "cba":
         cluster.stop(name)
     cluster.start("a", force_new_cluster=True)
@@ -265,6 +267,10 @@ def test_the_last_member_goes_on_alone_when_it_is_told_to(make):
     cluster.start("a")
     assert get(cluster, "a", b"more").count == 1
     assert [m.name for m in members(cluster, "a")] == ["a"]
+    [line] = [line for line in cluster.log_of("a").splitlines() if "--force-new-cluster" in line]
+    warning = json.loads(line)
+    assert warning["level"] == "warn" and warning["discarded-entries"] >= 0
+    assert [int(each, 16) for each in warning["removed-member-ids"]] == others
 
 
 def test_a_learner_serves_little_until_it_is_promoted(make):

@@ -106,6 +106,13 @@ def restart(
                 bytes=replay.torn_bytes,
                 directory=wal_dir,
             )
+        if opened.forced is not None:
+            log.warn(
+                "--force-new-cluster made this member the only member of its cluster",
+                removed_member_ids=[format_id(each) for each in opened.forced.removed_member_ids],
+                discarded_entries=opened.forced.discarded_entries,
+                advice="remove the flag, or the next restart removes all other members again",
+            )
         backend.release_memory()  # Release the pages that the full scan left resident.
         open_files.pop_all()
     return opened

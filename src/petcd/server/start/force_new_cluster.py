@@ -13,10 +13,18 @@ Source: etcd's restart as a standalone node.
 """
 
 from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from petcd.cluster import MemberInfo, format_id, promotion
 from petcd.raft.changes import decode_conf_change, encode_conf_change
 from petcd.raft.types import ConfChange, ConfChangeType, ConfState, Entry, HardState
+
+
+class ForcedChanges(NamedTuple):
+    """What --force-new-cluster removed from the cluster and from the Raft log."""
+
+    removed_member_ids: tuple[int, ...]
+    discarded_entries: int
 
 
 def force_single_member(
@@ -45,6 +53,18 @@ def force_single_member(
         added.append(Entry(kind, hard_state.term, index, data))
     commit = first - 1 + len(added)
     return [*kept, *added], added, HardState(hard_state.term, hard_state.vote, commit)
+
+
+def summarize_changes(
+    before: Sequence[Entry], after: Sequence[Entry], added: Sequence[Entry]
+) -> ForcedChanges:
+    """Compare the entries given to `force_single_member` with the two lists that it returned."""
+    removed = tuple(
+        change.node_id
+        for change in map(decode_conf_change, added)
+        if isinstance(change, ConfChange) and change.type == ConfChangeType.REMOVE_NODE
+    )
+    return ForcedChanges(removed, len(before) + len(added) - len(after))
 
 
 def _members_at(applied: ConfState, entries: Iterable[Entry]) -> tuple[list[int], set[int]]:

@@ -27,7 +27,11 @@ from petcd.raft.storage import MemoryStorage
 from petcd.raft.types import ConfState, Entry, HardState, Snapshot, SnapshotMetadata
 from petcd.server.config.settings import ServerConfig
 from petcd.server.passwords import hash_password
-from petcd.server.start.force_new_cluster import force_single_member
+from petcd.server.start.force_new_cluster import (
+    ForcedChanges,
+    force_single_member,
+    summarize_changes,
+)
 from petcd.storage.backend import Backend
 from petcd.storage.files import Files
 from petcd.storage.wal_reader import Replay, valid_snapshots
@@ -72,6 +76,7 @@ class Opened:
         is_repaired: The database was just copied from the leader, and its hash has not been
             compared with the peers' yet.
         unrepaired: Why the database was not repaired although the CORRUPT alarm names this member.
+        forced: What --force-new-cluster removed, or None if the flag is not set.
     """
 
     member: Member
@@ -82,6 +87,7 @@ class Opened:
     is_new: bool
     is_repaired: bool = False
     unrepaired: str = ""
+    forced: ForcedChanges | None = None
 
 
 class Opening:
@@ -147,12 +153,14 @@ class Opening:
         commit = max(held.commit, applied_index)
         entries, hard_state = replay.entries, _with_last_entry_term(held, replay.entries, commit)
         added: list[Entry] = []
+        forced = None
         if self._config.force_new_cluster:
             urls = self._config.initial_advertise_peer_urls
             applied = applied_index, conf_state
             entries, added, hard_state = force_single_member(
                 entries, hard_state, applied, identity.NodeID, urls
             )
+            forced = summarize_changes(replay.entries, entries, added)
         storage.apply_snapshot(Snapshot(b"", SnapshotMetadata(conf_state, *start)))
         storage.append(entries)
         storage.set_hard_state(hard_state)
@@ -167,7 +175,7 @@ class Opening:
         initial_members = members(identity) if is_new else ()
         if initial_members:
             bootstrap(member, initial_members)
-        return Opened(member, wal, backend, quota, start[0], is_new)
+        return Opened(member, wal, backend, quota, start[0], is_new, forced=forced)
 
     def _assemble(
         self, backend: Backend, storage: MemoryStorage, identity: Metadata

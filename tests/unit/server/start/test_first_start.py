@@ -20,7 +20,7 @@ from petcd.server.start.first_start import (
     first_start,
     match_members,
 )
-from petcd.server.start.force_new_cluster import force_single_member
+from petcd.server.start.force_new_cluster import force_single_member, summarize_changes
 from petcd.server.start.initial_cluster import (
     bootstrap_members,
     bootstrap_members_of,
@@ -131,6 +131,18 @@ def test_the_others_are_removed_behind_what_is_committed():
     assert [entry.index for entry in added] == [9, 10, 11]
     assert all(entry.term == 3 for entry in added)
     assert (state.term, state.vote, state.commit) == (3, 1, 11)
+
+
+@pytest.mark.parametrize(
+    ("voters", "removed", "discarded"), [([1, 2, 3], (1, 3, 4), 2), ([2], (4,), 0), ([], (4,), 2)]
+)
+def test_the_summary_has_the_removed_members_and_the_number_of_discarded_entries(
+    voters, removed, discarded
+):
+    entries = [normal(i) for i in range(5, 11)]
+    applied = 7, ConfState(voters=voters, learners=[4])
+    after, added, _ = force_single_member(entries, HardState(3, 1, 8), applied, 2, ["http://me:1"])
+    assert summarize_changes(entries, after, added) == (removed, discarded)
 
 
 def test_a_member_of_no_configuration_adds_itself_first():
