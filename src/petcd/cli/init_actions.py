@@ -39,8 +39,7 @@ def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
         if action == "new-ca":
             return _change_authorities(folder)
         if action == "end-old-ca":
-            folder.end_former_authorities()
-            return "removed the old CAs from all files\n" + _renewal_summary(folder)
+            return _end_former_authorities(folder)
         return _add(folder, flags)
 
 
@@ -96,13 +95,23 @@ def _change_authorities(folder: Folder) -> str:
     )
 
 
-def _renewal_summary(folder: Folder) -> str:
-    """List the replaced files, and explain how to copy them to the members."""
+def _end_former_authorities(folder: Folder) -> str:
+    folder.end_former_authorities()
+    return (
+        f"removed the old CAs from all files\n{_renewal_summary(folder, verb='updated')}\n"
+        "No key has changed. Distribute the files again: a member or client trusts the old CAs\n"
+        "until it has the updated files. Give each client its updated certificate and ca.pem,\n"
+        "and restart clients that do not reload them.\n"
+    )
+
+
+def _renewal_summary(folder: Folder, verb: str = "renewed") -> str:
+    """List each replaced file after `verb`, and explain how to copy the files to the members."""
     if not folder.written:
         return ""
     copying = copy_lines(folder)
     advice = f"copy the files to the members, which reload them without a restart:\n{copying}"
-    names = "".join(f"renewed {name}\n" for name in folder.written)
+    names = "".join(f"{verb} {name}\n" for name in folder.written)
     return names + (advice if copying else "running members reload the files without a restart\n")
 
 

@@ -188,6 +188,20 @@ def test_authorities_change_in_two_steps_and_whoever_is_late_still_connects(made
     assert contents(made)["ca.pem"].count(b"BEGIN") == 1
 
 
+def test_ending_a_rotation_reports_no_renewal_and_asks_to_distribute_the_files(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    folder = tmp_path / "tls"
+    assert run([str(folder), *THREE]) == 0 and run([str(folder), "--new-ca"]) == 0
+    authority = certificate(folder / "ca.key")
+    capsys.readouterr()
+    assert run([str(folder), "--end-old-ca"]) == 0
+    output = capsys.readouterr().out
+    assert "updated ca.key" in output and "renewed" not in output
+    assert "Distribute the files again" in output and output.count("scp -r") == 3
+    assert certificate(folder / "ca.key") == authority
+
+
 class Killed(BaseException):
     """Ends a run at a write."""
 
