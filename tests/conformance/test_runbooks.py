@@ -5,7 +5,7 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-from doc_examples import DOCS, Shell, section
+from doc_examples import DOCS, Shell, examples, section
 
 from bench.ports import free_port
 
@@ -51,6 +51,28 @@ def test_a_cluster_recovers_from_permanent_quorum_loss(tmp_path: Path) -> None:
         assert len(hashes) == 3 and len(set(hashes)) == 1, output
 
 
+def test_the_recovery_resumes_at_step_4_after_a_wrong_peer_url(tmp_path: Path) -> None:
+    steps = runbook("disaster-recovery.md", "Recover from permanent quorum loss")
+    with local_cluster(tmp_path) as shell:
+        shell.check(steps[: steps.index("\n7. ")])
+        backup = (tmp_path / "before-recovery.db").read_bytes()
+        add = "etcdctl --endpoints 127.0.0.1:12379 member add m2 --peer-urls http://127.0.0.1:14380"
+        assert shell.run(f"{add} && stop_member m1")[0] == 0
+        shell.check(steps[steps.index("\n4. ") :])
+        assert (tmp_path / "before-recovery.db").read_bytes() == backup
+
+
+def test_a_cluster_recovers_from_quorum_loss_with_a_revision_bump(tmp_path: Path) -> None:
+    steps = runbook("disaster-recovery.md", "Recover from permanent quorum loss")
+    restore = runbook("backup.md", "Restore a cluster from a snapshot")
+    with local_cluster(tmp_path) as shell:
+        shell.check(steps[: steps.index("\n4. ")])
+        shell.run(examples(restore)[0].command)  # prints errors about the lost members
+        shell.check(restore[restore.index("\n2. ") :].replace("backup.db", "before-recovery.db"))
+        _, output = shell.run("etcdctl --endpoints $ENDPOINTS get greeting -w fields")
+        assert re.search(r'^"Revision" : 1\d{9}$', output, re.MULTILINE), output
+
+
 def test_a_member_is_replaced(tmp_path: Path) -> None:
     with local_cluster(tmp_path) as shell:
         shell.check(runbook("disaster-recovery.md", "Replace a member"))
@@ -58,9 +80,21 @@ def test_a_member_is_replaced(tmp_path: Path) -> None:
 
 def test_a_nospace_alarm_is_cleared(tmp_path: Path) -> None:
     steps = runbook("maintenance.md", "Clear a NOSPACE alarm")
-    [(variable, quota)] = re.findall(r"`export (\w+)=(\d+)`", steps)
+    (variable, quota), _ = re.findall(r"`export (\w+)=(\d+)`", steps)
     with local_cluster(tmp_path, **{variable: quota}) as shell:
         shell.check(steps)
+
+
+def test_a_nospace_alarm_is_cleared_by_raising_the_quota(tmp_path: Path) -> None:
+    steps = runbook("maintenance.md", "Clear a NOSPACE alarm")
+    (variable, quota), (_, raised) = re.findall(r"`export (\w+)=(\d+)`", steps)
+    with local_cluster(tmp_path, **{variable: quota}) as shell:
+        shell.check(steps[: steps.index("\n3. ")])
+        shell.run(f"export {variable}={raised}")
+        for name, port in zip(("m1", "m2", "m3"), CLIENT_PORTS, strict=False):
+            shell.run(f"stop_member {name}; start_member {name} {port} {port + 1}")
+            shell.run(f"until etcdctl --endpoints 127.0.0.1:{port} endpoint status; do :; done")
+        shell.check(steps[steps.index("\n5. ") :])
 
 
 def test_a_snapshot_is_saved_and_restored(tmp_path: Path) -> None:
@@ -74,11 +108,15 @@ def test_a_snapshot_is_saved_and_restored(tmp_path: Path) -> None:
 def test_the_ca_is_rotated_while_the_cluster_serves(tmp_path: Path) -> None:
     with shell_with_free_ports(tmp_path) as shell:
         shell.check(runbook("tls.md", "Create a cluster with mutual TLS"))
+        # The section ends with a rolling restart, whose new peer connections need the new peer CA.
         shell.check(runbook("tls.md", "Rotate the CA"))
-        # A restarted member opens new peer connections, which need the new peer CA.
-        shell.run("kill $(cat m1.pid); while kill -0 $(cat m1.pid); do sleep 0.2; done")
-        shell.run("etcd --config-file petcd-tls/members/m1/etcd.yaml >m1.log 2>&1 &")
-        assert shell.run("until ctl endpoint health; do sleep 1; done")[0] == 0
+        # Start another rotation in a copy of the files, which the members never receive.
+        assert shell.run("mkdir copy && cp -rp petcd-tls copy/")[0] == 0
+        assert shell.run("cd copy && petcd init --new-ca && ctl endpoint health")[0] == 0
+        for port, name in (12379, "server"), (12380, "peer"):
+            _, output = shell.run(f"cd copy && check_port 127.0.0.1:{port} m1/{name}.pem")
+            assert output.endswith(" OUTDATED\n"), output
+        assert "UNREACHABLE" in shell.run("check_port 127.0.0.1:14379 m1/server.pem")[1]
 
 
 def test_a_member_is_checked_and_authentication_is_enabled(tmp_path: Path) -> None:
