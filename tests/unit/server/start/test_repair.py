@@ -23,9 +23,9 @@ from petcd.server.start.repair import (
     RepairFailed,
     check_alarm,
     known_urls,
+    put_in_place,
     read_intact_wal,
     stage,
-    put_in_place,
 )
 from petcd.storage.datadir import DataDir
 from petcd.storage.errors import BackendCorrupt, StorageFailed
