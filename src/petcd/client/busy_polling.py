@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 0.0003
 CREDIT_MAX: Final = 24
-"""Maximum credit. Each response that arrives while polling earns 1."""
+"""The maximum polling credit. Each response that arrives during polling earns 1 credit."""
 MISS_COST: Final = 8
 """The credit lost when a response does not arrive while polling."""
 SKIP_MIN: Final = 16
@@ -44,8 +44,10 @@ class BusyPoller:
         self._skip = self._skip_left = SKIP_MIN
 
     def wait(self) -> None:
-        """Call after sending a request. Return when the response is ready or the caller should
-        block."""
+        """Poll for the response to the request that was just sent.
+
+        Return when the response is ready, or when the caller should block instead.
+        """
         if self._skip_left:
             self._skip_left -= 1
             return

@@ -1,12 +1,13 @@
 """Connects to the first endpoint that responds.
 
-Endpoints are tried in order, each at all of its addresses. A refused connection moves on to the
-next address immediately. An attempt that is silent, or still resolving its name, continues while
-the next attempt starts after `STAGGER_S`, and the first to connect wins. A dead first member
+Endpoints are tried in order, each at all of its addresses. If a connection is refused, the next
+address is tried immediately. An attempt that is silent, or still resolving its name, continues
+while the next attempt starts after `STAGGER_S`, and the first to connect wins. A dead first member
 therefore costs a quarter of a second instead of a timeout.
 
 A TLS endpoint counts as connected when its handshake completes. The kernel accepts plaintext
-connections even for a hung process, so a caller can pass a `hello` that the server must respond to.
+connections even for a hung process, so a caller can pass a short `hello` message that the server
+must respond to.
 
 Error messages are Go's, because users search for them: `dial tcp 127.0.0.1:2379: connect:
 connection refused`.
@@ -63,7 +64,10 @@ class DialTimeout(DialError):
 
 
 class _Target:
-    """An endpoint being tried. `error` is its first failure, or its first handshake failure."""
+    """An endpoint being tried.
+
+    `error` is its first TLS handshake failure if there was one, and otherwise its first failure.
+    """
 
     __slots__ = ("endpoint", "error")
 
@@ -256,7 +260,7 @@ class _Race:
         return max(min(times) - now, 0.0) * 1000 + 1 if times else None
 
     def _try(self, step: Callable[[Any], _Attempt | None], what: Any) -> _Attempt | None:
-        """Run a step. After a failure, the next attempt starts without delay."""
+        """Return `step(what)`. If that raises DialError, start the next attempt without delay."""
         try:
             return step(what)
         except DialError as error:
@@ -350,8 +354,9 @@ def connect_any(
     """Return the first endpoint that connects, and its non-blocking socket.
 
     `until` is a deadline on `clock`, or None for no deadline. `tls` is used for TLS endpoints.
-    `hello` is a short message for plaintext endpoints; such an endpoint wins only when its response
-    is readable. `wanted` is polled, and dialing stops when it returns False.
+    `hello` is a short message to send to plaintext endpoints. If it is given, a plaintext endpoint
+    counts as connected only when its response is readable. The `wanted` callback is polled, and
+    dialing stops when it returns False.
 
     Raises DialTimeout or DialError.
     """

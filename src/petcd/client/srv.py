@@ -5,9 +5,9 @@
 | `_etcd-server-ssl._tcp.DOMAIN`, `_etcd-server._tcp.DOMAIN` | peer URLs, https and http |
 | `_etcd-client-ssl._tcp.DOMAIN`, `_etcd-client._tcp.DOMAIN` | client URLs, https and http |
 
-An optional service name is appended to the service as `-NAME`. Lookups block. They use the system's
-resolver unless a name server is given. A short domain name is completed from the search list in
-resolv.conf. Source: RFC 2782 and etcd's record names.
+An optional service name is appended to the first label, as in `_etcd-server-ssl-NAME`. Lookups are
+blocking calls. They use the system's resolver unless a name server is given. A short domain name is
+completed from the search list in resolv.conf. Source: RFC 2782 and etcd's record names.
 """
 
 from __future__ import annotations

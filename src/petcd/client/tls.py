@@ -83,7 +83,8 @@ class ClientTls:
 
     @staticmethod
     def awaited(error: OSError) -> int:
-        """The poll event that a handshake waits for after this error, or 0 if it has failed."""
+        """Return the poll event that the handshake needs after `error`, or 0 if the handshake has
+        failed."""
         if isinstance(error, ssl.SSLWantReadError):
             return select.POLLIN
         return select.POLLOUT if isinstance(error, ssl.SSLWantWriteError) else 0

@@ -11,8 +11,9 @@ session.failed(error)                 -> updates; there will be no further strea
 ```
 
 Invariants:
-* A resumed watch starts after the last event it delivered, so no event is lost or duplicated. A
-  watch that starts at the current revision is pinned to the revision at which it was created.
+* A resumed watch starts after the last event it delivered, so no event is lost or duplicated. If a
+  watch has no start revision, the session remembers the revision at which the server created the
+  watch, and resumes from there.
 * At most one create request is in flight, because the response does not identify its request.
 * A watch ends exactly once: `watch.ended` is set, and its last update gives the reason.
 * A broadcast progress response does not advance any watch's resume point, because etcd before 3.5.8
@@ -44,7 +45,9 @@ FUTURE_REVISION = "etcdserver: mvcc: required revision is a future revision"
 
 
 class Watch:
-    """The state of one watch. `next_revision` is the first undelivered revision, or 0 if unknown.
+    """The state of one watch.
+
+    `next_revision` is the first undelivered revision, or 0 if unknown.
     """
 
     __slots__ = ("ended", "id", "next_revision", "refusals", "request")
@@ -114,7 +117,9 @@ class WatchSession:
     # -- requests from the caller ------------------------------------------------------------------
 
     def create(self, request: WatchCreateRequest) -> Watch:
-        """Queue a new watch. The request's `watch_id` must be 0, because the session manages IDs.
+        """Queue a new watch.
+
+        The request's `watch_id` must be 0, because the session manages IDs.
         """
         assert not request.watch_id
         watch = Watch(request)

@@ -6,7 +6,8 @@ stream = connection.stream(path)
 stream.send(message); await stream.receive(timeout_s)   -> message, None at the end, or ClientError
 ```
 
-It connects the sans-IO HTTP/2 engine to a transport. Proxies use the engine directly:
+`Connection` connects the sans-IO HTTP/2 engine to an asyncio transport. Proxies use the engine
+directly:
 
 ```
   engine.open, call.send ... -> on_output -> one write per loop iteration, more for many calls
@@ -46,13 +47,13 @@ UNREAD_BYTES_MAX = 4 << 20
 CLOSE_TIMEOUT_S = 0.5
 """How long a closing connection may take to send its last bytes."""
 SCAN_DELAY_S = 2e-6
-"""The delay between deadline scans, per open call, which bounds their cost: 10 ms with 5,000 calls.
-"""
+"""The minimum delay between two scans for expired deadlines is this value times the number of open
+calls: 10 ms with 5,000 calls. The delay bounds the cost of the scans."""
 SOCKET_BUFFER_BYTES = 256 << 10
 """With more unsent bytes than this, the engine pauses its streams."""
 PENDING_CHUNKS_MAX = 256
-"""The output of about 64 calls. It is written before the loop iteration ends, so that the server
-can start while more calls are created."""
+"""Once this many output chunks are pending (about 64 calls), they are written without waiting for
+the end of the loop iteration. The server can then start work while more calls are created."""
 
 
 class Connection(asyncio.Protocol):
@@ -84,7 +85,7 @@ class Connection(asyncio.Protocol):
         self._timer: asyncio.TimerHandle | None = None
         self._scan: asyncio.TimerHandle | None = None
         self._scan_at = inf
-        """The loop time of the next deadline scan."""
+        """The event loop time of the next scan for calls whose deadline has passed."""
         self._scan_not_before = 0.0
         """The earliest loop time for the next deadline scan."""
         engine.on_output = self._schedule
@@ -105,7 +106,7 @@ class Connection(asyncio.Protocol):
     ) -> bytes:
         """Make a unary call and return the encoded response.
 
-        Raises ClientError. After `timeout_s`, that error is a DeadlineExceeded marked as local.
+        Raises ClientError: DeadlineExceeded with `local=True` if `timeout_s` passes first.
         """
         engine = self.engine
         call = engine.unary(path, request, metadata, timeout_s)
@@ -218,7 +219,8 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._paused = False
         self.engine.resume_writing()
-        self._schedule()  # asyncio is inside a write; a failure here would close it twice
+        # asyncio is inside a write, and a failed write here would close the transport twice.
+        self._schedule()
 
     def connection_lost(self, exc: Exception | None) -> None:
         for timer in (self._timer, self._scan):
@@ -298,8 +300,8 @@ class Stream:
     async def receive(self, timeout_s: float | None = None) -> bytes | None:
         """Return the next message, or None if the stream ended successfully.
 
-        Raises ClientError if the stream failed. After `timeout_s`, raises a DeadlineExceeded marked
-        as local, and the stream stays open.
+        Raises ClientError if the stream failed. After `timeout_s`, raises DeadlineExceeded with
+        `local=True`, and the stream stays open.
         """
         if not await self.ready(timeout_s):
             raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)

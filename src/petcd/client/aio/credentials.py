@@ -15,7 +15,8 @@ UNUSED_S = 10.0
 
 
 class Credentials:
-    """Credentials that channels can share, also across threads, so that one login serves all.
+    """A user's name, password and token. Several channels, even in different threads, can share one
+    `Credentials` and therefore one login.
 
     `password` may be a function, which is called at each login.
     """

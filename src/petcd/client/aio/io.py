@@ -77,8 +77,8 @@ class Io:
     ) -> Connection:
         """Connect to the first endpoint that responds. Raises DialTimeout or DialError.
 
-        `wanted` is used only by the blocking version. On an event loop, a connection attempt that
-        is no longer needed is cancelled instead.
+        Only the blocking `Io` uses the `wanted` callback. On an event loop, a connection attempt
+        that is no longer needed is cancelled instead.
         """
         return await connect_any(
             endpoints,

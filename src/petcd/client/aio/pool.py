@@ -16,8 +16,11 @@ Dial = Callable[[float | None], Awaitable[Connection]]
 
 
 class Pool:
-    """Holds the shared connection. `generation` increases on failover; older connections get no new
-    requests."""
+    """Holds the connection that all requests share.
+
+    `generation` increases on each failover. Connections of an earlier generation get no new
+    requests.
+    """
 
     def __init__(self, io: Io) -> None:
         self.generation = 0

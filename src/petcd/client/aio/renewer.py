@@ -23,11 +23,12 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 FIRST_RESPONSE_EXTRA_S = 1.0
-"""Added to the dial timeout to limit the wait for the first response, when the TTL is unknown."""
+"""While a lease's TTL is unknown, the time limit for the first keepalive response is the dial
+timeout plus this many seconds."""
 RETRY_FIRST_S = 0.02
 RETRY_GROWTH = 2.0
 RETRY_MAX_S = 0.5
-"""Backoff before reopening a broken stream. etcd's Go client always waits the maximum."""
+"""Maximum backoff before reopening a broken stream. etcd's Go client always waits this long."""
 POLL_INTERVAL_S = 0.1
 """While waiting for a response, `step` returns this often to pick up newly added leases."""
 
@@ -62,7 +63,7 @@ class Renewer:
         return session
 
     def wake(self) -> None:
-        """Make a `step` that is waiting for the next renewal return, because the leases changed."""
+        """Wake `step` if it is waiting for the next renewal. Call this when the leases change."""
         self._woken.set()
 
     def interrupt(self) -> None:
@@ -82,7 +83,7 @@ class Renewer:
 
         The returned responses have already been applied to their sessions. Raises ClientError if
         the client is closed, or if there is no leader and the renewer is not persistent. After any
-        other error, the next step uses another member.
+        other error, the next call uses another member.
         """
         self._woken.clear()
         sessions = list(self.sessions.copy().values())

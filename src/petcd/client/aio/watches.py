@@ -7,10 +7,10 @@ async with watches.open(WatchCreateRequest(key=b"a"), read) as events:
 watches.close()
 ```
 
-`read` converts wire events to the events that the application sees. A watch resumes after its last
-delivered event when a connection breaks, a member fails or a token expires. A watch raises an
-exception if the history it needs is compacted or the user cannot read its keys. Closing the client
-ends all watches.
+The `read` function converts wire events to the events that the application sees. A watch resumes
+after its last delivered event when a connection breaks, a member fails or a token expires. A watch
+raises an exception if the history it needs is compacted or the user cannot read its keys. Closing
+the client ends all watches.
 
 If requests share a connection (asyncio), all watches share one stream, and one waiting task reads
 on behalf of all. Otherwise each watch has its own stream and connection. A watch whose events are
@@ -63,9 +63,10 @@ class Watches:
     ) -> Watch[T]:
         """Create a watch, which starts when it is entered or first iterated.
 
-        With `reset`, the watch survives compaction: it delivers `reset(revision)`, which tells the
-        consumer to discard its state, then every existing key as a put, and then continues. `what`
-        describes the watch in error messages.
+        If a `reset` function is given, the watch survives compaction. The watch first delivers the
+        event `reset(revision)`, which means that the consumer must discard its state. It then
+        delivers every existing key as a put, and continues with new events. `what` describes the
+        watch in error messages.
         """
         watch = Watch(self._shared or Feed(self._channel, self._feeds), request, read, reset)
         watch.what = what
@@ -79,7 +80,10 @@ class Watches:
 
 
 class Feed:
-    """One watch stream and its watches. One waiting consumer at a time reads for all of them."""
+    """One watch stream and the watches on it.
+
+    One waiting task or thread at a time reads the stream on behalf of all these watches.
+    """
 
     def __init__(self, channel: Channel, feeds: set[Feed]) -> None:
         self.channel = channel
@@ -193,7 +197,7 @@ class Watch(Generic[T]):
         """Wire events that have been received but not yet converted."""
         self._ready: deque[T] = deque()
         self._before: list[int] = []
-        """For each event put into `_ready`, the last revision that was complete before the event.
+        """For each event put into `_ready`, the last revision whose events all precede that event.
         """
         self._end: WatchUpdate | None = None
         self._is_paused = False
@@ -273,7 +277,7 @@ class Watch(Generic[T]):
     # -- called by the feed ------------------------------------------------------------------------
 
     def has_update(self) -> bool:
-        """Return whether the consumer has something to process before the feed reads more."""
+        """Return whether this watch has an update to process before the stream is read again."""
         if self._events or self._end is not None or self._is_cancelled:
             return True
         return self._is_entering and self._state is not None and self._state.id is not None

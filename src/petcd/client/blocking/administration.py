@@ -44,7 +44,7 @@ ListOf = list
 """An alias for annotations in classes where a method named `list` shadows the builtin."""
 
 PER_MEMBER_TIMEOUT_S = 5.0
-"""Time limit per member when searching for the leader with an infinite timeout."""
+"""Time limit for each endpoint that `move_leader` tries, if the caller's timeout is infinite."""
 
 
 class _Group:
@@ -105,7 +105,7 @@ class Members(_Group):
         learner: bool = False,
         timeout: float | None = None,
     ) -> Member:
-        """Add a member to the cluster. Start the new member afterwards.
+        """Add a member to the cluster configuration. Start the new member afterwards.
 
         Args:
             peer_urls: The URL or URLs at which the other members reach the new member.
@@ -515,7 +515,10 @@ class Users(_Group):
             return self._probe_authentication(timeout)
 
     def _probe_authentication(self, timeout: float | None) -> bool:
-        """Infer the setting from a failed login's error, because etcd 3.4 has no AuthStatus."""
+        """Return whether authentication is enabled, judging by the error of an anonymous login.
+
+        This is the fallback for etcd 3.4, which has no AuthStatus request.
+        """
         try:
             self._calls.send(users.anonymous_login(), timeout)
         except ClientError as error:

@@ -16,7 +16,7 @@ from petcd.wire.codec import DecodeError
 
 T = TypeVar("T")
 _LOST = (e.Unavailable, e.DeadlineExceeded, e.Cancelled, e.Internal)
-"""Errors that leave open whether the server applied a request that was sent."""
+"""Errors after which the client cannot know whether the server applied a request that was sent."""
 
 
 class Calls:
@@ -74,9 +74,9 @@ class Calls:
             dedicated.channel.close()
 
     def dedicated(self, endpoint: str | None) -> Calls:
-        """Return a `Calls` with its own connections to one endpoint, or to any if None.
+        """Return a `Calls` with its own connections to `endpoint`, or to any member if it is None.
 
-        The caller must close its channel. Raises InvalidArgument or ClientClosed.
+        The caller must close the result's channel. Raises InvalidArgument or ClientClosed.
         """
         channel = self.channel
         if endpoint is None:

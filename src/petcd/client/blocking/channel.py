@@ -24,8 +24,8 @@ requests in flight on the failed endpoint continue. The channel backs off each t
 majority of the endpoints, and logs every failed attempt. A stream cannot be retried transparently,
 so each stream starts with a fresh token.
 
-The pool decides how many requests share a connection. The channel does not balance load. Source:
-the behavior of etcd's client/v3.
+The connection pool decides how many requests share a connection. The channel does not balance load.
+Source: the behavior of etcd's client/v3.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ RETRIES_MAX = 100
 BACKOFF_S = 0.025
 BACKOFF_JITTER = 0.1
 REDIAL_FIRST_S = 0.05
-"""Initial delay after all endpoints failed to connect. It grows to `REDIAL_MAX_S`; grpc-go starts
-at 1 s."""
+"""Initial delay before redialing after all endpoints failed to connect. The delay grows to
+`REDIAL_MAX_S`. For comparison, grpc-go starts at 1 s."""
 REDIAL_GROWTH = 1.6
 REDIAL_MAX_S = 1.0
 DIAL_FIRST_S = 4.0
@@ -67,12 +67,17 @@ CALLER = "client/channel.py"
 
 _API_VERSION = (b"client-api-version", CLUSTER_VERSION.rpartition(".")[0].encode())
 _USUAL = (_API_VERSION, *methods.REQUIRE_LEADER)
-"""The metadata of most requests, shared so that a connection can recognize it by identity."""
+"""The metadata of most requests. They share this one object, so that a connection can recognize the
+metadata by identity."""
 _STALE_TOKEN = (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
 class _Failure:
-    """A failed attempt. `left` is its time limit in seconds; `logins` identifies its token."""
+    """A failed attempt to send a request.
+
+    `left` is the attempt's time limit in seconds. `logins` is the login count at the time of the
+    attempt, which identifies the token that was used.
+    """
 
     __slots__ = ("connection", "error", "left", "logins")
 
@@ -88,8 +93,8 @@ class _Failure:
 class Channel:
     """A connection to a cluster, with failover, retries and token refresh.
 
-    `endpoints` must not be empty. `dial_timeout_s` limits only the login for requests without a
-    deadline, and may be `math.inf`.
+    `endpoints` must not be empty. `dial_timeout_s` limits a login only if the request that needs
+    the login has no deadline. It may be `math.inf`.
     """
 
     def __init__(
@@ -110,7 +115,8 @@ class Channel:
         self._order = list(endpoints)
         """The endpoints in the order in which to try them."""
         self._given = self._order if self._order[0].network == "srv" else []
-        """The SRV domain to resolve again if all discovered endpoints fail; otherwise empty."""
+        """The SRV domain to resolve again if all discovered endpoints fail. Empty without DNS
+        discovery."""
         self._pool = Pool(self.io)
         self._last_connection_error = ""
         self._closed = False
@@ -209,7 +215,11 @@ class Channel:
             self._failed(failure, metadata, until)
 
     def _failed(self, failure: _Failure, metadata: Metadata, until: float | None) -> None:
-        """Release a failed attempt's connection. Raise its error unless no member processed it."""
+        """Release a failed attempt's connection, and raise the attempt's error.
+
+        Return without raising if the error is Unavailable and no member processed the request, so
+        that the caller can resend it.
+        """
         connection, error, left = failure.connection, failure.error, failure.left
         if error.message == e.NO_LEADER and methods.REQUIRE_LEADER[0] in metadata:
             error.unprocessed = True  # The member rejected the request before processing it.
@@ -236,11 +246,11 @@ class Channel:
         *,
         shares_token: bool = False,
     ) -> Stream:
-        """Open a stream, waiting until `until` for a connection and a token. Raises ClientError.
+        """Open a stream, waiting for a connection and a token until the deadline `until`.
 
         The caller must `cancel` the stream when done. With `shares_token`, the stream may reuse a
         token that another stream has just started with; the caller must then call `distrust_token`
-        if the server rejects the token.
+        if the server rejects the token. Raises ClientError.
         """
         self._log_in_first(until)
         if self._token():
@@ -294,7 +304,10 @@ class Channel:
     # -- connections -------------------------------------------------------------------------------
 
     def _connected(self, until: float | None) -> Connection:
-        """Return a connection for one request. Raises a local DeadlineExceeded at `until`."""
+        """Return a connection for one request.
+
+        Raises DeadlineExceeded with `local=True` if the deadline `until` passes first.
+        """
         while (connection := self._pool.take()) is not None:
             if connection.usable:
                 return connection
@@ -461,7 +474,8 @@ class Channel:
             try:
                 return self.log_in(until)
             except e.Unavailable as error:
-                # The `Io` has given up connecting (see `FailFastIo` in the etcd3 drop-in).
+                # The `Io` has stopped trying to connect, as `compat.etcd3.connecting.FailFastIo`
+                # does.
                 if error.unprocessed:
                     raise
                 self._pause(REDIAL_FIRST_S, until)

@@ -48,10 +48,10 @@ KEEPALIVE_MIN_S: Final = 10.0
 class Connection:
     """An open socket and its HTTP/2 engine.
 
-    The channel sets `endpoint` and `generation`. The pool sets `thread`, the current user, and
-    `on_free`, which is called when a stream is cancelled. A connection with open calls is pinged
-    after `keepalive_s` of silence (0 disables pings), and counts as lost if nothing arrives within
-    `keepalive_timeout_s`.
+    The channel sets `endpoint` and `generation`. The pool sets `thread` to the thread that is using
+    the connection, and `on_free` to a function that is called when a stream is cancelled. A
+    connection with open calls is pinged after `keepalive_s` of silence (0 disables pings), and
+    counts as lost if nothing arrives within `keepalive_timeout_s`.
     """
 
     __slots__ = (
@@ -96,12 +96,13 @@ class Connection:
         self.keepalive_s = max(keepalive_s, KEEPALIVE_MIN_S) if keepalive_s > 0 else 0.0
         self.keepalive_timeout_s = keepalive_timeout_s
         self.heard = False
-        """Whether the server has sent anything. Until then it may not speak HTTP/2."""
+        """Whether the server has sent anything. Until then, it is unknown whether the server speaks
+        HTTP/2."""
         self.fault = ""
         """Why the connection was lost."""
         self._unsent: bytes | memoryview = b""
         self._nowait_flag = _enable_timed_reads(sock)
-        """The flag for a non-blocking read or write, or 0 if the socket never blocks."""
+        """The `recv` and `send` flag that prevents blocking, or 0 if the socket never blocks."""
         self._read_at = clock()
         self._pinged_at: float | None = None
         self._writing = False
@@ -127,7 +128,7 @@ class Connection:
         return not self.closed
 
     def greet(self, until: float | None, *, has_said_hello: bool) -> str:
-        """Wait for the server's first bytes. Returns why none came, or an empty string."""
+        """Wait for the server's first bytes. Return "" on success, or else the reason."""
         if has_said_hello:
             self.engine.take_output()
         while not self.heard and not self.closed:
@@ -147,7 +148,7 @@ class Connection:
     ) -> bytes:
         """Make a unary call and return the encoded response.
 
-        Raises ClientError. After `timeout_s`, that error is a DeadlineExceeded marked as local.
+        Raises ClientError: DeadlineExceeded with `local=True` if `timeout_s` passes first.
         """
         until = None if timeout_s is None else self.clock() + timeout_s
         call = self.engine.unary(path, request, metadata, timeout_s)
@@ -273,7 +274,7 @@ class Connection:
         return True
 
     def freed(self) -> None:
-        """Flush, and tell the pool that the connection is no longer in use."""
+        """Flush the output, and notify the pool that the connection is no longer in use."""
         self._write()
         if self.on_free is not None:
             self.on_free(self)
@@ -373,8 +374,8 @@ class Stream:
     def receive(self, timeout_s: float | None = None) -> bytes | None:
         """Return the next message, or None if the stream ended successfully.
 
-        Raises ClientError if the stream failed. After `timeout_s`, raises a DeadlineExceeded marked
-        as local, and the stream stays open.
+        Raises ClientError if the stream failed. After `timeout_s`, raises DeadlineExceeded with
+        `local=True`, and the stream stays open.
         """
         if not self.ready(timeout_s):
             raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)

@@ -20,7 +20,9 @@ Dial = Callable[[float | None], Connection]
 
 
 class Pool:
-    """Holds the connections. `generation` increases on failover; older connections get no new
+    """Holds the connections of one channel.
+
+    `generation` increases on each failover. Connections of an earlier generation get no new
     requests.
 
     The pool is thread-safe without a lock, because single set and deque operations are atomic.
@@ -77,7 +79,11 @@ class Pool:
         return connection
 
     def close(self) -> None:
-        """Close all connections. Requests in other threads are aborted and close their own."""
+        """Close all connections.
+
+        A connection that another thread is using is only aborted. That thread then closes the
+        connection.
+        """
         self.generation += 1
         while (free := self.take()) is not None:
             self.drop(free)

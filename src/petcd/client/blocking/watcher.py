@@ -13,7 +13,7 @@ for update in watcher.wait(): ...
 | The stream fails with Unavailable or Internal | Resume on the next endpoint | Likewise |
 | The member has no leader | All watches end | Resume on the next endpoint |
 | The token has expired | The new watch ends | Retry on a new stream |
-| The stream is silent | Keep waiting | Request progress; fail over without a response |
+| The stream is silent | Keep waiting | Request progress; fail over if no response comes |
 | The stream fails with another error | All watches end | Likewise |
 """
 

@@ -34,7 +34,7 @@ def member_of(message: wire.Member) -> Member:
 
 
 def add(peer_urls: str | Iterable[str], learner: bool = False) -> Call[Member]:
-    """Add a member or learner, which the operator starts afterwards."""
+    """Add a member or learner to the cluster configuration. The operator starts it afterwards."""
     urls = _urls(peer_urls)
     request = wire.MemberAddRequest(peerURLs=urls, isLearner=learner).encode()
     return Call(methods.MEMBER_ADD, request, _added, what=f"add member {', '.join(urls)}")

@@ -40,7 +40,11 @@ PAGE_KEYS_MAX = 5_000
 
 
 class Listing(Generic[V]):
-    """The state of one listing. Send `call` and pass its result to `received`, until it is None."""
+    """The state of one listing.
+
+    The caller sends the request in `call` and passes the result to `received`, until `call` is
+    None.
+    """
 
     def __init__(
         self,

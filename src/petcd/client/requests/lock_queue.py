@@ -37,7 +37,10 @@ def _queue(key: bytes) -> str:
 
 
 def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:
-    """Find up to `seats` keys under `before` that are older than `key`, created at `revision`."""
+    """Find up to `seats` keys under the prefix `before` that are older than `key`.
+
+    `revision` is the create revision of `key`.
+    """
     request = predecessors_request(key, revision, queue=before, limit=seats)
     return Call(methods.TXN, request, decode_predecessors, True, _queue(key))
 

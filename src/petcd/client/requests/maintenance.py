@@ -1,4 +1,7 @@
-"""Builds the maintenance requests. All except alarms apply only to the receiving member."""
+"""Builds the maintenance requests.
+
+Except for the alarm requests, each request applies only to the member that receives it.
+"""
 
 from __future__ import annotations
 

@@ -22,7 +22,11 @@ KEYS_MAX = 10_000
 
 
 class Scan(Generic[V]):
-    """The state of one scan. Send `call` and pass its result to `received`, until it is None."""
+    """The state of one scan.
+
+    The caller sends the request in `call` and passes the result to `received`, until `call` is
+    None.
+    """
 
     def __init__(self, view: View[V], wanted: Get) -> None:
         self._view = view

@@ -40,11 +40,11 @@ _REASONS = {501: "Not Implemented", 502: "Bad Gateway", 504: "Gateway Timeout"}
 
 
 class Settings:
-    """Connection settings for all endpoints. Times are in seconds; `header_timeout_s` 0 is
-    unlimited.
+    """Connection settings for all endpoints.
 
-    `trace` is called for each request. `credentials` are the user name and password. `tls` loads
-    the certificates when the first https endpoint is dialed.
+    Times are in seconds, and a `header_timeout_s` of 0 means no limit. `trace` is called for each
+    request. `credentials` are the user name and password. `tls` loads the certificates when the
+    first https endpoint is dialed.
     """
 
     __slots__ = ("credentials", "dial_timeout_s", "header_timeout_s", "tls", "trace")

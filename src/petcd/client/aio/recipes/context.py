@@ -87,7 +87,7 @@ class RecipeContext(Generic[V]):
         return KeyValue(pair._pair, self.view.codec)
 
     def finite(self, until: float) -> float | None:
-        """Convert a deadline for locks and events, which use `None` instead of infinity."""
+        """Return the deadline as locks and events expect it: `None` instead of infinity."""
         return None if until == inf else until
 
     async def wait(self, signal: Signal, until: float = inf) -> bool:

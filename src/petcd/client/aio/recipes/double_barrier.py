@@ -3,8 +3,9 @@
     NAME/waiters/<lease in hex>   one key per participant, ordered by create revision
     NAME/ready                    written by the participant that completes the group
 
-The first participant to enter is the last to leave: its key tells the others that some participant
-is still working. It finally deletes `ready`, so that the barrier can be reused.
+The first participant to enter is the last to leave: its key shows the others that some participant
+is still working. On leaving, that first participant deletes the `ready` key, so that the barrier
+can be reused.
 
 The keys are the same as in etcd's Go `recipe.DoubleBarrier`, so Go clients can take part. Each
 waiter key has a lease, so the others stop waiting for a participant that dies.
@@ -167,7 +168,10 @@ class DoubleBarrier:
         return f"{self._name}/waiters/{lease.id:x}"
 
     def _request_deadline(self, until: float) -> float:
-        """Extend `until` to at least the client's timeout: it limits waiting, not requests."""
+        """Return the deadline for a request: `until`, extended to at least the client's timeout.
+
+        `until` limits only the wait for other participants, not the requests.
+        """
         return max(until, self._context.deadline(None))
 
     def _lost(self, lease: AsyncLease) -> None:

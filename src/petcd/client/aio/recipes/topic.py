@@ -105,7 +105,8 @@ class Topic(Generic[V]):
         return written.revision
 
     async def _trim(self, count: int, until: float) -> None:
-        """Delete the oldest of `count` messages if over the limit. Errors are ignored."""
+        """Delete the oldest messages if `count`, the current number, exceeds the limit. Errors are
+        ignored."""
         if count <= self._messages_max * (1 + SPARE_SHARE):
             return
         with suppress(e.ClientError):
@@ -226,7 +227,7 @@ class Group(Queue[V]):
     _after: int | None
 
     def feed_from(self, topic: Topic[V], after: int | None) -> Self:
-        """Use the messages of `topic`, starting `after` a position, as jobs. For internal use."""
+        """Use the messages of `topic` that follow position `after` as jobs. For internal use."""
         self._topic, self._after = topic, after
         self._watched = (self._watched[0], topic.messages[:-1] + "0")
         return self
@@ -240,7 +241,8 @@ class Group(Queue[V]):
     async def _feed(self) -> bool:
         """Copy the next messages to the queue. Return False if there are none.
 
-        Members may do this concurrently: a compare-and-swap on the position lets only one succeed.
+        Several consumers of the group may call this concurrently. A compare-and-swap on the group's
+        position key lets only one of them succeed.
         """
         key = f"{self._name}/position"
         position = await self._context.send(kv.get(self._context.raw, key))

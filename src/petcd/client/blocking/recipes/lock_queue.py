@@ -11,7 +11,7 @@ election services and `etcdctl lock` use the same keys.
 Each waiter key has its own lease, and is deleted by revoking that lease. A delayed request that was
 presumed lost therefore finds no lease and cannot recreate the key. A waiter that loses its key
 rejoins at the end of the queue. The key's create revision is the fencing token, which increases
-from holder to holder. `guard` is true in a transaction exactly as long as the key exists.
+from holder to holder. The transaction condition `guard` is true exactly as long as the key exists.
 """
 
 from __future__ import annotations
@@ -36,8 +36,8 @@ TTL_S = 10
 class LockQueue(NamedTuple):
     """Where a waiter queues, and which keys block it.
 
-    The waiter's key goes under `name`. The waiter is blocked while at least `seats` older keys
-    exist under `before`.
+    The waiter's key is created under the prefix `name`. The waiter is blocked while at least
+    `seats` older keys exist under the prefix `before`.
     """
 
     name: bytes
@@ -103,7 +103,10 @@ class Waiter:
                 return ownership
 
     def _request_deadline(self, until: float) -> float:
-        """Extend `until` to at least the client's timeout: it limits waiting, not requests."""
+        """Return the deadline for a request: `until`, extended to at least the client's timeout.
+
+        `until` limits only the wait for other holders, not the requests.
+        """
         return max(until, self._context.deadline(None))
 
     def _wait_with_lease(self, lease: Lease, until: float) -> Ownership | None:

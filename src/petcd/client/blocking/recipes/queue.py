@@ -40,7 +40,7 @@ V = TypeVar("V")
 
 PRIORITY, PRIORITY_MAX = 5, 999
 EXTRA_CANDIDATES = 8
-"""How many jobs to read beyond the number of claims when searching for an unclaimed job."""
+"""A search for an unclaimed job reads as many jobs as there are claims, plus this many."""
 
 
 class Job(Generic[V]):
@@ -229,7 +229,8 @@ class Queue(Generic[V]):
             jobs = Get(start=start, end=self._jobs[:-1] + "0", keys_only=True, limit=limit)
             call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
             result = self._context.send(call)
-            # Keep the first revision: later pages miss jobs that are added before their start key.
+            # Watch from the revision of the first page, because later pages miss jobs that are
+            # added before their start key.
             since = since or result.revision
             claimed, page = result.responses
             taken = {kv.key.removeprefix(self._claims) for kv in claimed}
@@ -306,15 +307,16 @@ class Queue(Generic[V]):
         return self._claims + key.removeprefix(self._jobs)
 
     def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
-        """Delete a job's claim and run `then`, unless the claim is lost. For internal use."""
+        """Delete a job's claim and run the operations in `then`, unless the claim is lost. For
+        internal use."""
         try:
             return self._end(job, then)
         except e.OutcomeUnknown:
-            # The session is alive, so no other worker has the job.
+            # The session lease is still alive, so no other worker has the job.
             if self.writer.is_on(job._lease):
                 raise
-        # The lease is lost locally, but may not have expired in the cluster yet. Deleting the claim
-        # ensures that a request still in flight has no effect.
+        # This client considers the lease lost, but it may not have expired in the cluster yet.
+        # Deleting the claim ensures that a request still in flight has no effect.
         job_keys = [Get(job.pair.key), Get(self._dead_letter_key(job.pair.key))]
         leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], job_keys)
         left = self._context.send(txn.transaction(self._context.raw, leaving))

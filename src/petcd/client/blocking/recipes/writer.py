@@ -25,8 +25,8 @@ from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 
 AGE_SHARE = 0.1
-"""Keys with a maximum age share a lease for this fraction of the age, and can outlive it by as
-much."""
+"""Keys with a maximum age share one lease if they are written within this fraction of that age. A
+key can therefore exceed its maximum age by up to this fraction."""
 
 
 class Written(NamedTuple):
@@ -87,7 +87,8 @@ class Writer:
                 result = self._context.once(self._call(once, lease), until)
             except e.NotFound:  # A lease is missing, so this attempt was not applied.
                 self._lease = None
-                # It failed with a new session too, so the missing lease is an expiry lease.
+                # The write failed with a new session lease too, so the missing lease must be one
+                # from `expiry_lease`.
                 if has_failed:
                     self._context.expiry_leases.clear()
                     if unknown_outcome is None:
@@ -114,9 +115,9 @@ class Writer:
                 if written is None and unknown_outcome is not None:
                     self._number += 1
                     try:
-                        self._write_with_retries(
-                            Txn(), until
-                        )  # Advance the marker, so that the lost attempt can no longer be applied.
+                        # An empty write advances the marker key, so that the lost attempt can no
+                        # longer be applied.
+                        self._write_with_retries(Txn(), until)
                     except e.ClientError as error:
                         raise unknown_outcome from error
                 return written
@@ -130,10 +131,10 @@ class Writer:
         return txn.transaction(self._context.raw, once)
 
     def _is_current(self, result: TransactionResult[bytes]) -> bool:
-        """Update the count from the marker. Return False if the write must be resent.
+        """Update `_count` from the writer's marker key. Return False if the write must be resent.
 
-        True means that the count was correct, or differed only because this write was already
-        applied.
+        True means that `_count` matched the marker key's version, or differed only because the
+        current write was already applied.
         """
         marker = result.responses[0]
         if marker is None and self._count:  # The marker was deleted with its lease.
@@ -145,7 +146,8 @@ class Writer:
         return is_current
 
     def _earlier_write(self, result: TransactionResult[bytes]) -> Written | None:
-        """Return the write if the marker shows that an earlier attempt applied it."""
+        """Return the current write's result if the marker key shows that an earlier attempt applied
+        it, and None otherwise."""
         marker = result.responses[0]
         if marker is None or marker.raw_value != b"%d" % self._number:
             return None
@@ -158,8 +160,8 @@ class Writer:
     def undo(self, lease: Lease, undoing: Txn) -> None:
         """Undo an abandoned write that was made under the session `lease`.
 
-        The undo advances the marker, so the original write cannot be applied afterwards if it is
-        still in flight.
+        The undo also advances the writer's marker key, so the original write cannot be applied
+        afterwards if it is still in flight.
         """
         try:
             if self.is_on(lease):
