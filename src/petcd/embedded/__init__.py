@@ -7,6 +7,6 @@
     proposals      clears the server and sets up users through the Raft log
     program        runs an external etcd binary with the same API
 
-Members run the same code as the `etcd` command. Only their host environment differs, which `guest`
-implements.
+Members run the same code as the `etcd` command. Only their host environment differs. The
+`host_process` module implements that environment.
 """

@@ -26,7 +26,8 @@ from petcd.server.start.opening import DataUnusable
 from petcd.storage.errors import StorageError
 from petcd.transport.tls.contexts import TlsError
 
-# Time limit for the members to elect a leader or expire leases. It allows for many elections.
+# Time limit for the members to elect a leader or expire leases. It is long enough for many rounds
+# of elections.
 AGREEMENT_S = 10.0
 POLL_INTERVAL_S = 0.001
 UNUSABLE = (ConfigError, StorageError, DataUnusable, MemberRemoved, TlsError, OSError)
@@ -104,7 +105,10 @@ class AsyncServer:
         await self._set_up_users()
 
     async def _begin(self, members: Iterable[Member]) -> None:
-        """Start `members`, then wait for all that can reach a quorum. Raises ServerError."""
+        """Start `members`, and wait until every member that can reach a quorum serves clients.
+
+        Raises ServerError.
+        """
         for member in members:
             member.begin()
         starts = [
@@ -124,7 +128,7 @@ class AsyncServer:
     async def _set_up_users(self) -> None:
         if self._hashes:
             engine = await self._engine()
-            # Otherwise the data directory already has the users.
+            # If authentication is already enabled, the data directory already has the users.
             if not engine.member.applier.users.enabled:
                 await proposals.set_up(engine, self._hashes)
 

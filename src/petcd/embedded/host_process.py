@@ -72,7 +72,10 @@ class PausableLoop(EndingLoop):
 
 
 class EmbeddedHost:
-    """The host environment for one run of a member. `died` is called on a fatal error."""
+    """The host environment of an embedded member, from one start until the member stops.
+
+    `died` is called on a fatal error.
+    """
 
     processors = 1.0  # Leave the other CPUs to the application.
     outlive = True

@@ -92,7 +92,7 @@ class Member:
         self.slow_disk(self._delay.sync_s)
 
     async def stop(self) -> None:
-        """Shut down gracefully with the rest of the cluster: finish requests and sync all data."""
+        """Shut down gracefully when the whole cluster stops: finish requests and sync all data."""
         await self._end(abruptly=False)
 
     async def kill(self) -> None:
@@ -150,7 +150,7 @@ class Member:
             self.engine.runtime.effects.expect_syncs(sync_s)
 
     def skip(self, span_s: float) -> None:
-        """Advance the member's timers by `span_s` seconds. A paused member does so on resume."""
+        """Advance the member's timers by `span_s` seconds, or on resume if the member is paused."""
         guest, engine = self._guest, self.engine
         if engine is not None and guest is not None and guest.member_loop is not None:
             if self.paused:
@@ -167,7 +167,7 @@ class Member:
             self._end_itself("was removed from the cluster", LAST_MESSAGES_S)
 
     def _end_itself(self, why: str, grace_s: float) -> None:
-        """Stop the member where a standalone server would exit, and record why in `failure`."""
+        """Stop the member when a standalone server would exit. Record the reason in `failure`."""
         server, log = self._server, self._log
         if self._shutdown is None and server is not None and log is not None:
             self.failure = why

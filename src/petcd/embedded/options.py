@@ -36,7 +36,10 @@ _CHOSEN = {
 
 @dataclass(frozen=True, slots=True)
 class Options:
-    """Validated options. An empty `data_dir` means in memory; `config` is shared by all members."""
+    """The validated arguments of `petcd.Server`.
+
+    An empty `data_dir` means that the data is kept in memory. `config` is shared by all members.
+    """
 
     members: int
     port: int

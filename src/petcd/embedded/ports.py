@@ -9,7 +9,7 @@ HOST = "127.0.0.1"
 
 
 class Port:
-    """A reserved port: the given number, or a free port for 0. Raises OSError if it is in use.
+    """A reserved TCP port. The number 0 picks a free port. Raises OSError if the port is in use.
 
     Linux lets a second socket bind to a port whose first socket is not listening, so the port stays
     reserved until `close`. On other systems the port is released immediately, relying on the system

@@ -1,7 +1,8 @@
 """Runs an etcd binary behind the `petcd.Server` API, for `pytest --petcd-server=/path/to/etcd`.
 
 Operations are implemented with processes, signals and ordinary client requests. An operation that
-cannot be implemented that way calls `skip`, which raises (the plugin passes `pytest.skip`).
+cannot be implemented that way calls the `skip` callback, which must raise. The pytest plugin passes
+`pytest.skip`.
 """
 
 import contextlib
@@ -42,7 +43,7 @@ class ProgramClock:
         self._skip = skip
 
     def advance(self, seconds: float) -> None:
-        """Sleep for `seconds`, or call `skip` if that exceeds `WAIT_S_MAX`."""
+        """Sleep for `seconds`, or skip the test if that exceeds `WAIT_S_MAX`."""
         if seconds > WAIT_S_MAX:
             self._skip(f"cannot advance the clock of an external etcd binary by {seconds} s")
         time.sleep(seconds)
@@ -229,14 +230,14 @@ class EtcdProgram:
             process.send(signal.SIGCONT)
 
     def partition(self, *members: str) -> None:
-        """Call `skip`: external processes cannot be partitioned."""
+        """Skip the test, because external processes cannot be partitioned."""
         self._skip("partition() is not supported with an external etcd binary")
 
     def heal(self) -> None:
         """Do nothing, because there are never any partitions."""
 
     def slow_disk(self, seconds: float, *members: str) -> None:
-        """Call `skip`: the disk of an external process cannot be slowed down."""
+        """Skip the test, because the disk of an external process cannot be slowed down."""
         self._skip("slow_disk() is not supported with an external etcd binary")
 
     def _named(self, names: tuple[str, ...]) -> list[Process]:

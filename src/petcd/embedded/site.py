@@ -24,7 +24,11 @@ class Site:
     """Holds ports and temporary files until `close`. Raises OSError, TlsError or ServerError."""
 
     def __init__(self, options: Options, *, for_processes: bool = False) -> None:
-        """With `for_processes`, even a single member gets a peer port, as an etcd binary needs."""
+        """Allocate the ports and files, and configure each member.
+
+        With `for_processes`, even a single member gets a peer port, because an etcd binary needs
+        one.
+        """
         self.ca = ""
         self._options = options
         self._ports: list[Port] = []
