@@ -1,4 +1,4 @@
-"""Connects the drop-in to the cluster through a channel that fails fast.
+"""Connects `Etcd3Client` to the cluster through a channel that fails fast.
 
 Applications written for python-etcd3 expect `ConnectionFailedError` if no member can be reached,
 and many set no timeout. petcd's own client would wait for a member to come back instead.

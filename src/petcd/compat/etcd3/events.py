@@ -66,7 +66,7 @@ class WatchResponse:
 
 
 def responses(messages: list[wire.Event]) -> list[WatchResponse]:
-    """Wrap a batch of wire events in one response, or in none if the batch is empty."""
+    """Return a list with one response for the batch of events, or [] if the batch is empty."""
     if not messages:
         return []
     events = [new_event(message) for message in messages]

@@ -1,4 +1,4 @@
-"""The drop-in's lease, which the application must renew itself."""
+"""The lease class of the python-etcd3 API. The application must renew these leases itself."""
 
 from __future__ import annotations
 

@@ -89,7 +89,8 @@ class Lock:
                 return False
 
     def _taken(self, lease: Lease) -> int:
-        """Try to create the lock key. Return 0 on success, or a revision at which it was held."""
+        """Try to create the lock key. Return 0 on success, or else a revision at which another
+        client held the lock."""
         operations = self.etcd_client.transactions
         free, responses = self.etcd_client.transaction(
             compare=[operations.create(self.key) == 0],

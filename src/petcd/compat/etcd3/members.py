@@ -1,4 +1,4 @@
-"""The drop-in's cluster members and alarms."""
+"""The member and alarm classes of the python-etcd3 API."""
 
 from __future__ import annotations
 
