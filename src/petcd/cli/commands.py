@@ -39,10 +39,10 @@ def load(where: str) -> Any:
 class Command:
     """The declaration of a command: its help, its own flags and its implementation.
 
-    `usage` shows the arguments. `description` and `examples` appear in the help; an example is a
-    command line, with `%` for the program name, and an explanation. `run` receives the invocation,
-    whose type depends on the program. `flag_error_code` is the exit code of a `petcd` subcommand
-    whose flags cannot be parsed.
+    `usage` shows the arguments. `description` and `examples` appear in the help. Each example is a
+    pair of a command line and its explanation, where `%` stands for the program name. `run`
+    receives the session object of the invocation, whose type depends on the program.
+    `flag_error_code` is the exit code of a `petcd` subcommand whose flags cannot be parsed.
     """
 
     __slots__ = ("description", "examples", "flag_error_code", "flags", "run", "usage")

@@ -1,4 +1,5 @@
-"""`petcd compile`: compiles the hot modules with mypyc, which about halves the cost of a request.
+"""`petcd compile`: compiles the performance-critical modules with mypyc, which roughly halves the
+cost of a request.
 
 By default, the command builds a wheel from a compiled copy of the installed petcd, and pip installs
 that wheel. `--into DIR` leaves the installation unchanged and writes a compiled copy to DIR, for

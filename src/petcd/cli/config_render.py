@@ -91,7 +91,7 @@ def _config_file(session: Session, warn: Callable[[str], None]) -> str:
     if os.path.lexists(path):
         return path
     default = os.path.join(CONFDIR, CONFIG_FILE)
-    if os.path.exists(default):  # confd would read this file whatever its -confdir is
+    if os.path.exists(default):  # confd would read this file regardless of its -confdir flag
         warn(f"ignoring {default}: it is outside --confdir; pass --config-file to read it")
     return ""
 
@@ -121,7 +121,7 @@ def _open_reader(
         return
     page_timeout_s = timeout_s if "command-timeout" in session.flags.given else LATER_TIMEOUT_S
     try:
-        # Without a logger, because the reader expects some requests to be denied.
+        # Do not log failed attempts, because the reader expects some requests to be denied.
         channel = session.open_channel(session.endpoint_texts, "")
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None

@@ -42,7 +42,8 @@ def console_of(session: Session) -> Standalone:
     for name in ("endpoints", "cacert", "cert", "key"):
         if not flags.get(name):
             flags.unset(name)
-    # The flag implies TLS for endpoints without a scheme. As in etcdctl, its variable does not.
+    # --insecure-skip-tls-verify implies TLS for endpoints without a scheme. As in etcdctl, the
+    # flag's environment variable does not.
     implies_tls = flags.boolean("insecure-skip-tls-verify")
     texts = session.endpoint_texts
     if not flags.given & {"endpoints", "discovery-srv"}:

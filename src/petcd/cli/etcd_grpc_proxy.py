@@ -308,8 +308,8 @@ def tls_of(flags: FlagSet, urls: Sequence[str], log: Logger) -> ProxyTls:
 def _warn_of_name(path: str, log: Logger) -> None:
     """Warn if the proxy's client certificate has a common name.
 
-    etcd members authenticate proxied requests as that user. petcd members recognize proxied
-    requests and do not.
+    etcd members authenticate every proxied request as the user with that name. petcd members
+    recognize proxied requests and do not use the proxy's common name for them.
     """
     from cryptography import x509  # Slow to import, and few proxies have a client certificate.
 

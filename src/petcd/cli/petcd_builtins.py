@@ -1,6 +1,7 @@
 """`petcd version`, and the help texts of the subcommands that are dispatched elsewhere.
 
-`petcd_runner` implements `petcd help`, and `petcd.main` starts the three aliases.
+`petcd_runner` implements `petcd help`, and `petcd.main` starts the aliases `server`, `ctl` and
+`utl`.
 """
 
 from __future__ import annotations

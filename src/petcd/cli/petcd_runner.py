@@ -1,7 +1,7 @@
 """Finds and runs the subcommands of `petcd`.
 
-The subcommands share etcdctl's flag syntax, help layout and `ETCDCTL_*` variables. They differ
-from etcdctl, which must behave like etcd's, in three ways:
+The subcommands share etcdctl's flag syntax, help layout and `ETCDCTL_*` variables. etcdctl must
+behave like etcd's own etcdctl, but these subcommands differ from it in three ways:
 
 * An unknown subcommand is an error at every level.
 * A flag overrides its environment variable. etcdctl rejects the combination.

@@ -22,7 +22,8 @@ from pathlib import Path
 TOOLS = ("mypy~=2.5.0", "setuptools>=77")  # the same mypy version as in pyproject.toml
 POLL_S = 0.5
 BAR_CELLS = 30
-# Shares of the total time. Translation to C comes first, and the per-module extensions come last.
+# The fractions of the build time spent translating to C and compiling the translation units. The
+# rest is spent on the per-module extensions, which are built last.
 TRANSLATION_SHARE, UNITS_SHARE = 0.15, 0.75
 TRANSLATED = "running build_ext"  # setuptools prints this when mypyc has finished
 UNIT_LINE = re.compile(r"^compiled (\d+) of (\d+)$", re.MULTILINE)  # printed by `extensions`
@@ -103,7 +104,10 @@ def pip_install(*arguments: str) -> None:
 
 
 def watch(process: subprocess.Popen[bytes], log: Path) -> None:
-    """Draws the progress bar until `process` exits; without a terminal, only on success."""
+    """Draws the progress bar until `process` exits.
+
+    Without a terminal, the bar is drawn only once, and only if the process succeeds.
+    """
     start = time.monotonic()
     live = sys.stderr.isatty()
     while True:

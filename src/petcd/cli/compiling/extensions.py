@@ -1,4 +1,4 @@
-"""Builds the hot modules as C extensions: mypyc translates them, and all cores compile the C code.
+"""Builds the modules in `hot_modules` as C extensions, with mypyc and a C compiler on all cores.
 
     petcd/**/*.py  -- mypyc -->  one C file per module  -->  translation units of several files
     units          -- cc    -->  one shared library, and a small extension per module that loads it
@@ -52,14 +52,17 @@ def hot_extensions(package: str) -> list[Extension]:
 
 
 def is_hottest(source: Path) -> bool:
-    """Returns whether to optimize a C file: one of a HOTTEST module or of mypyc's runtime."""
+    """Returns whether to optimize a C file: True for `HOTTEST` modules and mypyc's runtime."""
     module = source.stem.removeprefix("__native_petcd___").replace("___", "/")
     package, _, name = module.rpartition("/")
     return name in HOTTEST.get(package, ()) or not source.name.startswith("__native_")
 
 
 def joined(sources: list[Path], name: str) -> list[str]:
-    """Writes units that `#include` adjacent sources, and returns their paths, largest first."""
+    """Writes C translation units that each `#include` several of the `sources`.
+
+    Returns the paths of the units, largest first.
+    """
     units: list[list[Path]] = [[]]
     for source in sorted(sources):
         if size_of([*units[-1], source]) > UNIT_BYTES and units[-1]:

@@ -1,7 +1,7 @@
 """The modules that mypyc compiles: those that run for every request.
 
-Excluded are modules without hot code, and modules whose classes cannot be compiled or must stay
-open to subclassing and patching:
+The list excludes modules that are not performance-critical, and modules whose classes cannot be
+compiled or must stay open to subclassing and patching:
 
     raft/errors.py     its exceptions derive from AssertionError, which native classes cannot
     raft/logger.py     the server's logger derives from its class

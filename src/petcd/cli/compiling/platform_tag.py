@@ -6,8 +6,8 @@
 
 On Linux, a library stores the names of the libraries and symbol versions that it needs as plain
 text, so searching its bytes is enough. A false match makes the tag stricter, never wrong. On macOS,
-the architecture comes from the Mach-O headers. Python's own platform name does not tell: a
-universal2 Python builds for a single architecture when ARCHFLAGS says so.
+the architecture comes from the Mach-O headers. Python's own platform name is not reliable, because
+a universal2 Python builds for a single architecture if ARCHFLAGS selects one.
 
 Source: the manylinux standard (PEP 600).
 """

@@ -50,7 +50,8 @@ def description(origin: Distribution) -> dict[str, bytes]:
 
 
 def pack(tree: Path, described: dict[str, bytes], folder: Path) -> Path:
-    """Writes a wheel into `folder`, with the modules in `tree` and the metadata `described`."""
+    """Writes a wheel into `folder`, from the modules in `tree` and the metadata files in
+    `described`."""
     info = next(iter(described)).partition("/")[0]
     tag = f"{python_tag()}-{platform_tag(list(tree.rglob('*.so')))}"
     kind = f"Wheel-Version: 1.0\nGenerator: petcd\nRoot-Is-Purelib: false\nTag: {tag}\n"
@@ -78,7 +79,10 @@ def belongs_in_wheel(path: Path) -> bool:
 
 
 def record(files: dict[str, bytes], own_name: str) -> str:
-    """Returns the wheel's RECORD, which lists every file with its hash. `own_name` is its path."""
+    """Returns the wheel's RECORD file, which lists every file with its hash.
+
+    `own_name` is the path of the RECORD file in the wheel.
+    """
     lines = []
     for name, data in files.items():
         digest = base64.urlsafe_b64encode(hashlib.sha256(data).digest()).decode().rstrip("=")

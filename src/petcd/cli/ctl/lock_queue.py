@@ -39,7 +39,10 @@ class WatchLost(Exception):
 
 
 class Waiter:
-    """One participant in a lock or election. `revision` is the revision at which it acquired."""
+    """One participant in a lock or election.
+
+    `revision` is the revision at which this participant acquired the lock or the leadership.
+    """
 
     def __init__(self, channel: Channel, name: bytes, lease_id: int) -> None:
         self.key = waiter_key(name, lease_id)

@@ -132,7 +132,9 @@ def _show_progress(session: Session, mirror: Mirror) -> None:
             session.console.line(str(mirror.total))
             session.console.flush()
         except BrokenPipeError:
-            os._exit(128 + SIGPIPE)  # the shell's code; only the main thread can die of SIGPIPE
+            # Exit with the code that shells report for SIGPIPE. Only the main thread can be
+            # terminated by the signal itself.
+            os._exit(128 + SIGPIPE)
 
 
 def _copy_all(channel: Channel, names: Names, mirror: Mirror) -> int:

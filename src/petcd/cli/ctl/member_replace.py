@@ -114,7 +114,7 @@ def _check_others(session: Session, others: list[Member], old: Member) -> None:
 
 
 def _check_stopped(session: Session, old: Member) -> None:
-    """Raise CommandError if the member is running, which it can be from another data directory."""
+    """Raise CommandError if the member is running, for example from another data directory."""
     for url in old.clientURLs:
         try:
             channel = session.open_channel([url], logger="")
@@ -139,7 +139,7 @@ def _is_responsive(error: str) -> bool:
 
 
 def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]:
-    """Return the (source, target) renames that move the old data to paths a new member ignores.
+    """Plan how to move the old data out of the new member's way. Return (source, target) paths.
 
     Raises CommandError if the data cannot be moved, is in use, or belongs to another member.
     """

@@ -1,6 +1,7 @@
 """The interface of an output format. Each format is implemented in a `print_*` module.
 
-For any response that a format does not support, it inherits a method that raises an error.
+A format overrides the methods for the responses that it supports. The inherited methods raise an
+error.
 """
 
 from __future__ import annotations
@@ -153,7 +154,10 @@ class Printer:
         self.unsupported()
 
     def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
-        """Print a change. `what` is "added to", "removed from", "updated in" or "promoted in"."""
+        """Print a membership change.
+
+        `what` is "added to", "removed from", "updated in" or "promoted in".
+        """
         self.unsupported()
 
     def leader_moved(self, leader: int, target: int, response: MoveLeaderResponse) -> None:

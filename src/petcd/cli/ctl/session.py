@@ -2,8 +2,8 @@
 
 A command's `run(session)` validates its arguments, calls `session.prepare()` directly or through
 `channel` or `call`, and prints with `session.printer`. `prepare` runs before the first request. It
-handles variables, `--debug`, endpoints, credentials and the output format in that order, so that
-errors are reported in the same order as by etcd's etcdctl.
+handles environment variables, `--debug`, endpoints, credentials and the output format in that
+order, so that errors are reported in the same order as by etcd's etcdctl.
 """
 
 from __future__ import annotations
@@ -76,7 +76,7 @@ class Session:
         self.console.error_line(f"Warning: {message}")
 
     def prepare(self, known_variables: Sequence[str] = ()) -> None:
-        """Process the variables and global flags, once. Raises CommandError or Ended."""
+        """Apply the environment variables and global flags once. Raises CommandError or Ended."""
         if self._is_prepared:
             return
         self._is_prepared = True
@@ -173,7 +173,10 @@ class Session:
             self._channel.close()
 
     def log_in(self) -> None:
-        """Verify the credentials, if any, before querying each endpoint. Raises CommandError."""
+        """Verify the credentials, if any. Raises CommandError.
+
+        Commands that query each endpoint separately call this first.
+        """
         assert self.channel is not None
 
     def open_channel(self, endpoints: Sequence[str], logger: str = "etcd-client") -> Channel:
@@ -206,7 +209,7 @@ class Session:
     # -- TLS ---------------------------------------------------------------------------------------
 
     def parsed(self, text: str) -> Endpoint:
-        """Parse an endpoint. Its scheme determines whether it uses TLS; without one, the flags do.
+        """Parse an endpoint. If it has no scheme, the flags determine whether it uses TLS.
 
         An `http://` endpoint never uses TLS, even if certificates are given.
         """
@@ -225,7 +228,11 @@ class Session:
         )
 
     def server_name(self) -> str:
-        """Return the name to verify certificates against: the SRV domain with secure discovery."""
+        """Return the name to verify server certificates against.
+
+        The name is the `--discovery-srv` domain, or "" with `--insecure-discovery` or without DNS
+        discovery.
+        """
         flags = self.flags
         return "" if flags.boolean("insecure-discovery") else flags.string("discovery-srv")
 

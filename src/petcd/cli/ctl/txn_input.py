@@ -72,7 +72,10 @@ def split_words(line: str) -> list[str]:
 
 
 class _Scan:
-    """Parses `"key") op "value"`. `count` is how many of the three parts were parsed."""
+    """Parses the part of a comparison after the opening parenthesis: `"key") op "value"`.
+
+    `count` is how many of the three parts (key, operator, value) were parsed.
+    """
 
     __slots__ = ("count", "key", "operator", "value")
 
@@ -96,7 +99,10 @@ class _Scan:
 
 
 def _literal(text: str) -> tuple[bytes | None, str]:
-    """Parse a quoted string after optional whitespace. Return it, or None, and the rest."""
+    """Parse a quoted string after optional whitespace.
+
+    Return the string, or None if there is no valid string, and the remaining text.
+    """
     stripped = text.lstrip()
     found = _LITERAL.match(stripped)
     if found is None:

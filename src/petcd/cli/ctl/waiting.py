@@ -87,7 +87,10 @@ class Ownership:
 
 
 def ignore_signals() -> None:
-    """Ignore SIGINT and SIGTERM. Unlike SIG_IGN, child processes do not inherit these handlers."""
+    """Ignore SIGINT and SIGTERM by installing handlers that do nothing.
+
+    SIG_IGN is not used, because child processes would inherit it.
+    """
     for one in SIGNALS:
         signal.signal(one, lambda *_: None)
 
@@ -96,8 +99,8 @@ def ignore_signals() -> None:
 def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[Ownership]:
     """Acquire the lock or election named by the first argument, with a lease of `ttl_s` seconds.
 
-    The lease, and with it the key, is always revoked on exit. If the lease or key is lost while
-    waiting, raises CommandError with the message `lost`.
+    The lease is always revoked on exit, which deletes the waiter's key. If the lease or key is lost
+    while waiting, raises CommandError with the message `lost`.
     """
     channel = session.channel
     request = LeaseGrantRequest(TTL=ttl_s)

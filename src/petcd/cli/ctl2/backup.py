@@ -44,8 +44,8 @@ def make_backup(flags: FlagSet, console: Console) -> str:
     try:
         back_up(places, _new_id(), _new_id(), log_info)
     except PidConflict as error:
-        # This process has the member's PID, as when each is the first process in its own container.
-        # Retry in a child process, which has a different PID.
+        # This process has the same PID as the member, which happens when each is the first process
+        # in its own container. Retry in a child process, which has a different PID.
         if os.environ.get(CHILD):
             return str(error)
         console.flush()

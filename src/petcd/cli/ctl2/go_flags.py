@@ -60,9 +60,10 @@ def _assign(flags: FlagSet, flag: Flag, name: str, text: str) -> None:
 
 
 def flags_first(flags: FlagSet, words: Sequence[str]) -> list[str]:
-    """Reorder a command's words so that its flags, each with the following word, come first.
+    """Reorder a command's words so that the flags come before the arguments.
 
-    The following word moves even if the flag takes no value. Words after `--` never move.
+    The word after a flag moves with the flag, even if the flag takes no value. Words after `--`
+    never move.
     """
     front: list[str] = []
     rest: list[str] = []

@@ -1,8 +1,9 @@
 """`import --data-dir`: writes the v2 keys from an etcd member's data directory to a cluster.
 
-etcd stores v2 keys separately from v3 keys, so a take-over of its data directory does not convert
-them. This command sends them as ordinary writes through Raft. It never overwrites an existing key,
-so it is safe to repeat, and it lists the existing keys whose values differ.
+etcd stores v2 keys separately from v3 keys, so converting an etcd data directory (`etcdutl
+take-over`) does not convert the v2 keys. This command sends them as ordinary writes through Raft.
+It never overwrites an existing key, so it is safe to repeat, and it lists the existing keys whose
+values differ.
 """
 
 from __future__ import annotations

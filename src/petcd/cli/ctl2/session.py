@@ -58,18 +58,27 @@ class Session:
         return time.monotonic() + self.global_flags.seconds("total-timeout")
 
     def string(self, flag: str, *variables: str) -> str:
-        """Return the value of a global flag or, if it is empty, of the first non-empty variable."""
+        """Return the value of a global flag.
+
+        If the flag is empty, return the first non-empty value of the environment `variables`.
+        """
         texts = [self.global_flags.string(flag), *[self.env.get(name, "") for name in variables]]
         return next(filter(None, texts), "")
 
     # -- the cluster -------------------------------------------------------------------------------
 
     def keys(self) -> Keys:
-        """Sync the endpoints and return a client for the keys API. Raises CommandFailed."""
+        """Return a client for the keys API, with the endpoints of `synced_cluster`.
+
+        Raises CommandFailed.
+        """
         return Keys(self.synced_cluster())
 
     def synced_cluster(self) -> Cluster:
-        """Return a client with synced endpoints, unless `--no-sync`. Raises CommandFailed."""
+        """Return a client for the client URLs that the members advertise. Raises CommandFailed.
+
+        With `--no-sync`, the client keeps the given endpoints instead.
+        """
         cluster = self.open_cluster()
         if not self.global_flags.boolean("no-sync"):
             self._sync(cluster)

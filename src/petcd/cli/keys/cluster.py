@@ -1,7 +1,8 @@
-"""The requests that the key commands send. `--command-timeout` limits each request.
+"""The requests that `petcd tree`, `dump`, `load` and `diff` send.
 
-If the flag is not set, the timeout is raised after the cluster's first response. A busy etcd with a
-million keys needs seconds to return one page, because it also counts all the keys after that page.
+`--command-timeout` limits each request. If the flag is not set, the timeout is increased after the
+cluster's first response. A busy etcd with a million keys needs seconds to return one page, because
+it also counts all the keys after that page.
 """
 
 from __future__ import annotations
@@ -81,9 +82,9 @@ class Cluster:
     def existing(self, keys: list[bytes]) -> dict[bytes, KeyValue[bytes]]:
         """Return the current key-value pair of each key in `keys` that exists.
 
-        Scans the range of `keys` while it contains few other keys, then reads the remaining keys
-        individually. A transaction is not used because etcd 3.5.1 crashes when a read-only
-        transaction times out.
+        Scans the range from the smallest to the largest of `keys`. If the scan returns too many
+        other keys, the remaining `keys` are read individually. A transaction is not used because
+        etcd 3.5.1 crashes when a read-only transaction times out.
         """
         wanted, last = set(keys), max(keys)
         found: dict[bytes, KeyValue[bytes]] = {}

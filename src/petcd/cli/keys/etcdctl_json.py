@@ -8,8 +8,8 @@ Keys and values are base64, and etcdctl omits empty values. The reader also acce
 several responses in one file, and numbers in quotes, as the JSON gateway writes them. The whole
 file is parsed in memory.
 
-The output lacks two facts, so the caller must decide: it has lease IDs but no TTLs, and the output
-of `--keys-only` looks exactly like keys with empty values.
+The caller must decide how to handle two gaps in etcdctl's output. The output has lease IDs but no
+TTLs, and the output of `--keys-only` looks exactly like keys with empty values.
 """
 
 from __future__ import annotations
@@ -27,7 +27,8 @@ from petcd.cli.keys.names import shown
 from petcd.saved_text import UnreadableText, decode, encoding_of
 
 LeasedKeys = Literal["fail", "skip", "permanent"] | int
-"""What to do with keys that have a lease. A number is the TTL, in seconds, to grant leases with."""
+"""What to do with keys that have a lease. A number means: grant their leases with this TTL, in
+seconds."""
 
 _SNIFFED_BYTES: Final = 4096
 _RESPONSE_FIELDS: Final = ("header", "kvs", "more", "count")

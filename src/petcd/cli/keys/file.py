@@ -36,7 +36,7 @@ class NewFile:
     """
 
     def __init__(self, path: str, replaces: bool) -> None:
-        """Open the file. Raises OSError, also if `path` exists and `replaces` is False."""
+        """Open the file. Raises OSError on failure, or if `path` exists and `replaces` is False."""
         self._path = path
         self._replaces = replaces
         self._part = ""

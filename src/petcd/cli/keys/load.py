@@ -100,7 +100,8 @@ class Loader:
                 return
 
     def _put_if_range_empty(self, wanted: list[Pair]) -> bool:
-        """Put the keys if their range is empty, with one comparison. Return whether it was."""
+        """Put the keys if their range is empty, which one comparison checks. Return whether the
+        keys were written."""
         first, last = min(wanted).key, max(wanted).key
         when = [Key(start=first, end=last + b"\0").create_revision == 0]
         try:
@@ -140,7 +141,11 @@ class Loader:
         return chosen
 
     def _grant(self, wanted: list[Pair]) -> None:
-        """Grant the leases of `wanted`, renewing earlier leases when due, as grants can be slow."""
+        """Grant the leases of the keys in `wanted`.
+
+        Granting can be slow, so the leases granted earlier are renewed in between when they are
+        due.
+        """
         for pair in wanted:
             if self._leases and time.monotonic() >= self._renew_at:
                 self.renew()

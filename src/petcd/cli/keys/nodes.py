@@ -73,7 +73,10 @@ def _below(top: Found) -> Iterator[Node]:
 
 
 def load_nodes(session: Session, dump: Dump, existing: str) -> None:
-    """Write the missing nodes, and handle conflicts as `existing` says. Raises CommandError."""
+    """Write the nodes of `dump` that the cluster lacks. Raises CommandError.
+
+    `existing` is the value of `--existing`, which selects how conflicts are handled.
+    """
     with open_keys(session) as keys:
         _load(session, keys, dump, existing)
 
@@ -154,7 +157,7 @@ def _outcome(node: Node, current: dict[str, str | None], existing: str) -> str:
 
 
 def _check_conflicts(dump: Dump, current: dict[str, str | None], existing: str) -> None:
-    """Raise CommandError if any node has a conflict that `existing` cannot resolve."""
+    """Raise CommandError if any node has a conflict that the `--existing` mode cannot resolve."""
     for number, node in dump.entries():
         assert isinstance(node, Node), node
         file = next(

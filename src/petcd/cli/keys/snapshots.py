@@ -2,7 +2,8 @@
 
 A snapshot contains the whole key history in revision order. The last row of each key wins, and a
 tombstone means that the key is deleted. Like the server, this module hides the keys that petcd's v2
-API writes for directories. The v2 notes that identify those keys are also stored in revision order.
+API writes for directories. The v2 API stores a `Note` record for each of its writes. These records
+identify the directory keys, and are also stored in revision order.
 """
 
 from __future__ import annotations
@@ -60,7 +61,10 @@ def _rows(file: BoltFile, prefix: bytes, last: list[int]) -> Iterator[Row]:
 
 
 def _notes(file: BoltFile) -> Iterator[tuple[int, list[bytes]]]:
-    """Yield the revision of each v2 write with the keys it may have put, then a sentinel."""
+    """Yield the revision of each v2 write, with the keys that the write may have put.
+
+    The last item is a sentinel with a revision higher than any real revision.
+    """
     for rows in file.scan_chunks(BUCKET):
         for row, data in rows:
             yield int.from_bytes(row, "big"), Note.decode(data).keys_put()

@@ -41,7 +41,10 @@ def open_client(session: Session, prefix: str) -> Client[bytes]:
 
 
 def name_of(session: Session, what: str) -> str:
-    """Return the first argument, the name of a `what`. Raises CommandError if it is missing."""
+    """Return the first argument, which is a name. Raises CommandError if it is missing.
+
+    `what` is the kind of object that is named, for the error message.
+    """
     if not session.args or not session.args[0]:
         raise CommandError(BAD_ARGUMENTS, f"the name of the {what} is missing")
     return session.args[0]

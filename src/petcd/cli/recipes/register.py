@@ -1,4 +1,4 @@
-"""`petcd register`: registers services on their behalf while their health checks pass."""
+"""`petcd register`: keeps other processes' services registered while their health checks pass."""
 
 from __future__ import annotations
 

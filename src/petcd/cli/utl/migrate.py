@@ -1,4 +1,4 @@
-"""`etcdutl migrate`. petcd has one storage format, so this command only checks the target."""
+"""`etcdutl migrate`: only checks the target version, because petcd has one storage format."""
 
 from __future__ import annotations
 

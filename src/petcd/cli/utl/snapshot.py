@@ -25,7 +25,11 @@ def need_data_dir(session: Session) -> str:
 
 
 def run_save(session: Session) -> None:
-    """Save a snapshot. Fails without `--data-dir`, so that a script cannot assume it has one."""
+    """Save a snapshot of a stopped member.
+
+    The command fails without `--data-dir`, so that a script cannot assume that a snapshot was
+    saved.
+    """
     data_dir = session.flags.string("data-dir")
     if not data_dir:
         text = (

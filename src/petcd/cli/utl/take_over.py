@@ -86,7 +86,10 @@ def _check_tls(session: Session) -> list[str]:
 
 
 def _tls_settings(session: Session, prefix: str) -> TlsSettings:
-    """The settings from the flags with this prefix, or else from the member's ETCD_* variables."""
+    """Read the TLS settings from the flags that start with `prefix`.
+
+    A flag that is not set falls back to the member's `ETCD_*` environment variable.
+    """
 
     def value(name: str) -> str:
         variable = "ETCD_" + name.upper().replace("-", "_")
