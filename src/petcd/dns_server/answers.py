@@ -48,7 +48,8 @@ class Answer:
     rcode: Rcode = NOERROR
     records: Sequence[RRset] = ()
     zone: Sequence[RRset] = ()
-    """The zone's SOA if there are no records. It sets the TTL for negative caching."""
+    """The zone's SOA record, if the response has no records. The SOA sets the negative caching TTL.
+    """
     additional: Sequence[RRset] = ()
     is_authoritative: bool = True
 
@@ -65,7 +66,8 @@ class Values:
         self.ttl_s = min(self.ttl_s, ttl_s)
 
     def named(self, name: Name, rotation: int = 0) -> list[RRset]:
-        """Return the rotated values as one RRset for `name`, or [] if there are none."""
+        """Return the values, rotated by `rotation`, as one RRset for `name`. Return [] if there are
+        none."""
         values = self.values
         if not values:
             return []
@@ -91,7 +93,7 @@ class Answers:
         return self._directory.changes
 
     def answer(self, name: Name, kind: RdataType, *, rotation: int, records_max: int) -> Answer:
-        """Resolve one query. `records_max` is an upper bound on what fits into the response."""
+        """Resolve one query. No more than `records_max` records can fit into the response."""
         zone = self._zone_of(name)
         if zone is None:
             pointers = self._exactly(name, PTR) if kind == PTR else []
@@ -147,7 +149,10 @@ class Answers:
         return is_one and self._find(name.parent()) is not None
 
     def _start(self, name: Name, kind: RdataType) -> list[Record]:
-        """Find the records of `name`. A zone uses its `apex.dns` records if it has any."""
+        """Find the records of `name`.
+
+        For a zone apex, use the records of `apex.dns.ZONE` if there are any, except in a TXT query.
+        """
         if kind != TXT and labels_of(name) in self._zones:
             found = self._directory.find(APEX + name)
             if found is not None:
@@ -180,7 +185,8 @@ class Answers:
         return [*chain, *values] if values else []
 
     def _values(self, found: list[Record], kind: RdataType, seen: set[Labels]) -> Values:
-        """Collect the values of `found`, and of all in-zone names that they point to."""
+        """Collect the values of the records in `found`, and of all in-zone names that they point
+        to."""
         values, left = Values(), [found]
         while left:
             for record in left.pop():

@@ -3,8 +3,8 @@
     a.web.skydns.local   10.0.0.7  ─┐
     b.web.skydns.local   10.0.0.8  ─┴─  web.skydns.local has both, and so has skydns.local
 
-A name resolves to all records under it, at any depth. Its own record is used only if there are none
-under it. `*` matches any label, and names are case-insensitive.
+A name resolves to all records under it, at any depth. The name's own record is used only if no
+records exist under the name. `*` matches any label, and names are case-insensitive.
 
 Each record is indexed under all of its ancestors, so that a lookup needs no search.
 """
@@ -20,7 +20,8 @@ from dns.name import Name
 from petcd.dns_server.records import Record
 
 RECORDS_MAX: Final = 4000
-"""The most records, of all types, that one query considers. This many A records fit a response."""
+"""The maximum number of records, of all types, that one query considers. This many A records fit
+into one response."""
 WILDCARD: Final = b"*"
 ANY: Final = b"any"
 """SkyDNS's alias for the wildcard. It applies only if the literal name does not exist."""
@@ -119,9 +120,11 @@ def _matches(name: Labels, pattern: Labels) -> bool:
 
 
 def grouped(records: list[Record]) -> list[Record]:
-    """Apply SkyDNS groups: keep the group of the shallowest keys, and all ungrouped records.
+    """Filter the records by their SkyDNS `group` field.
 
-    If the shallowest keys have no group or several groups, all records are kept.
+    The keys with the fewest path segments determine the group. The records of that group are kept,
+    and so are records without a group. If those keys have no group or several groups, all records
+    are kept.
     """
     if not any(record.group for record in records):
         return records

@@ -102,9 +102,10 @@ class OutageTracker:
 
 
 class Mirror:
-    """Watches one source from `start` until `stop`.
+    """Watches the key prefix of one `Source` from `start` until `stop`.
 
-    `on_change` is called from another thread, with the changes and the revision that they lead to.
+    `on_change` is called from another thread, with the changes and the revision after those
+    changes.
     """
 
     def __init__(
@@ -153,7 +154,10 @@ class Mirror:
                 self._stopping.wait(RETRY_S)
 
     def _apply_changes(self) -> None:
-        """Apply changes until the revision goes back, as after a restore. Raises ClientError."""
+        """Apply changes until the cluster's revision decreases, as it can after a snapshot restore.
+
+        Raises ClientError.
+        """
         while True:
             changes = self._cache.changes
             self._publish_changes()

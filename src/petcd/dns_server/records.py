@@ -181,7 +181,7 @@ def _host_and_port(address: str) -> tuple[str, int]:
 
 
 def _weight(metadata: Mapping[str, Any]) -> int:
-    """Return the service's weight (default 1) in hundredths, so that fractions count."""
+    """Return the service's weight (default 1) times 100, to support fractional weights."""
     weight = metadata.get("weight", 1)
     if isinstance(weight, str):  # some clients can only store strings as metadata
         with suppress(ValueError):

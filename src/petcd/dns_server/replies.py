@@ -39,7 +39,8 @@ TCP_BYTES_MAX: Final = 65535
 RECORD_BYTES: Final = 16
 """The size of the shortest record, an A record."""
 ORDERS: Final = 12
-"""The number of cached record orders. With 2, 3, 4 or 6 addresses, each is first equally often."""
+"""How many rotations of a response's records are cached. With 2, 3, 4 or 6 addresses, each address
+comes first equally often."""
 CACHE_BYTES_MAX: Final = 8 * 2**20
 """The cache size limit, for queries and responses together. Exceeding it clears the cache."""
 CACHE_ENTRY_BYTES: Final = 500
@@ -47,7 +48,7 @@ CACHE_ENTRY_BYTES: Final = 500
 
 
 class CachedResponses:
-    """The cached responses to one query, by rotation."""
+    """The cached responses to one query: one response for each rotation of the records."""
 
     __slots__ = ("replies", "rotation")
 

@@ -20,8 +20,9 @@ from petcd.dns_server.replies import Replies
 class NameServer:
     """Serves `zones` from the keys of `sources`.
 
-    `Answers` describes `zones` and `domain`. After a cluster outage of `stale_s` seconds (0:
-    never), queries get SERVFAIL. `report` receives warnings.
+    `zones` maps each zone to its negative caching TTL in seconds. Registered services are under
+    `domain`. After a cluster outage of `stale_s` seconds (0: never), queries get SERVFAIL. `report`
+    receives warnings.
     """
 
     def __init__(
