@@ -125,7 +125,11 @@ def _add_date(moment: datetime, zone: tzinfo | None, years: int, months: int, da
 
 
 def _formatted(moment: datetime, ns: int, layout: str) -> str:
-    """Go's `Time.Format`. A layout shows how to print 2006-01-02 15:04:05 in the zone -0700."""
+    """Implement Go's `Time.Format`.
+
+    `layout` is Go's reference time, 2006-01-02 15:04:05 in the zone -0700, written in the wanted
+    format.
+    """
     return _LAYOUT.sub(lambda match: _part(moment, ns, match[0]), layout)
 
 

@@ -144,7 +144,7 @@ class V3Reader:
 
     The key `/app` and the keys under `/app/` are requested separately, because a role usually
     covers only one of the two. A configured key is readable if the user may read the keys under it,
-    or if the key itself exists and is readable. Anything less is an error, so that a missing
+    or if the key itself exists and is readable. Any other case is an error, so that a missing
     permission cannot produce an empty file.
     """
 
@@ -157,9 +157,10 @@ class V3Reader:
         timeout_s: float,
         page_timeout_s: float,
     ) -> None:
-        """`keys` are as in `Resource.keys`: one spelling of each key must be readable.
+        """Each item of `keys` lists the alternative names of one key, as in `Resource.keys`.
 
-        `timeout_s` limits the first request of a read, and `page_timeout_s` each later request.
+        At least one name of each key must be readable. `timeout_s` limits the first request of a
+        read, and `page_timeout_s` each later request.
         """
         self._channel = channel
         self._calls = Calls(channel, timeout_s)

@@ -76,7 +76,8 @@ class Resource:
         """Select this resource's keys from `values`, under the names that its template uses.
 
         A name is the key without the prefix, and starts with a slash. A key that is stored without
-        a leading slash is also visible without one. If both `/a` and `a` exist, `/a` names `/a`.
+        a leading slash is also visible without one. If the store has both `/a` and `a`, the name
+        `/a` refers to the key `/a`.
         """
         roots = [root for spellings in self.keys for root in spellings]
         start = len(self.prefix.rstrip("/"))

@@ -98,7 +98,8 @@ class Staged:
         """Validate the new content with `check_cmd` and replace the file. Raises BadResource.
 
         As in confd, an owner that cannot be set does not stop the update; `warn` reports it.
-        Returns False, and leaves the file alone, if such an owner is the only difference.
+        Returns False, and leaves the file alone, if the only difference is an owner that cannot be
+        set.
         """
         directory, name = os.path.split(self._path)
         try:
@@ -195,7 +196,8 @@ def run(command: str, complaint: str) -> None:
 
 def _run_shell(command: str) -> tuple[int, str]:
     """Run a shell command and return its exit code and output. Raises OSError."""
-    with tempfile.TemporaryFile() as output:  # a daemon that it starts would keep a pipe open
+    # Use a file, because a daemon started by the command would keep a pipe open.
+    with tempfile.TemporaryFile() as output:
         done = subprocess.run(
             ["/bin/sh", "-c", to_os(command)],
             stdin=subprocess.DEVNULL,
