@@ -249,7 +249,10 @@ class _Run:
 
 
 def _with_int_constants(function: Function, command: nodes.Command, values: list[Any]) -> list[Any]:
-    """Convert constants such as `1e3` that are passed to int parameters. Go's are untyped."""
+    """Convert whole float constants such as `1e3` to int if they are passed to int parameters.
+
+    Go allows such calls because its constants are untyped.
+    """
     for index, (kind, operand) in enumerate(
         zip(function.kinds, command.operands[1:], strict=False)
     ):

@@ -24,7 +24,10 @@ def is_true(value: Any) -> bool:
 
 
 def _comparable(name: str, one: Any, other: Any) -> tuple[Any, Any]:
-    """Return both values, with named integers converted. Raises Fault if the types differ."""
+    """Prepare two values for comparison. Raises Fault if their types differ.
+
+    A value of a named integer type, such as `time.Month`, is converted to an int or a string.
+    """
     kind = "string" if isinstance(one, str) or isinstance(other, str) else "int"
     one, other = converted(one, kind), converted(other, kind)
     for value in (one, other):

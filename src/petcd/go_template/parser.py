@@ -16,7 +16,11 @@ KEYWORDS: Final = (*BLOCKS, "else", "end", "define", "block", "template", "break
 
 
 class Parser:
-    """Parses one file. `templates` holds its definitions, and its body under the source's name."""
+    """Parses one template file.
+
+    `templates` holds the templates that the file defines, by name. The file's own body is stored
+    there under the source's name.
+    """
 
     def __init__(self, source: Source, functions: Collection[str]) -> None:
         self.source = source

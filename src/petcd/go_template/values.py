@@ -89,7 +89,11 @@ class Function:
 
 
 def converted(value: Any, kind: str) -> Any:
-    """Convert a named integer to `kind` if that is "int" or "string". Keep any other value."""
+    """Convert a value of a named integer type, such as `time.Month`, to `kind`.
+
+    The value is returned unchanged if it has another type, or if `kind` is neither "int" nor
+    "string".
+    """
     if isinstance(value, Record) and value.number is not None:
         return {"int": value.number, "string": value.shown}.get(kind, value)
     return value
