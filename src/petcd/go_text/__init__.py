@@ -1,8 +1,10 @@
 """Parses and formats text exactly as Go does, because etcd users' scripts depend on it.
 
-    quoting        double-quoted strings (`%q`)
-    json_strings   strings as Go's JSON encoder writes them
-    json_syntax    Go's error messages for invalid JSON
-    numbers        integers and booleans, with Go's error messages
-    units          durations and sizes
+```
+quoting        double-quoted strings (`%q`)
+json_strings   strings as Go's JSON encoder writes them
+json_syntax    Go's error messages for invalid JSON
+numbers        integers and booleans, with Go's error messages
+units          durations and sizes
+```
 """
