@@ -88,9 +88,7 @@ class V2Access:
         return Event(event.action, _without_value(node), prev and _without_value(prev), event.index)
 
     def _may_read_now(self, who: Identity, path: bytes) -> bool:
-        return self._holds_now(
-            who, lambda now: _deny_unless(self._permissions(now).may_read(path))
-        )
+        return self._holds_now(who, lambda now: _deny_unless(self._permissions(now).may_read(path)))
 
     def _holds_now(self, who: Identity, check: Callable[[Identity], None]) -> bool:
         users = self._users

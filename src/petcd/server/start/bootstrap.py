@@ -123,8 +123,7 @@ def _files(config: ServerConfig) -> OsFiles:
 
 
 def _settle_snapshot(data_dir: DataDir) -> bool:
-    """Finish or undo a snapshot installation that a crash interrupted (`storage.snapshot_store`).
-    """
+    """Finish or undo a snapshot installation that a crash interrupted."""
     return settle(
         data_dir.snap_path,
         data_dir.db_path,
