@@ -169,6 +169,9 @@ def test_what_a_lease_takes_away_is_not_owned(world):
 
 def test_no_read_is_older_than_a_write_that_was_acknowledged(world, monkeypatch):
     monkeypatch.setattr("petcd.proxy.leasing.REVOKED_S", 0.0)  # keys change hands all the time
+    # REVOKED_S normally outlasts a writer's backoff. Without it, a reader would often reacquire the
+    # key during the backoff, and the write could time out.
+    monkeypatch.setattr("petcd.proxy.leased_writes.WAIT_S_MIN", 0.0)
 
     async def main():
         random = Random(1)
