@@ -126,7 +126,7 @@ def test_settings_and_data_outlive_upgrades_and_removals(
     data.mkdir(parents=True)
     at_boot.parent.mkdir(parents=True)
     at_boot.symlink_to("/lib/systemd/system/etcd.service")  # left by a distribution's etcd
-    assert "start: systemctl enable --now etcd" in dpkg("--install", str(package))
+    assert "run: systemctl enable --now etcd" in dpkg("--install", str(package))
     assert not at_boot.is_symlink()
     assert re.match(
         r"etcd:x:\d+:\d+:etcd member:/var/lib/etcd:", (tmp_path / "etc/passwd").read_text()
@@ -139,7 +139,7 @@ def test_settings_and_data_outlive_upgrades_and_removals(
     dpkg("--remove", "petcd")
     assert settings.read_text() == 'ETCD_NAME="mine"\n'
     assert not (tmp_path / HOME).exists()
-    assert "the data in /var/lib/etcd stays" in dpkg("--purge", "petcd")
+    assert "the data in /var/lib/etcd was not deleted" in dpkg("--purge", "petcd")
     assert data.exists() and not settings.exists()
 
 
@@ -152,7 +152,7 @@ def test_petcd_finds_the_data_of_debians_etcd_and_founds_nothing_beside_them(
     (tmp_path / "etc/default").mkdir()
     (tmp_path / "etc/default/etcd").write_text(settings)
     (tmp_path / data[1:] / "member").mkdir(parents=True)
-    assert f"the data of another etcd in {data};" in dpkg("--install", str(package))
+    assert f"the existing etcd data in {data};" in dpkg("--install", str(package))
     assert (tmp_path / "var/lib/etcd/default.etcd").readlink() == Path(data)
 
 

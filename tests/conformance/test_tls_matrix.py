@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 import pytest
 from certificates import Authority, Pair
+from cryptography.hazmat.primitives.serialization import Encoding
 from etcdctl_runs import program
 
 from bench.ports import free_ports
@@ -80,7 +81,7 @@ class Matrix:
             "mismatched": (revoked.cert, self.server.key),
             "unreadable": (revoked.cert, f"{folder}/missing"),
         }
-        self.revoked = self.ours.revoke(revoked)
+        self.revoked = self.ours.revoke(revoked, encoding=Encoding.DER)  # etcd 3.7 rejects PEM
         cert = ("--cert-file", self.server.cert, "--key-file", self.server.key)
         demand = ("--trusted-ca-file", self.ours.ca, "--client-crl-file", self.revoked)
         flags = {"server": cert, "mutual": (*cert, *demand), "auto": ("--auto-tls",)}
@@ -182,5 +183,5 @@ def test_changed_files_count_for_the_next_client(matrices: dict[str, Matrix]) ->
         Path(pair.cert).write_bytes(good[1])
         assert HEALTHY in matrix.ask("curl", trusting), kind
         assert HEALTHY in matrix.ask("curl", known), kind
-        matrix.ours.revoke(matrix.known)
+        matrix.ours.revoke(matrix.known, encoding=Encoding.DER)
         assert HEALTHY not in matrix.ask("curl", known), kind

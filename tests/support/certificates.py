@@ -65,16 +65,16 @@ class Authority:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
         return Pair(self.folder, name, builder.sign(self.pair.private, hashes.SHA256()), key)
 
-    def revoke(self, *pairs: Pair) -> str:
-        """The file of a revocation list with these."""
+    def revoke(self, *pairs: Pair, encoding=serialization.Encoding.PEM) -> str:
+        """Writes a CRL that revokes `pairs`, and returns its path."""
         builder = x509.CertificateRevocationListBuilder().issuer_name(self.pair.x509.subject)
         builder = builder.last_update(NOW - DAY).next_update(NOW + DAY)
         for pair in pairs:
             revoked = x509.RevokedCertificateBuilder().serial_number(pair.x509.serial_number)
             builder = builder.add_revoked_certificate(revoked.revocation_date(NOW).build())
-        path = self.folder / "revoked.pem"
+        path = self.folder / "revoked.crl"
         revocations = builder.sign(self.pair.private, hashes.SHA256())
-        path.write_bytes(revocations.public_bytes(serialization.Encoding.PEM))
+        path.write_bytes(revocations.public_bytes(encoding))
         return str(path)
 
 

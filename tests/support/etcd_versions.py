@@ -68,7 +68,6 @@ NEWER_ETCD_DIFFERS = {
     "test_python_clients.py::test_the_tests_of_python_etcd": NO_V2,
     "test_snapshots.py": NO_DATA,
     "test_take_over.py": NO_DATA,
-    "test_tls_matrix.py": "its revocation list is PEM, and 3.7 reads only DER",
     "test_v2_auth.py": NO_V2,
     "test_v2_etcdctl.py": NO_V2,
     "test_v2_http.py": NO_V2,
