@@ -5,10 +5,12 @@ longer than a member needs to handle a request. The client therefore polls its s
 `POLL_S` before blocking. Polling costs CPU time, so the client polls only while all of these hold:
 
 * The member is on this host, and the process has no other thread that could need the GIL.
-* Nearly all responses arrive within `POLL_S`. Late responses (a slow disk, or no free CPU for the
-  member) use up credit. When the credit runs out, the client skips polling for a number of requests
-  that doubles each time.
-* The connection has made `SKIP_MIN` requests, so a short-lived command never polls.
+* Nearly all responses arrive within `POLL_S`. Each connection keeps a score, called credit, which
+  timely responses raise and late responses (a slow disk, or no free CPU for the member) lower.
+  Whenever the credit falls below zero, the client skips polling for a number of requests, and that
+  number doubles each time, up to `SKIP_MAX`.
+* The connection has already made at least `SKIP_MIN` requests, so a short-lived command never
+  polls.
 
 `PETCD_CLIENT_POLL=0` in the environment disables polling. The server's counterpart is
 `server.busy_polling`.

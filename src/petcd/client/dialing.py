@@ -1,15 +1,17 @@
 """Connects to the first endpoint that responds.
 
 Endpoints are tried in order, each at all of its addresses. If a connection is refused, the next
-address is tried immediately. An attempt that is silent, or still resolving its name, continues
-while the next attempt starts after `STAGGER_S`, and the first to connect wins. A dead first member
-therefore costs a quarter of a second instead of a timeout.
+address is tried immediately. If an attempt has had no response after `STAGGER_S`, or is still
+resolving its host name, the next attempt starts in parallel, and the first to connect wins. An
+unresponsive first endpoint therefore delays the connection by a quarter of a second instead of a
+full timeout.
 
-A TLS endpoint counts as connected when its handshake completes. The kernel accepts plaintext
-connections even for a hung process, so a caller can pass a short `hello` message that the server
-must respond to.
+A TLS endpoint counts as connected when its handshake completes. For a plaintext endpoint, a TCP
+connection proves little, because the kernel accepts connections even for a hung process. A caller
+can therefore pass a short `hello` message, and the endpoint then counts as connected only when the
+server responds to it.
 
-Error messages are Go's, because users search for them: `dial tcp 127.0.0.1:2379: connect:
+Error messages use Go's wording, because users search for it: `dial tcp 127.0.0.1:2379: connect:
 connection refused`.
 """
 
@@ -34,7 +36,7 @@ else:
     from petcd.client import sockets as socket
 
 WANTED_POLL_S = 0.1
-"""How often the `wanted` callback is polled."""
+"""How often dialing calls the caller's `wanted` function to check whether to give up."""
 STAGGER_S = 0.25
 """The delay before the next address is tried in parallel, as RFC 8305 recommends."""
 
@@ -60,7 +62,7 @@ class DialError(Exception):
 
 
 class DialTimeout(DialError):
-    """The deadline passed. The message is that of the last failure, or empty."""
+    """The dial deadline passed. The message is that of the last failed attempt, or empty."""
 
 
 class _Target:
@@ -151,8 +153,8 @@ class _Attempt:
 class _LookUp:
     """A DNS lookup in a thread. The socket `done` becomes readable when the lookup ends.
 
-    The thread is abandoned at the deadline, because the system's resolver can block for more than
-    ten seconds.
+    The system's resolver can block for more than ten seconds, so dialing does not wait for the
+    thread beyond its own deadline. The thread is then left to finish, and its result is ignored.
     """
 
     __slots__ = ("_host", "_port", "_signal", "done", "found", "target")
@@ -182,7 +184,7 @@ class _LookUp:
 
 
 def error_text(code: int) -> str:
-    """The message for an errno value, as Go prints it."""
+    """Return the message for an errno value, in lowercase as Go prints it."""
     return os.strerror(code).lower()
 
 
@@ -209,7 +211,11 @@ def _addresses(host: str, port: str, flags: int = 0) -> list[_Address]:
 
 
 class _Race:
-    """The attempts and lookups in progress, by file descriptor, and those not yet started."""
+    """The state of one `connect_any` call.
+
+    `pending` holds the connection attempts and DNS lookups in progress, by file descriptor.
+    `waiting` holds the endpoints and addresses that have not been tried yet.
+    """
 
     def __init__(
         self,
@@ -295,7 +301,7 @@ class _Race:
             self._watch(look_up, look_up.done, select.POLLIN)
 
     def _found(self, target: _Target, addresses: Sequence[_Address]) -> None:
-        """Put the addresses at the front of the queue."""
+        """Queue an attempt for each address, ahead of the endpoints that have not been tried."""
         self.waiting.extendleft(_Attempt(target, *each) for each in reversed(addresses))
         self.next_start = self.clock()
 

@@ -60,7 +60,10 @@ def target_authority(text: str) -> str:
 
 
 def split_host_port(address: str) -> tuple[str, str]:
-    """Return the unbracketed host and the port. Raises AddressError like net.SplitHostPort."""
+    """Split an address into its host, without IPv6 brackets, and its port.
+
+    Raises AddressError for a malformed address, with the message of Go's `net.SplitHostPort`.
+    """
     if not address:
         raise AddressError("missing address")
     host, colon, port = address.rpartition(":")

@@ -8,10 +8,10 @@ ClientError
   OutcomeUnknown  ClientClosed  BadValue
 ```
 
-`str(error)` is the message that users see. In the Python API, it names the operation and the
-endpoint (`ClientError.during`). In `etcdctl`, etcd's own messages ("etcdserver: ...") appear
-unchanged, because users and scripts match them; other messages appear with their status code, as in
-the Go client.
+`str(error)` is the message that users see. In the Python API, the message names the operation and
+the endpoint, which `ClientError.during` records. In `etcdctl`, etcd's own messages ("etcdserver:
+...") appear unchanged, because users and scripts match them. Other messages appear there in the Go
+client's format: `rpc error: code = ... desc = ...`.
 """
 
 from __future__ import annotations
@@ -236,8 +236,8 @@ class Compacted(OutOfRange):
 class OutcomeUnknown(ClientError):
     """A write was sent but not confirmed. It may have been applied, or may be applied later.
 
-    The client never retries such a write. Retry it yourself only if it is idempotent, or read the
-    key first. `__cause__` holds the underlying error.
+    The client never retries such a write. Retry it yourself only if it is idempotent, or after
+    reading the key to check whether the write was applied. `__cause__` holds the underlying error.
     """
 
     def explain(self) -> str:

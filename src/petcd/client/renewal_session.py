@@ -5,9 +5,9 @@
   |------------------------------|----------------------------------------|
 ```
 
-The server counts the TTL from when it reads the request, so counting from when the request was sent
-never overestimates the lease's lifetime. Source: the behavior of etcd's client/v3 lessor, which
-counts from the response instead.
+The server restarts the TTL when it reads a keepalive request. This module counts from the earlier
+moment when the request was sent, so it never overestimates the lease's lifetime. The schedule is
+otherwise modeled on the lessor in etcd's client/v3, which counts from when the response arrives.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ class RenewalSession:
 
     @property
     def response_due(self) -> float:
-        """The time at which the pending request counts as unanswered."""
+        """The time at which to stop waiting for the pending request's response, or `NEVER`."""
         return (
             NEVER if self.sent_at is None else self.sent_at + self.ttl_s * RESPONSE_TIMEOUT_FRACTION
         )

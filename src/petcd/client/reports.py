@@ -83,7 +83,9 @@ class Alarm:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeysHash:
-    """A hash of one member's key history. Healthy members agree on it for the same revisions.
+    """A hash of one member's key history.
+
+    Healthy members return equal hashes if their `revision` and `compact_revision` are equal.
 
     Attributes:
         hash: The CRC-32C of all keys from `compact_revision` to `revision`.
@@ -98,7 +100,9 @@ class KeysHash:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Permission:
-    """A role's access to a key, a prefix or a range. The client's namespace is not applied.
+    """A role's access to a key, a prefix or a range.
+
+    Keys are given in full, as the server stores them: the client's namespace is not removed.
 
     Attributes:
         access: `"read"`, `"write"` or `"readwrite"`.

@@ -34,10 +34,10 @@ POLL_INTERVAL_S = 0.1
 
 
 class Renewer:
-    """Renews a set of leases. One task or thread calls `step`; others may call `wake`.
+    """Renews a set of leases. One task or thread calls `step` in a loop; others may call `wake`.
 
-    A `persistent` renewer fails over if a member has no leader, because another member may have
-    one.
+    If the connected member has no leader, a `persistent` renewer fails over to another member,
+    which may have a leader. Any other renewer raises the error from `step`.
     """
 
     def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
@@ -120,7 +120,11 @@ class Renewer:
     async def _responses(
         self, stream: Stream, sessions: list[RenewalSession], lost: float
     ) -> list[LeaseKeepAliveResponse]:
-        """Wait briefly for responses and return all that have arrived, possibly none."""
+        """Wait up to `POLL_INTERVAL_S` for responses, and return all that have arrived, if any.
+
+        `lost` is the earliest time at which one of the leases counts as lost. The wait never
+        extends past that time.
+        """
         io = self.channel.io
         missed = min(each.response_due for each in sessions)
         due = min(each.due for each in sessions)
@@ -148,7 +152,10 @@ class Renewer:
         return response
 
     async def _broken(self, lost: float) -> None:
-        """Fail over, back off, and schedule the unanswered renewals to be sent again."""
+        """Fail over, back off, and schedule the unanswered renewals to be sent again.
+
+        The backoff ends by `lost`, the earliest time at which one of the leases counts as lost.
+        """
         io = self.channel.io
         if self._stream is not None:
             left = self._stream.connection
@@ -163,9 +170,10 @@ class Renewer:
 async def renew(
     channel: Channel, lease_id: int, *, persistent: bool = False
 ) -> AsyncIterator[LeaseKeepAliveResponse]:
-    """Keep a lease alive, yielding each response, until the lease is lost or there is no leader.
+    """Keep a lease alive and yield each keepalive response.
 
-    With `persistent`, stop only when the lease is lost.
+    Stop when the lease is lost. Unless `persistent` is true, also stop when the connected member
+    has no leader.
     """
     renewer = Renewer(channel, persistent=persistent)
     session = renewer.add(lease_id, channel.dial_timeout_s + FIRST_RESPONSE_EXTRA_S)

@@ -12,9 +12,11 @@ after its last delivered event when a connection breaks, a member fails or a tok
 raises an exception if the history it needs is compacted or the user cannot read its keys. Closing
 the client ends all watches.
 
-If requests share a connection (asyncio), all watches share one stream, and one waiting task reads
-on behalf of all. Otherwise each watch has its own stream and connection. A watch whose events are
-not consumed is paused on the server and resumed later from the same revision.
+In the asyncio client, all watches share one gRPC stream, and one of the tasks waiting for events
+reads the stream on behalf of all. In the blocking client, each watch has its own stream and
+connection. If more than `KEPT_EVENTS_MAX` events of a watch are waiting to be consumed, the client
+stops the server from sending more. Once the application catches up, the watch resumes after the
+last event received.
 
 `petcd.client.blocking.watches` is generated from this file.
 """
@@ -51,7 +53,7 @@ class Watches:
     def __init__(self, channel: Channel) -> None:
         self._channel = channel
         self._feeds: set[Feed] = set()
-        """The feeds that have active watches."""
+        """The feeds (watch streams) that have at least one active watch."""
         self._shared = Feed(channel, self._feeds) if channel.io.shares_connections else None
 
     def open(
@@ -63,10 +65,10 @@ class Watches:
     ) -> Watch[T]:
         """Create a watch, which starts when it is entered or first iterated.
 
-        If a `reset` function is given, the watch survives compaction. The watch first delivers the
-        event `reset(revision)`, which means that the consumer must discard its state. It then
-        delivers every existing key as a put, and continues with new events. `what` describes the
-        watch in error messages.
+        If a `reset` function is given, the watch does not fail when the history it needs is
+        compacted. Instead it delivers the event `reset(revision)`, which tells the consumer to
+        discard its state. It then delivers a put for every watched key that exists at `revision`,
+        and continues with later events. `what` describes the watch in error messages.
         """
         watch = Watch(self._shared or Feed(self._channel, self._feeds), request, read, reset)
         watch.what = what
@@ -102,7 +104,10 @@ class Feed:
         return state
 
     async def read_for(self, watch: Watch[Any]) -> None:
-        """Read from the stream until `watch` has an update. Raises ClientError."""
+        """Wait until `watch` has an update, reading the stream unless another consumer already is.
+
+        Raises ClientError.
+        """
         try:
             while not watch.has_update():
                 if self._reader is None:
@@ -138,7 +143,10 @@ class Feed:
             signal.set()
 
     def _hand_over(self) -> None:
-        """Wake the next waiting consumer to read, or close the stream if no watch is left."""
+        """Wake the next waiting consumer so that it takes over reading the stream.
+
+        Close the stream instead if no watch is left. Do nothing while a consumer is still reading.
+        """
         if self._reader is not None:
             return
         if not self.watches:
@@ -197,8 +205,8 @@ class Watch(Generic[T]):
         """Wire events that have been received but not yet converted."""
         self._ready: deque[T] = deque()
         self._before: list[int] = []
-        """For each event put into `_ready`, the last revision whose events all precede that event.
-        """
+        """For each event of the batch in `_ready`, the value of `revision` while that event is the
+        next to be delivered: the last revision whose events have all been delivered."""
         self._end: WatchUpdate | None = None
         self._is_paused = False
         self._is_entering = False
@@ -250,7 +258,7 @@ class Watch(Generic[T]):
             try:
                 await self._refill()
             except e.ClientError as error:
-                if self._is_cancelled:  # Possibly because the client was closed.
+                if self._is_cancelled:  # Closing the client also cancels its watches.
                     break
                 error.during(self.what)
                 raise
@@ -299,7 +307,11 @@ class Watch(Generic[T]):
         await self._feed.read_for(self)
 
     async def _ended(self, end: WatchUpdate) -> None:
-        """Relist and restart after a compaction, or raise the error that ended the watch."""
+        """Handle `end`, the update with which the server cancelled the watch.
+
+        If the cause was a compaction and the watch has a `reset` function, read all watched keys
+        and restart the watch after that read. Otherwise raise the cause as an error.
+        """
         if not end.compact_revision:
             raise self._feed.watcher.fault or _error_of(end.message)
         if self._reset is None:
@@ -307,7 +319,7 @@ class Watch(Generic[T]):
             compacted.revision = end.compact_revision
             raise compacted
         pairs, revision = await self._relist()
-        if self._is_cancelled:  # Cancelled during the relist: a new watch would leak.
+        if self._is_cancelled:  # Cancelled while reading the keys: do not start a new watch.
             return
         self._before = [self.revision] * (1 + len(pairs))
         self._ready.append(self._reset(revision))
@@ -328,7 +340,7 @@ class Watch(Generic[T]):
                 body = await self._feed.channel.unary(
                     methods.RANGE, page.encode(), None, methods.REQUIRE_LEADER, repeatable=True
                 )
-            except e.Compacted:  # The revision was compacted between two pages.
+            except e.Compacted:  # A compaction removed the revision being listed: start over.
                 pairs, page.key, page.revision = [], self._request.key, 0
                 continue
             response = RangeResponse.decode(body)

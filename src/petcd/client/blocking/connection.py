@@ -4,14 +4,15 @@
 connection.unary(path, request, timeout_s)        -> response bytes, or ClientError
 stream = connection.stream(path)
 stream.send(message); stream.receive(timeout_s)   -> message, None at the end, or ClientError
-connection.poll_once(until, other_fd=fd)                 poll the socket once and process the input
+connection.poll_once(until, other_fd=fd)          poll the socket once and process the input
 ```
 
-Every call drives the whole connection: while one call waits, messages for other calls are queued in
-their streams. Only one thread may use a connection at a time, and the engine's callbacks must not
-make calls.
+There is no background reader. Whichever call is waiting does all the I/O of the connection, and
+queues any messages for other calls in their streams. Only one thread may use a connection at a
+time, and the engine's callbacks must not start gRPC calls.
 
-A lost connection ends its calls with Unavailable and stays `closed`. The channel reconnects.
+When the connection is lost, its calls fail with Unavailable and it stays `closed`. The `Channel`
+that uses it then opens a new connection.
 """
 
 from __future__ import annotations
@@ -38,20 +39,28 @@ if TYPE_CHECKING:
 
 READ_BYTES: Final = 64 << 10
 UNSENT_PAUSE_BYTES: Final = 256 << 10
-"""With more unsent bytes than this, the engine pauses its streams."""
+"""When more than this many bytes are waiting to be written to the socket, the HTTP/2 engine stops
+producing data for its streams."""
 RECEIVE_S: Final = 0.1
-"""How long `recv` blocks for a response before `poll` takes over. This saves a system call."""
+"""How long to wait for a response in a blocking `recv` before falling back to `poll`.
+
+A response that arrives within this time needs one system call instead of two.
+"""
 KEEPALIVE_MIN_S: Final = 10.0
-"""The shortest ping interval, as in grpc-go. Servers close connections below 5 s."""
+"""The minimum interval between keepalive pings, as in grpc-go.
+
+By default, a server closes a connection that pings more often than every 5 s.
+"""
 
 
 class Connection:
     """An open socket and its HTTP/2 engine.
 
-    The channel sets `endpoint` and `generation`. The pool sets `thread` to the thread that is using
-    the connection, and `on_free` to a function that is called when a stream is cancelled. A
-    connection with open calls is pinged after `keepalive_s` of silence (0 disables pings), and
-    counts as lost if nothing arrives within `keepalive_timeout_s`.
+    The `Channel` sets `endpoint` to the endpoint that was dialed, and `generation` to the pool's
+    failover count. The pool sets `thread` to the thread that is using the connection, and `on_free`
+    to a function that is called when a stream is cancelled. A connection with open calls is pinged
+    after `keepalive_s` of silence (0 disables pings), and counts as lost if nothing arrives within
+    `keepalive_timeout_s` of the ping.
     """
 
     __slots__ = (
@@ -128,7 +137,11 @@ class Connection:
         return not self.closed
 
     def greet(self, until: float | None, *, has_said_hello: bool) -> str:
-        """Wait for the server's first bytes. Return "" on success, or else the reason."""
+        """Wait for the server's first bytes. Return "" on success, or else why the wait failed.
+
+        `has_said_hello` means that the HTTP/2 preface from `hello()` was already sent while
+        dialing, so the engine's own copy of the preface is discarded.
+        """
         if has_said_hello:
             self.engine.take_output()
         while not self.heard and not self.closed:
@@ -175,7 +188,7 @@ class Connection:
                 call.cancel(DEADLINE_EXCEEDED, CONTEXT_DEADLINE)
                 self._write()
                 raise DeadlineExceeded(CONTEXT_DEADLINE, local=True)
-            self._exchange(until)  # ping ACKs go out with the next call, saving a packet
+            self._exchange(until)  # leaves ping ACKs for the next write, saving a packet
 
     # -- the socket --------------------------------------------------------------------------------
 
@@ -210,7 +223,11 @@ class Connection:
         return ready
 
     def _receive(self, until: float | None) -> bool:
-        """Block in `recv` for up to `RECEIVE_S`. Returns False if the caller must poll."""
+        """Block in `recv` for up to `RECEIVE_S`, and process the input.
+
+        Returns False if nothing arrived or a blocking `recv` cannot be used now. The caller must
+        then wait with `poll`.
+        """
         if not self._nowait_flag or self._writing:
             return False
         if until is not None and until - self.clock() < RECEIVE_S:
@@ -314,16 +331,17 @@ class Connection:
     def abort(self) -> None:
         """Make all waiting calls fail with a lost connection. Safe to call from any thread."""
         try:
-            sockets.socket.shutdown(self.sock, sockets.SHUT_RDWR)  # leaves the TLS state alone
+            sockets.socket.shutdown(self.sock, sockets.SHUT_RDWR)  # bypasses the TLS layer
         except OSError:
             pass  # the socket is already closed
 
 
 def _enable_timed_reads(sock: socket.socket) -> int:
-    """Make reads block for up to `RECEIVE_S`, and return the flag for a non-blocking call.
+    """Make `recv` block for at most `RECEIVE_S`, and return `MSG_DONTWAIT`.
 
-    Returns 0 and changes nothing for TLS sockets, which buffer data, and for gevent sockets, which
-    must yield to other greenlets.
+    Passing the returned flag makes a single `recv` or `send` non-blocking. Returns 0 and changes
+    nothing for TLS sockets, which buffer data, and for gevent sockets, which must yield to other
+    greenlets.
     """
     if type(sock).__module__ not in ("socket", "_socket"):
         return 0
@@ -400,6 +418,9 @@ class Stream:
         self.connection.abort()
 
     def cancel(self) -> None:
-        """Cancel the stream, even if it has ended. No further messages arrive."""
+        """Cancel the stream and release its connection. Also safe after the stream has ended.
+
+        No further messages arrive.
+        """
         self.call.cancel()
         self.connection.freed()

@@ -1,8 +1,9 @@
 """The client's runtime services for blocking code: clock, randomness, connections and threads.
 
-This is the counterpart of `client/aio/io.py`, with the same names. Locks and threads are looked up
-at the time of use, so that gevent's monkey patching takes effect. `threading` is imported only for
-background work, because it would slow down every start of `etcdctl`.
+This module is the blocking counterpart of `client/aio/io.py`, and defines the same class and method
+names. The functions that create locks and threads are looked up each time they are used, so that
+gevent's monkey patching takes effect. `threading` is imported only when a background thread is
+needed, because the import would slow down every start of `etcdctl`.
 """
 
 from __future__ import annotations
@@ -57,7 +58,7 @@ class Io:
         return self._tls is not None
 
     def home(self) -> object:
-        """Identify where a connection can be used: the current process."""
+        """Return the process ID. A connection is usable only in the process that opened it."""
         return os.getpid()
 
     def caller(self) -> object:
@@ -99,7 +100,8 @@ class Io:
             connection.close()
             left.remove(endpoint)
             if fault == CONTEXT_DEADLINE:
-                # No message, so that the caller keeps the earlier, more specific error.
+                # Raise without a message, so that the caller reports the more specific error of an
+                # earlier connection attempt, if there was one.
                 raise DialTimeout()
             if not left:
                 raise DialError(fault, connected=True)

@@ -22,8 +22,8 @@ Dial = Callable[[float | None], Connection]
 class Pool:
     """Holds the connections of one channel.
 
-    `generation` increases on each failover. Connections of an earlier generation get no new
-    requests.
+    `generation` is a counter that increases on each failover to another member. A connection that
+    was opened before the latest increase gets no new requests.
 
     The pool is thread-safe without a lock, because single set and deque operations are atomic.
     """
@@ -54,7 +54,7 @@ class Pool:
 
     def give(self, connection: Connection) -> None:
         """Return a connection to the pool after a request."""
-        if connection not in self._open:  # The connection belongs to the parent process.
+        if connection not in self._open:  # Inherited from the parent process through a fork.
             connection.sock.close()
         elif connection.generation == self.generation and not connection.closed:
             self._free.append(connection)
@@ -81,8 +81,8 @@ class Pool:
     def close(self) -> None:
         """Close all connections.
 
-        A connection that another thread is using is only aborted. That thread then closes the
-        connection.
+        If another thread is using a connection, its socket is only shut down, which makes that
+        thread's request fail. That thread then closes the connection.
         """
         self.generation += 1
         while (free := self.take()) is not None:

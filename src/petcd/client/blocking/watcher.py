@@ -30,13 +30,15 @@ from petcd.wire.watch import WatchCreateRequest
 BACKOFF_FIRST_S = 0.001
 BACKOFF_GROWTH = 1.25
 BACKOFF_MAX_S = 0.1
-"""Backoff before reopening a broken stream, as in etcd's Go client."""
+"""Exponential backoff before reopening a broken stream: the first delay, its growth factor and the
+maximum delay. etcd's Go client uses these values too."""
 SILENCE_S = 15.0
 """A persistent watcher sends a progress request after this long without a message."""
 PROGRESS_TIMEOUT_S = 15.0
-"""How long to wait for the response to that progress request."""
+"""How long a persistent watcher waits for the response to its progress request."""
 OPEN_S = 5.0
-"""Time limit for one attempt to open a stream, so that an interrupt is noticed during an outage."""
+"""A persistent watcher's time limit for one attempt to open a stream. The limit lets `wait` notice
+a call to `interrupt` while the cluster is unreachable."""
 
 _AUTH_ERRORS = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
@@ -59,7 +61,11 @@ class Watcher:
         self._asked_at: float | None = None
         """When the pending progress request was sent, or None if none is pending."""
         self._supports_progress = False
-        """Whether this stream has had a progress response. etcd's proxies never send one."""
+        """Whether the server has answered a progress request on this stream.
+
+        etcd's proxies never answer one, so an unanswered request causes a failover only if this is
+        true.
+        """
 
     def create(self, request: WatchCreateRequest) -> Watch:
         """Queue the request for a new watch."""
@@ -139,8 +145,9 @@ class Watcher:
         try:
             while (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
-            # Return these before handling a closed stream: a cancellation during the backoff would
-            # lose them.
+            # Return the updates before checking whether the stream has closed. Handling a closed
+            # stream includes a backoff sleep, and a task cancellation during that sleep would lose
+            # them.
             if updates:
                 return updates
             if stream is self._stream and stream.ended():
@@ -172,7 +179,8 @@ class Watcher:
     def _has_old_token(self, update: WatchUpdate) -> bool:
         """Return whether a new watch may have been rejected only because of an expired token.
 
-        The server checks the stream's token each time a watch is created.
+        A stream keeps the auth token that it was opened with, and the server checks that token
+        again each time a watch is created on the stream.
         """
         if not (self._persistent and self.channel.credentials and update.message in _AUTH_ERRORS):
             return False

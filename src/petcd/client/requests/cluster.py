@@ -13,7 +13,7 @@ from petcd.wire import cluster as wire
 
 
 def members(linearizable: bool = True) -> Call[list[Member]]:
-    """List the members, either linearizably or from one member's local view."""
+    """List the members. Unless `linearizable`, the member replies from possibly stale state."""
     request = wire.MemberListRequest(linearizable=linearizable).encode()
     return Call(methods.MEMBER_LIST, request, _listed, True, "list of members", not linearizable)
 
@@ -34,7 +34,7 @@ def member_of(message: wire.Member) -> Member:
 
 
 def add(peer_urls: str | Iterable[str], learner: bool = False) -> Call[Member]:
-    """Add a member or learner to the cluster configuration. The operator starts it afterwards."""
+    """Add a member or learner to the cluster configuration. This does not start its process."""
     urls = _urls(peer_urls)
     request = wire.MemberAddRequest(peerURLs=urls, isLearner=learner).encode()
     return Call(methods.MEMBER_ADD, request, _added, what=f"add member {', '.join(urls)}")

@@ -8,13 +8,14 @@ app/z                       app/z         a key
 ```
 
 Keys are read in small pages. If a page ends inside a folder, the next request counts the folder's
-keys, and the request after that continues past the folder. A folder therefore costs the same number
-of requests regardless of its size. The two requests are not combined in a transaction, because etcd
-3.5.1 crashes when a read-only transaction times out.
+keys, and the request after that continues past the folder. Even a very large folder therefore costs
+only these two requests. The two requests are not combined in a transaction, because etcd 3.5.1
+crashes when a read-only transaction times out.
 
-Leading separators are part of a name: under the empty prefix, the key `/a/b` is in the folder
-`/a/`. Each request reads the latest revision, because a past revision would make the server look up
-every key. Counts may therefore come from different revisions.
+Separators directly after the listed prefix belong to the child's name: under the empty prefix, the
+key `/a/b` is in the folder `/a/`, not `/`. Each request reads the latest revision, because at a
+past revision the server would have to look up every key in the range to count it. The key counts of
+different folders may therefore come from different revisions.
 """
 
 from __future__ import annotations
@@ -34,9 +35,9 @@ from petcd.client.transactions import Get
 V = TypeVar("V")
 
 PAGE_KEYS = 100
-"""Initial page size. Reading this many keys takes about as long as one more request."""
+"""Keys in the first page. Reading this many keys takes about as long as one extra round trip."""
 PAGE_KEYS_MAX = 5_000
-"""Pages grow to this size while there are no folders to skip."""
+"""The maximum page size in keys. The size doubles after each page that does not end in a folder."""
 
 
 class Listing(Generic[V]):
@@ -117,7 +118,10 @@ class Listing(Generic[V]):
             self._found.append(Child(last.raw_key, last.name, count, None))
 
     def _add(self, kv: KeyValue[V]) -> bool:
-        """Add a key. Return False, and set the cursor, if the key would exceed the limit."""
+        """Add a key as a new child, or count it in the last folder if it belongs there.
+
+        If a new child would exceed the listing's limit, set the cursor instead and return False.
+        """
         last = self._found[-1] if self._found else None
         if last is not None and last.is_folder and kv.raw_key.startswith(last.raw_key):
             self._recount(last.count + 1)
@@ -133,10 +137,10 @@ class Listing(Generic[V]):
 
 
 def folder_of(key: bytes, start: int, separator: bytes) -> bytes:
-    """Return the prefix of the folder that contains `key`, searching from byte offset `start`.
+    """Return the prefix of the folder that contains `key`, or b"" if `key` is a direct child.
 
-    Return empty bytes if the key is a direct child. Separators at `start` are part of the folder's
-    name.
+    `start` is the length of the listed prefix. Separators that directly follow that prefix are part
+    of the folder's name. The next separator after them ends the name.
     """
     step = len(separator)
     while key.startswith(separator, start):

@@ -1,7 +1,8 @@
 """Builds the requests for the waiter queue of locks and elections.
 
-Keys here are full keys, including the namespace, because the messages are built by
-`petcd.wire.lock_queue` and `petcd.wire.queue_position`, which `etcdctl` also uses.
+Callers must pass keys that already include the client's namespace. The messages are built by
+`petcd.wire.lock_queue` and `petcd.wire.queue_position`, which `etcdctl` also uses and which do not
+add a namespace.
 """
 
 from __future__ import annotations
@@ -46,7 +47,10 @@ def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Cal
 
 
 def leader(view: View[V], name: bytes) -> Call[tuple[KeyValue[V] | None, int]]:
-    """Find the oldest waiter key, or None if there is none, and the revision of the read."""
+    """Read the oldest waiter key of the election `name`, which is the leader's key.
+
+    The result is that key (None if there are no waiters) and the store revision of the read.
+    """
     request = first_waiter(name).encode()
     what = f"leader of {to_text(name)!r:.80}"
     return Call(methods.RANGE, request, partial(_leader, view), True, what)

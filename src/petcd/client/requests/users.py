@@ -40,7 +40,10 @@ def enabled() -> Call[bool]:
 
 
 def anonymous_login() -> Call[None]:
-    """Log in without a user name. This always fails, and the error shows if auth is enabled."""
+    """Probe whether authentication is enabled, by logging in without a user name.
+
+    The request always fails. The caller tells from the error whether authentication is enabled.
+    """
     return Call(methods.AUTHENTICATE, b"", done, True, "authentication status")
 
 
@@ -52,7 +55,7 @@ def _enabled(response: bytes) -> bool:
 
 
 def add_user(name: str, password: str | None) -> Call[None]:
-    """Create a user. Without a password, the user needs a client certificate."""
+    """Create a user. If `password` is None, the user can authenticate only by certificate."""
     options = wire.UserAddOptions(no_password=password is None)
     request = wire.AuthUserAddRequest(name=name, password=password or "", options=options)
     return _write(methods.USER_ADD, request, f"add user {name!r}")
@@ -160,7 +163,10 @@ def grant_permission(
     start: Text | None = None,
     end: Text | None = None,
 ) -> Call[None]:
-    """Grant a permission to a role, or change its access type for the same keys."""
+    """Grant a permission to a role.
+
+    If the role already has a permission for exactly these keys, `access` replaces its access type.
+    """
     if access not in _ACCESS:
         raise invalid(f"access={access!r}: must be one of {', '.join(_ACCESS)}")
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)

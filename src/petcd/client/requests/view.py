@@ -32,7 +32,8 @@ class View(Generic[V]):
     __slots__ = ("codec", "end", "namespace")
 
     def __init__(self, codec: Codec[V], namespace: Text = b"") -> None:
-        # A `str` has an `encode` method, so it would fail confusingly later.
+        # Reject a codec name such as "json" now. A `str` has an `encode` method, so it would
+        # otherwise pass for a codec and cause a confusing error later.
         if isinstance(codec, str):
             raise TypeError(f"codec={codec!r}: use petcd.TEXT, petcd.BYTES or petcd.JSON")
         self.codec = codec
@@ -67,7 +68,7 @@ class View(Generic[V]):
         return first, self.end if end is None else self._end(to_bytes(end))
 
     def _end(self, end: bytes) -> bytes:
-        if end in (b"", FROM_KEY):  # The server gives these two range ends a special meaning.
+        if end in (b"", FROM_KEY):  # To the server, these mean "one key" and "no upper bound".
             raise invalid(f"end={end!r} selects no keys; omit it for a range without an end")
         return self.namespace + end
 

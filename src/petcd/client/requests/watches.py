@@ -49,7 +49,10 @@ def events(view: View[V], messages: Sequence[wire.Event]) -> list[Event[V]]:
 
 
 def reset(view: View[V], revision: int) -> Event[V]:
-    """Build the "reset" event that precedes a relist of all keys at `revision`."""
+    """Build the "reset" event that a watch delivers when it recovers from a compaction.
+
+    The watch follows this event with a put for each watched key that exists at `revision`.
+    """
     return Event("reset", KeyValue((b"", 0, revision, 0, b"", 0), view.codec))
 
 

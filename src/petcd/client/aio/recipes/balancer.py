@@ -48,7 +48,11 @@ class Balancer:
         self._seen = -1
         self._services: list[Service] = []
         self._credit: dict[str, float] = {}
-        """Smooth weighted round-robin credit by instance key. The highest credit is picked next."""
+        """Each instance's credit in the smooth weighted round-robin algorithm, by registration key.
+
+        Every pick adds each candidate's weight to its credit, chooses the candidate with the
+        highest credit, and subtracts the sum of the weights from that candidate's credit.
+        """
         self._used: Counter[str] = Counter()
 
     @property
@@ -71,9 +75,10 @@ class Balancer:
 
     @contextmanager
     def using(self) -> Iterator[Service]:
-        """Pick an instance and count it as in use until the block exits.
+        """Pick an instance and count it as in use until the `with` block exits.
 
-        The `"least used"` policy relies on these counts.
+        The `"least used"` policy picks the instance with the fewest active `using()` blocks on this
+        balancer.
 
         Yields:
             The chosen instance.

@@ -1,6 +1,7 @@
-"""The recipes' access to their client, with deadlines and retries.
+"""`RecipeContext`, through which recipes send requests with deadlines and retries.
 
-`until` is always a deadline on the `Io` clock. `math.inf` means no deadline.
+Every `until` argument is an absolute deadline in seconds, on the clock of `Io.now()`. `math.inf`
+means no deadline.
 
 `petcd.client.blocking.recipes.context` is generated from this file.
 """
@@ -58,7 +59,11 @@ class RecipeClient(Protocol[V]):
 
 
 class RecipeContext(Generic[V]):
-    """Sends requests for recipes. `view` uses the client's codec, and `raw` uses plain bytes."""
+    """Sends requests for recipes.
+
+    The attributes `view` and `raw` both add the client's namespace to keys. `view` encodes and
+    decodes values with the client's codec, whereas `raw` leaves them as bytes.
+    """
 
     def __init__(
         self,
@@ -79,7 +84,7 @@ class RecipeContext(Generic[V]):
         return inf if timeout is None else self.io.now() + timeout
 
     def deadline(self, timeout: float | None) -> float:
-        """Return the deadline for a request. `None` means the client's timeout."""
+        """Return the deadline `timeout` seconds from now. `None` means the client's timeout."""
         return self.until(self._calls.timeout_s if timeout is None else timeout)
 
     def with_codec(self, pair: KeyValue[bytes]) -> KeyValue[V]:
@@ -87,7 +92,8 @@ class RecipeContext(Generic[V]):
         return KeyValue(pair._pair, self.view.codec)
 
     def finite(self, until: float) -> float | None:
-        """Return the deadline as locks and events expect it: `None` instead of infinity."""
+        """Return `until`, or None if it is infinite: `Io` locks and events take None for no
+        deadline."""
         return None if until == inf else until
 
     async def wait(self, signal: Signal, until: float = inf) -> bool:
@@ -108,7 +114,7 @@ class RecipeContext(Generic[V]):
             await self.io.sleep(PAUSE_S)
 
     async def once(self, call: Call[T], until: float = inf) -> T:
-        """Send a request without the retries of `send`. Raises ClientError."""
+        """Send a request with only the channel's own retries, unlike `send`. Raises ClientError."""
         return await self._calls.send(call, self._left(until))
 
     def is_late(self, until: float) -> bool:
@@ -122,9 +128,10 @@ class RecipeContext(Generic[V]):
     async def lease(
         self, ttl: int, on_lost: Callable[[AsyncLease], object] | None = None, until: float = inf
     ) -> AsyncLease:
-        """Grant a lease and keep it alive, retrying like `send`.
+        """Grant a lease and keep it alive. Transient errors are retried until the deadline.
 
-        A lease whose grant response was lost is never renewed, so it expires.
+        If the response to a grant is lost, the retry grants a second lease. The first lease is
+        never renewed, so it expires.
         """
         while True:
             try:

@@ -66,7 +66,7 @@ class Counter:
         return await self._context.send(kv.get(self._context.raw, self._name), until)
 
     async def close(self) -> None:
-        """Revoke this object's session lease. The counter keeps its value."""
+        """Revoke the lease that this object uses to deduplicate retries. The value is kept."""
         await self._writer.close()
 
     async def __aenter__(self) -> Self:

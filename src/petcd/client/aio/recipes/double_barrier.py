@@ -1,14 +1,14 @@
 """A double barrier: participants enter together and leave together.
 
     NAME/waiters/<lease in hex>   one key per participant, ordered by create revision
-    NAME/ready                    written by the participant that completes the group
+    NAME/ready                    written by the last participant to enter
 
-The first participant to enter is the last to leave: its key shows the others that some participant
-is still working. On leaving, that first participant deletes the `ready` key, so that the barrier
-can be reused.
+The first participant to enter keeps its waiter key until all other waiter keys are gone, and the
+other participants wait for that key to be deleted before they leave. The first participant also
+deletes the `ready` key when it leaves, so that the barrier can be reused.
 
-The keys are the same as in etcd's Go `recipe.DoubleBarrier`, so Go clients can take part. Each
-waiter key has a lease, so the others stop waiting for a participant that dies.
+etcd's Go `recipe.DoubleBarrier` uses the same key layout, so Go clients can take part. Each waiter
+key has a lease, so the others stop waiting for a participant that dies.
 
 `petcd.client.blocking.recipes.double_barrier` is generated from this file.
 """
@@ -41,7 +41,7 @@ class DoubleBarrier:
         self._ttl = ttl
         self._lease: AsyncLease | None = None
         self._ready_at = 0
-        """The revision at which the group became complete, or 0 outside the barrier."""
+        """The revision at which `NAME/ready` was written, or 0 while outside the barrier."""
         self._watch: Watch[Any] | None = None
 
     async def enter(self, timeout: float | None = None) -> bool:
@@ -77,7 +77,11 @@ class DoubleBarrier:
                 return False
 
     async def _wait_with(self, lease: AsyncLease, until: float) -> int:
-        """Return the revision at which the group became complete, or 0 on lease loss or timeout."""
+        """Create the waiter key under `lease`, and wait until all participants have entered.
+
+        Return the revision at which `NAME/ready` was written, or 0 if the lease is lost or the
+        deadline passes first.
+        """
         key, ready = self._waiter_key(lease), f"{self._name}/ready"
         since = await self._context.send(
             lock_queue.join(self._context.raw.key(key), b"", lease.id),
@@ -108,7 +112,7 @@ class DoubleBarrier:
             if not lease.lost:  # If the lease is lost after this check, `_lost` cancels the watch.
                 event = await self._context.next_event(self._watch, until)
                 if event is not None and event.kind == "put" and event.revision > since:
-                    return event.revision  # The `ready` key may already have been deleted again.
+                    return event.revision  # Do not reread `ready`: it may be deleted by now.
 
     async def leave(self, timeout: float | None = None) -> bool:
         """Mark this participant as finished and wait until all participants have finished.
@@ -117,9 +121,9 @@ class DoubleBarrier:
             timeout: Seconds to wait. `None` waits forever.
 
         Returns:
-            `True` if all have finished, `False` if the timeout expired. After a timeout, this
-            participant still counts as finished, unless it was the first to enter; call `leave`
-            again to keep waiting.
+            `True` if all have finished, `False` if the timeout expired; call `leave` again to keep
+            waiting. After a timeout, the others do not wait for this participant, unless it was
+            the first to enter: they then stay blocked until it calls `leave` again or `give_up`.
         """
         until = self._context.until(timeout)
         while self._ready_at:
@@ -158,7 +162,11 @@ class DoubleBarrier:
     async def _write(
         self, waiter_key: str, wanted: Put | Delete, until: float
     ) -> TransactionResult[bytes]:
-        """Write only if the waiter key exists, so a late request cannot affect the next round."""
+        """Apply `wanted` only if `waiter_key` still exists.
+
+        A delayed request that arrives after this participant has left therefore cannot affect the
+        next group that uses the barrier.
+        """
         once = Txn([Key(waiter_key).version > 0], [wanted])
         return await self._context.send(
             txn.transaction(self._context.raw, once), self._request_deadline(until)
@@ -168,7 +176,7 @@ class DoubleBarrier:
         return f"{self._name}/waiters/{lease.id:x}"
 
     def _request_deadline(self, until: float) -> float:
-        """Return the deadline for a request: `until`, extended to at least the client's timeout.
+        """Return the deadline for a request: the later of `until` and one client timeout from now.
 
         `until` limits only the wait for other participants, not the requests.
         """
@@ -191,7 +199,8 @@ class DoubleBarrier:
         try:
             if error is None:
                 await self.leave()
-        # Also on an exception or cancellation, or the other participants would wait forever.
+        # Withdraw even after an exception or cancellation. Otherwise the other participants would
+        # wait for this one forever.
         finally:
             await self.give_up()
 

@@ -1,7 +1,7 @@
 """Leader election, built on `lock_queue`.
 
-The keys are the same as in Go's `concurrency.Election`, etcd's election service and `etcdctl
-elect`, so all of them can take part in one election.
+Go's `concurrency.Election`, etcd's election service and `etcdctl elect` use the same key layout, so
+their candidates can compete with this module's candidates in one election.
 
 `petcd.client.blocking.recipes.election` is generated from this file.
 """
@@ -56,7 +56,7 @@ class Election(Holder, Generic[V]):
         """
         if not self.lost:
             raise RuntimeError(f"{self!r}: already the leader; use proclaim() to change the value")
-        await self.resign()  # Clean up after lost leadership.
+        await self.resign()  # If an earlier leadership was lost, revoke its lease.
         waiter = Waiter(
             self._context, self._queue, self._context.view.codec.encode(value), self._notify
         )
@@ -94,7 +94,8 @@ class Election(Holder, Generic[V]):
             if current is None or current.create_revision != ownership.token:
                 return False
             ownership.revision = current.revision
-            # An earlier attempt succeeded, but its response was lost.
+            # The key already has the new value: an earlier attempt succeeded, but its response was
+            # lost.
             if current.raw_value == data:
                 return True
 
@@ -118,12 +119,12 @@ class Election(Holder, Generic[V]):
         return await self._context.send(lock_queue.leader(self._context.view, name))
 
     async def observe(self) -> AsyncIterator[KeyValue[V]]:
-        """Follow the leader until the client is closed.
+        """Yield the current leader and each change of leader, until the client is closed.
 
         If changes happen in quick succession, some may be skipped, but never the latest.
 
         Yields:
-            The current leader's key, then the key again for each new leader or proclaimed value.
+            The current leader's key, then the leader's key after each election or proclaimed value.
 
         Example:
             ```python

@@ -1,7 +1,7 @@
 """Distributed mutexes, read-write locks and semaphores, built on `lock_queue`.
 
-The keys are the same as in Go's `concurrency.Mutex`, etcd's lock service and `etcdctl lock`, so all
-of them exclude each other.
+Go's `concurrency.Mutex`, etcd's lock service and `etcdctl lock` use the same key layout, so a lock
+held through any of them also blocks a `Lock` of the same name, and vice versa.
 
 `petcd.client.blocking.recipes.lock` is generated from this file.
 """
@@ -59,7 +59,8 @@ class Lock(Holder):
     async def acquire(self, timeout: float | None = None) -> bool:
         """Wait until the lock is acquired.
 
-        Transient errors are retried until `timeout`, and for at least the client's timeout.
+        Transient errors are retried until `timeout` expires. Even if `timeout` is shorter than the
+        client's request timeout, each request is retried for that full request timeout.
 
         Args:
             timeout: Seconds to wait for other holders. 0 tries once, and `None` waits forever.

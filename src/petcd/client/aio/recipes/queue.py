@@ -4,14 +4,14 @@
     NAME/claims/...                  a worker's claim on a job, attached to the worker's lease
     NAME/dead/...                    a job that exceeded its delivery attempts
 
-A job is claimed by one worker at a time, in order of priority and then age. If the worker dies or
-is partitioned for `ttl` seconds, its claim expires and the job is redelivered. Once `done` has
-returned True, the job is never delivered again. Each claim rewrites the job's key, so the key's
-version counts the deliveries.
+Workers claim jobs in order of priority and then age, and only one worker at a time holds the claim
+on a job. If that worker dies or is partitioned for `ttl` seconds, its claim expires and the job is
+redelivered. Once `Job.done` has returned True, the job is never delivered again. Each claim
+rewrites the job's key, so the number of deliveries is the key's version minus 1.
 
-Jobs are ordered by the store's revision at the time of the push, not by a clock: a push that starts
-after another has returned is ordered after it. `max_age` and `max_jobs` keep a queue without
-workers from filling the store.
+A job's age is determined by the store's revision at the time of the push, not by a clock: if one
+push returns before another starts, the first job is ordered before the second job of equal
+priority. The `max_age` and `max_jobs` limits keep a queue without workers from filling the store.
 
 `petcd.client.blocking.recipes.queue` is generated from this file.
 """
@@ -35,7 +35,10 @@ V = TypeVar("V")
 
 PRIORITY, PRIORITY_MAX = 5, 999
 EXTRA_CANDIDATES = 8
-"""A search for an unclaimed job reads as many jobs as there are claims, plus this many."""
+"""How many jobs a worker reads on its first attempt to find an unclaimed job.
+
+If all of them are claimed, each further page holds this many jobs plus the number of claims.
+"""
 
 
 class Job(Generic[V]):
@@ -105,7 +108,7 @@ class Job(Generic[V]):
         if kind is None:
             await self.done()
         else:
-            with suppress(e.ClientError):  # The block's own exception is more informative.
+            with suppress(e.ClientError):  # Propagate the block's exception instead.
                 await self.again()
 
 
@@ -201,7 +204,8 @@ class Queue(Generic[V]):
         while True:
             free, revision = await self._free()
             if free:
-                # After a conflict, choose at random so that workers do not collide again.
+                # Try the first unclaimed job. After a failed claim, choose at random among the
+                # first few unclaimed jobs, so that competing workers do not collide again.
                 chosen = free[
                     int(
                         self._context.io.random() * min(len(free), 1 + conflicts * EXTRA_CANDIDATES)
@@ -217,15 +221,19 @@ class Queue(Generic[V]):
                 await self._wait(revision + 1, until)
 
     async def _free(self) -> tuple[list[KeyValue[bytes]], int]:
-        """Return the first unclaimed jobs (keys only), and the revision after which to watch."""
+        """Return the unclaimed jobs nearest the front of the queue (keys only), and a revision.
+
+        If there are no unclaimed jobs, the caller must watch for changes after that revision.
+        """
         start, limit, since = self._jobs, EXTRA_CANDIDATES, 0
         while True:
             claims = Get(prefix=self._claims, keys_only=True)
             jobs = Get(start=start, end=self._jobs[:-1] + "0", keys_only=True, limit=limit)
             call = txn.transaction(self._context.raw, Txn([], [claims, jobs]))
             result = await self._context.send(call)
-            # Watch from the revision of the first page, because later pages miss jobs that are
-            # added before their start key.
+            # Return the revision of the first page, not the last. A job that is added between two
+            # pages may sort before the later page's start key, and only a watch from the earlier
+            # revision finds that job.
             since = since or result.revision
             claimed, page = result.responses
             taken = {kv.key.removeprefix(self._claims) for kv in claimed}
@@ -235,11 +243,15 @@ class Queue(Generic[V]):
             start, limit = page[-1].key + "\0", len(taken) + EXTRA_CANDIDATES
 
     async def _claim(self, found: KeyValue[bytes]) -> Job[V] | None:
-        """Claim a job. Return None if another worker was faster or the job was dead-lettered."""
+        """Claim the job `found`.
+
+        Return None if the claim did not succeed or could not be confirmed (for example, another
+        worker was faster), or if the job had used all its attempts and was dead-lettered instead.
+        """
         sent: list[tuple[AsyncLease, Txn]] = []
         try:
             return await self._take(found, sent)
-        except (e.ClientClosed, GeneratorExit):  # The claim can no longer be undone from here.
+        except (e.ClientClosed, GeneratorExit):  # No request can be sent to undo the claim.
             raise
         except BaseException as error:  # The caller will not get the job, so undo the claim.
             if sent and self.writer.is_on(sent[-1][0]):
@@ -251,7 +263,11 @@ class Queue(Generic[V]):
     async def _take(
         self, found: KeyValue[bytes], sent: list[tuple[AsyncLease, Txn]]
     ) -> Job[V] | None:
-        """Write the claim. Append each attempt's session lease and undo transaction to `sent`."""
+        """Write the claim on the job `found`, and return the job, or None if it was not obtained.
+
+        For each attempt, append to `sent` the lease of the claim and a transaction that deletes the
+        claim, so that `_claim` can undo the claim if this call is interrupted.
+        """
         key, claim = found.key, self.claim_of(found.key)
 
         def claiming(lease: AsyncLease) -> Txn:
@@ -270,7 +286,7 @@ class Queue(Generic[V]):
             sent.clear()  # The claim was rejected, so there is nothing to undo.
             raise
         lease = sent[-1][0]
-        if written is None or lease.lost:  # This process may have been paused since the write.
+        if written is None or lease.lost:  # The lease can expire during a process pause.
             return None
         if written.responses:
             pair = written.responses[2]
@@ -304,23 +320,32 @@ class Queue(Generic[V]):
         return self._claims + key.removeprefix(self._jobs)
 
     async def finish(self, job: Job[V], then: list[Delete | Put]) -> bool:
-        """Delete a job's claim and run the operations in `then`, unless the claim is lost. For
-        internal use."""
+        """Delete a job's claim and run the operations in `then`, atomically. For internal use.
+
+        Return False, without running the operations, if this worker has lost the claim.
+        """
         try:
             return await self._end(job, then)
         except e.OutcomeUnknown:
-            # The session lease is still alive, so no other worker has the job.
+            # While the claim's lease is alive, no other worker can take the job, so the unknown
+            # outcome can be left to the caller.
             if self.writer.is_on(job._lease):
                 raise
-        # This client considers the lease lost, but it may not have expired in the cluster yet.
-        # Deleting the claim ensures that a request still in flight has no effect.
+        # This client considers the lease lost, but the lease may not have expired in the cluster
+        # yet. Delete the claim, so that the unconfirmed request fails if it is still in flight. If
+        # the claim is already gone, the request counts as applied if the job is gone too and was
+        # not dead-lettered.
         job_keys = [Get(job.pair.key), Get(self._dead_letter_key(job.pair.key))]
         leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], job_keys)
         left = await self._context.send(txn.transaction(self._context.raw, leaving))
         return not left.succeeded and left.responses == [None, None]
 
     async def give_back(self, job: Job[V]) -> bool:
-        """Delete a job's claim, retrying until its lease is lost. For internal use."""
+        """Requeue a job by deleting its claim. For internal use.
+
+        Transient errors are retried until the claim's lease is lost. Return False if the claim or
+        its lease was lost first.
+        """
         while not job.lost:
             with suppress(*TRANSIENT_ERRORS):
                 return await self._end(job, [], job._lease.remaining() + 2 * PAUSE_S)

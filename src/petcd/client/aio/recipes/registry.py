@@ -226,7 +226,8 @@ class Registration:
                     await self._adjust()
                 except e.ClientClosed:
                     return
-                # Retry after any error, because its cause may be fixed later.
+                # Retry in a second even if the error is not transient, because its cause (such as a
+                # missing permission) may be fixed later.
                 except e.ClientError:
                     await self._context.wait(self._wake, self._context.until(1.0))
                     self._wake.set()
@@ -263,7 +264,10 @@ def _value(service: Service) -> bytes:
 
 
 def services_of(prefix: str, name: str, pairs: Iterable[KeyValue[Any]]) -> list[Service]:
-    """Decode the instances of service `name` (`""` for all). Skip keys that are not valid."""
+    """Decode the instances of service `name` (`""` for all) from keys under `prefix`.
+
+    Skip any key that has no service name, or whose value is not JSON with a string `Addr`.
+    """
     found = [_service(prefix, pair) for pair in pairs]
     return [each for each in found if each is not None and name in ("", each.name)]
 

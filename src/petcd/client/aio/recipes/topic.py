@@ -2,12 +2,12 @@
 
     NAME/messages/REVISION-ID    the message, encoded by the client's codec
     NAME/groups/GROUP/position   the position of the last message copied to the group's queue
-    NAME/groups/GROUP/...        the group's job queue, laid out as in `queue`
+    NAME/groups/GROUP/...        the group's job queue, with the key layout of the `queue` module
 
 A message's position is the create revision of its key, so positions increase and all subscribers
-see the same order. When a group member finds the group's queue empty, it copies the next messages
-into the queue and advances the position in one transaction. An abandoned group therefore uses
-almost no space.
+see the same order. When a consumer finds no unclaimed job in its group's queue, it copies the next
+messages into the queue and advances the group's `position` key in one transaction. Only consumers
+copy messages, so a group without consumers uses almost no space.
 
 `petcd.client.blocking.recipes.topic` is generated from this file.
 """
@@ -34,9 +34,11 @@ V = TypeVar("V")
 PAGE_MESSAGES = 500
 """Messages per page when a subscriber replays retained messages."""
 MOVED_MESSAGES, MOVED_BYTES = 50, 500_000
-"""Limits on one copy to a group's queue. A transaction allows 128 operations and 1.5 MB."""
+"""The maximum number of messages, and of value bytes, that one transaction copies to a consumer
+group's queue. By default, the server allows 128 operations and 1.5 MB per transaction."""
 SPARE_SHARE = 0.02
-"""Trim only when the topic exceeds its limit by this fraction, instead of on every publish."""
+"""A publisher deletes old messages only when their number exceeds `max_messages` by this fraction,
+instead of on every publish."""
 
 
 class Message(Generic[V]):
@@ -105,8 +107,11 @@ class Topic(Generic[V]):
         return written.revision
 
     async def _trim(self, count: int, until: float) -> None:
-        """Delete the oldest messages if `count`, the current number, exceeds the limit. Errors are
-        ignored."""
+        """Delete the oldest messages, down to `max_messages`. Errors are ignored.
+
+        `count` is the current number of messages. Nothing is deleted unless `count` exceeds
+        `max_messages` by more than the fraction `SPARE_SHARE`.
+        """
         if count <= self._messages_max * (1 + SPARE_SHARE):
             return
         with suppress(e.ClientError):
@@ -151,7 +156,8 @@ class Topic(Generic[V]):
                             after = event.revision
                             yield Message(event.kv)
                     return
-                # The watch fell behind a compaction: read the retained keys instead.
+                # The watch's next revision was compacted: read the retained messages with a range
+                # request.
                 except e.Compacted:
                     continue
         except e.ClientClosed:
@@ -202,7 +208,7 @@ class Topic(Generic[V]):
         ).feed_from(self, after)
 
     async def close(self) -> None:
-        """Revoke this publisher's session lease. Published messages are kept."""
+        """Revoke the lease that this object uses to deduplicate retries. Messages are kept."""
         await self._writer.close()
 
     async def __aenter__(self) -> Self:
@@ -239,7 +245,7 @@ class Group(Queue[V]):
                 return free, revision
 
     async def _feed(self) -> bool:
-        """Copy the next messages to the queue. Return False if there are none.
+        """Copy the topic's next messages to the group's queue. Return False if there are none.
 
         Several consumers of the group may call this concurrently. A compare-and-swap on the group's
         position key lets only one of them succeed.
@@ -261,7 +267,7 @@ class Group(Queue[V]):
             jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
         if jobs:
             moved = Txn([Key(key).revision == position.revision], [*jobs, Put(key, b"%d" % last)])
-            with suppress(e.OutcomeUnknown):  # The next read of the position shows the outcome.
+            with suppress(e.OutcomeUnknown):  # The next call rereads the position key anyway.
                 await self.writer.write(moved)
         return bool(jobs)
 

@@ -2,9 +2,9 @@
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
 """A distributed barrier, which blocks waiters while its key exists.
 
-The key is the same as in etcd's Go `recipe.Barrier`. Go clients can hold and release the barrier,
-but cannot reliably wait for it: they miss the release if anything was written after the barrier was
-held.
+etcd's Go `recipe.Barrier` uses the same key. Go clients can hold and release the barrier, but
+cannot reliably wait for it: they miss the release if any key in the store was written after the
+barrier's key was created.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ class Barrier:
         self._name = name
 
     def hold(self) -> bool:
-        """Hold the barrier, so that `wait` blocks in all clients.
+        """Hold the barrier by creating its key, so that `wait` blocks in all clients.
 
         Returns:
-            `True` if this call held the barrier, `False` if it was already held.
+            `True` if this call created the key, `False` if the barrier was already held.
 
         Raises:
             OutcomeUnknown: The write could not be confirmed within the client's timeout.

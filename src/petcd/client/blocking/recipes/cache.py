@@ -47,7 +47,10 @@ class Cache(Mapping[str, V], Generic[V]):
         self._prefix = prefix
         self._pairs: dict[str, KeyValue[V]] = {}
         self._relisted: dict[str, KeyValue[V]] | None = None
-        """Keys collected during a relist after a compaction, until the list is complete."""
+        """The new contents of the cache while the watch lists all keys again after a compaction.
+
+        They replace `_pairs` once the list is complete. None when no such listing is in progress.
+        """
         self._relisted_at = 0
         self._error: e.ClientError | None = None
         self._changed = context.io.event()
@@ -81,7 +84,8 @@ class Cache(Mapping[str, V], Generic[V]):
     def reached(self, revision: int, timeout: float | None = None) -> bool:
         """Wait until the cache reflects a revision, for example to read your own write.
 
-        A revision that changed none of the cached keys may take a long time to be reported.
+        If the revision changed no key under the cache's prefix, the watch receives no event for it.
+        The call may then wait a long time, until the watch reports a later revision.
 
         Args:
             revision: The revision to wait for.
@@ -91,8 +95,8 @@ class Cache(Mapping[str, V], Generic[V]):
             `True` if the cache has reached the revision, `False` if the timeout expired first.
 
         Raises:
-            ClientClosed: The client is closed, or the call would have to wait outside the cache's
-                block.
+            ClientClosed: The client is closed, or the revision has not been reached and the cache
+                is outside its `with` block, where it receives no updates.
         """
         return self._wait(lambda: self.revision >= revision, timeout)
 
@@ -107,15 +111,16 @@ class Cache(Mapping[str, V], Generic[V]):
             `True` if the cache has changed, `False` if the timeout expired first.
 
         Raises:
-            ClientClosed: The client is closed, or the call would have to wait outside the cache's
-                block.
+            ClientClosed: The client is closed, or nothing has changed and the cache is outside its
+                `with` block, where it receives no updates.
         """
         return self._wait(lambda: self.changes > since, timeout)
 
     def _wait(self, condition: Callable[[], bool], timeout: float | None) -> bool:
         until = self._context.until(timeout)
         while True:
-            # Take the event before testing the condition, so that no change in between is missed.
+            # `_notify` replaces `_changed` on every change. Read the attribute before testing the
+            # condition, so that a change between the test and the wait still ends the wait.
             changed = self._changed
             self._known()
             if condition():
@@ -132,7 +137,7 @@ class Cache(Mapping[str, V], Generic[V]):
             try:
                 self._read()
                 break
-            except e.Compacted:  # The revision was compacted between two pages.
+            except e.Compacted:  # A compaction removed the revision being listed: start over.
                 continue
         self._error = self._relisted = None
         watch = self._watch = self._context.client.watch(
@@ -173,7 +178,7 @@ class Cache(Mapping[str, V], Generic[V]):
                 self._notify()
         except e.ClientError as error:
             failure = error
-        if self._watch is watch:  # The watch ended while the block is still active.
+        if self._watch is watch:  # The watch ended before the cache's `with` block exited.
             self._error = failure
             self.changes += 1
             self._notify()

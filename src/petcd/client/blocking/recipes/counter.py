@@ -66,7 +66,7 @@ class Counter:
         return self._context.send(kv.get(self._context.raw, self._name), until)
 
     def close(self) -> None:
-        """Revoke this object's session lease. The counter keeps its value."""
+        """Revoke the lease that this object uses to deduplicate retries. The value is kept."""
         self._writer.close()
 
     def __enter__(self) -> Self:

@@ -4,14 +4,16 @@
 
     NAME/<lease in hex>     one key per waiter
 
-The oldest key under `NAME/` owns the lock, and every other waiter watches its predecessor. Any
-other key under `NAME/` would be mistaken for a waiter. Go's `concurrency` package, etcd's lock and
-election services and `etcdctl lock` use the same keys.
+The waiter with the oldest key under `NAME/` holds the lock, and every other waiter watches the key
+created just before its own. An unrelated key stored under `NAME/` would be mistaken for a waiter.
+Go's `concurrency` package, etcd's lock and election services and `etcdctl lock` use the same key
+layout.
 
-Each waiter key has its own lease, and is deleted by revoking that lease. A delayed request that was
-presumed lost therefore finds no lease and cannot recreate the key. A waiter that loses its key
-rejoins at the end of the queue. The key's create revision is the fencing token, which increases
-from holder to holder. The transaction condition `guard` is true exactly as long as the key exists.
+Each waiter key has its own lease, and is deleted by revoking that lease. If a delayed request to
+create the key arrives after the waiter has left, the request therefore fails for lack of the lease
+and cannot recreate the key. A waiter that loses its key rejoins at the end of the queue. The key's
+create revision is the fencing token, which increases from holder to holder. The transaction
+condition `Holder.guard` is true exactly as long as the holder's key exists.
 """
 
 from __future__ import annotations
@@ -85,10 +87,13 @@ class Waiter:
         self._watch: Watch[Any] | None = None
         self._is_acquired = False
         self._lost_lease: Lease | None = None
-        """The most recently lost lease."""
+        """The last lease of this waiter that was reported lost, or None."""
 
     def take(self, ttl: int, until: float) -> Ownership | None:
-        """Wait for ownership. Return None if the deadline passes first. Raises ClientError."""
+        """Join the queue with a lease of `ttl` seconds, and wait until no older key blocks it.
+
+        Return None if the deadline `until` passes first. Raises ClientError.
+        """
         while True:
             ownership = None
             lease = self._context.lease(ttl, self._lost, self._request_deadline(until))
@@ -103,7 +108,7 @@ class Waiter:
                 return ownership
 
     def _request_deadline(self, until: float) -> float:
-        """Return the deadline for a request: `until`, extended to at least the client's timeout.
+        """Return the deadline for a request: the later of `until` and one client timeout from now.
 
         `until` limits only the wait for other holders, not the requests.
         """
@@ -120,7 +125,8 @@ class Waiter:
             call = lock_queue.predecessors(key, since, before=before, seats=self._queue.seats)
             found = self._context.send(call, self._request_deadline(until))
             if found.is_queued and len(found.keys) < self._queue.seats:
-                # Set before checking the lease, so that any later loss is reported to the holder.
+                # Set the flag before checking the lease, so that `_lost` calls the holder's
+                # `on_lost` callback if the lease is lost right after the check.
                 self._is_acquired = True
                 if self._lost_lease is not lease and not lease.lost:
                     return Ownership(self._context, lease, key, since)
@@ -131,7 +137,11 @@ class Waiter:
             self._wait_for(found, lease, until)
 
     def _wait_for(self, found: Predecessors, lease: Lease, until: float) -> None:
-        """Wait until a predecessor's key is, or may have been, deleted."""
+        """Wait until a key that blocks this waiter is deleted.
+
+        Also return if the deadline passes, the lease is lost, or a compaction may have hidden the
+        deletion. The caller must therefore read the queue again.
+        """
         is_one = self._queue.seats == 1
         self._watch = self._context.client.watch(
             self._context.raw.inner(found.keys[0]) if is_one else None,
@@ -169,9 +179,10 @@ class Holder:
     def lost(self) -> bool:
         """Whether this object can no longer rely on holding the lock or the leadership.
 
-        True before acquisition, after release, and once the lease may have expired. The value is
-        correct immediately after a process pause, but ownership can end right after you check it.
-        Use `guard` or `token` to protect writes.
+        True before acquisition, after release, and once the lease may have expired. The lease's
+        deadline is compared with the clock on each access, so the value is correct even immediately
+        after the process was paused. Ownership can still end right after you check it, so use
+        `guard` or `token` to protect writes.
         """
         return self._ownership is None or self._ownership.lease.lost
 

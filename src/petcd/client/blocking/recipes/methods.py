@@ -252,7 +252,8 @@ class Recipes(Generic[V]):
 
         Args:
             name: The key that stores the count, as decimal text.
-            ttl: TTL in seconds of the session lease that makes retried writes idempotent.
+            ttl: TTL in seconds of the counter object's session lease. The lease holds a helper key
+                that records the last write, so that a retried `add` is not counted twice.
 
         Returns:
             The counter. Close it, or use it as a context manager, to revoke the session lease.
@@ -366,10 +367,12 @@ class Recipes(Generic[V]):
             attempts: Maximum number of deliveries of a job. After that, the job moves to the
                 dead-letter queue (`Queue.dead`).
             max_jobs: Maximum number of jobs in the queue. `push` fails when the queue is full.
-            max_age: Seconds to keep a job, one week by default. Jobs expire up to 10% later.
+            max_age: Seconds after which a job is deleted even if it is unfinished, one week by
+                default. The deletion may happen up to 10% of `max_age` late.
 
         Returns:
-            The queue. Close it, or use it as a context manager, to requeue unfinished jobs.
+            The queue. Close it, or use it as a context manager, to requeue the jobs that this
+            object has claimed but not finished.
 
         Raises:
             InvalidArgument: `attempts`, `max_jobs` or `max_age` is less than 1.
@@ -400,19 +403,20 @@ class Recipes(Generic[V]):
         """Create a publish/subscribe topic that retains its messages.
 
         Every subscriber receives the messages in the same order, and can replay retained messages.
-        The members of a consumer group (`Topic.group`) share the messages instead.
+        In a consumer group (`Topic.group`), each message instead goes to only one of the consumers.
 
         Args:
             name: The topic's name. Store no other keys under `name/`.
-            ttl: Lease TTL in seconds. If a member of a consumer group dies, its messages are
-                redelivered after this long.
+            ttl: Lease TTL in seconds. If a consumer in a group dies, its unacknowledged messages
+                are redelivered after this long.
             max_messages: The number of messages to retain. Each publisher deletes the oldest
                 messages beyond its own limit, so all publishers must pass the same number.
-            max_age: Seconds to keep a message, one week by default. Messages expire up to 10%
-                later.
+            max_age: Seconds after which a message is deleted, one week by default. The deletion
+                may happen up to 10% of `max_age` late.
 
         Returns:
-            The topic. Close it, or use it as a context manager, to revoke its session lease.
+            The topic. Close it, or use it as a context manager, to revoke the lease that it uses
+            to deduplicate retried publishes.
 
         Raises:
             InvalidArgument: `max_messages` or `max_age` is less than 1.

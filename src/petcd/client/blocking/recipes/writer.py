@@ -4,10 +4,12 @@
 
     NAME/writers/<lease in hex>  ->  the sequence number of the last write
 
-Each transaction also writes this marker key, on condition that the marker's version equals the
-writer's count of applied writes. A transaction whose response was lost can therefore be resent: the
-marker shows whether the first attempt was applied, and a delayed duplicate fails its condition. The
-marker is attached to the writer's session lease, so it is deleted after the process exits.
+The key above is the writer's marker key. Each transaction also stores its sequence number in the
+marker key, and is conditional on the marker key's version being equal to the number of writes that
+the writer knows were applied. A transaction whose response was lost can therefore be resent: the
+marker key's value shows whether the first attempt was applied, and a delayed duplicate fails the
+version comparison. The marker key is attached to a lease that the writer keeps alive (its session
+lease), so the key is deleted after the process exits.
 """
 
 from __future__ import annotations
@@ -25,12 +27,19 @@ from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 
 AGE_SHARE = 0.1
-"""Keys with a maximum age share one lease if they are written within this fraction of that age. A
-key can therefore exceed its maximum age by up to this fraction."""
+"""How long one expiry lease is reused, as a fraction of the maximum age of its keys.
+
+For example, keys with a maximum age of 100 s share one lease if they are written within 10 s of its
+grant. A key can therefore exceed its maximum age by up to this fraction.
+"""
 
 
 class Written(NamedTuple):
-    """An applied write. `responses` is empty if the original response was lost."""
+    """The result of an applied transaction.
+
+    `responses` is empty if the server's response was lost and only a retry revealed that the
+    transaction had been applied.
+    """
 
     revision: int
     responses: list[Any]
@@ -46,9 +55,9 @@ class Writer:
         self._busy = context.io.lock()
         self._lease: Lease | None = None
         self._process = 0
-        """The PID that owns the session. A forked child starts its own session."""
+        """The PID of the process that granted `_lease`. A forked child grants its own lease."""
         self._count = 0
-        """How many times the session's marker key has been written."""
+        """The expected version of the marker key, which every transaction checks and rewrites."""
         self._number = 0
 
     def _session(self, until: float) -> Lease:
@@ -59,10 +68,11 @@ class Writer:
         return self._lease
 
     def write(self, wanted: Txn | Callable[[Lease], Txn], until: float = inf) -> Written | None:
-        """Apply a transaction once. Return None if its conditions do not hold.
+        """Apply a transaction at most once, despite retries. Return None if its conditions fail.
 
-        `wanted` is the transaction, or a function that builds it for a session lease. Raises
-        OutcomeUnknown if the deadline passes or the session ends before the outcome is known.
+        `wanted` is the transaction, or a function that builds it from the writer's session lease.
+        Raises OutcomeUnknown if the deadline passes or that lease is lost before the outcome is
+        known.
         """
         if not self._busy.acquire(self._context.finite(until)):
             raise e.DeadlineExceeded("waiting for an earlier write on this object", local=True)
@@ -115,8 +125,9 @@ class Writer:
                 if written is None and unknown_outcome is not None:
                     self._number += 1
                     try:
-                        # An empty write advances the marker key, so that the lost attempt can no
-                        # longer be applied.
+                        # An earlier attempt got no response and may still be in flight. An empty
+                        # write increments the marker key's version, so that attempt fails its
+                        # comparison if it arrives later.
                         self._write_with_retries(Txn(), until)
                     except e.ClientError as error:
                         raise unknown_outcome from error
@@ -131,10 +142,12 @@ class Writer:
         return txn.transaction(self._context.raw, once)
 
     def _is_current(self, result: TransactionResult[bytes]) -> bool:
-        """Update `_count` from the writer's marker key. Return False if the write must be resent.
+        """After a transaction failed its conditions, set `_count` to the marker key's version.
 
-        True means that `_count` matched the marker key's version, or differed only because the
-        current write was already applied.
+        Return False if the transaction must be resent, because `_count` was out of date or the
+        marker key was deleted. Return True if the result is final: either `_count` was correct, so
+        the caller's own conditions failed, or an earlier attempt had already applied the
+        transaction.
         """
         marker = result.responses[0]
         if marker is None and self._count:  # The marker was deleted with its lease.
@@ -158,17 +171,17 @@ class Writer:
         return self._lease is lease and not lease.lost
 
     def undo(self, lease: Lease, undoing: Txn) -> None:
-        """Undo an abandoned write that was made under the session `lease`.
+        """Run the transaction `undoing` to undo an abandoned write made under the session `lease`.
 
-        The undo also advances the writer's marker key, so the original write cannot be applied
-        afterwards if it is still in flight.
+        Every write is conditional on the version of the writer's marker key. The undo increments
+        that version, so the original write fails its comparison if it arrives later.
         """
         try:
             if self.is_on(lease):
                 self.write(Txn([], [undoing]))
         except e.ClientClosed:
             pass
-        except e.ClientError:  # The undo failed: let the session expire, which deletes its keys.
+        except e.ClientError:  # Let the session lease expire instead, which deletes its keys.
             if self._lease is lease:
                 self._lease = None
             lease.stop()
