@@ -1,7 +1,8 @@
-"""The state machines' interface to the backend: buckets of rows, sorted by key.
+"""The state machines' interface to the storage backend: buckets of rows, sorted by key.
 
-Reads see all earlier writes, whether committed or not. Only the server uses the other features of
-the `storage` package (commits, read views and files).
+Reads see all earlier writes, including pending writes that the backend has not yet committed to
+disk. The interface omits the other features of the `storage` package (commits, read views and
+files), because only the `server` package uses them.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ from typing import Final, Protocol
 
 Row = tuple[bytes, bytes]
 
-# Rows that a scan reads at a time. Other calls may run between two chunks.
+# The default number of rows that a scan reads at a time. Other backend calls, including writes, may
+# run between two such chunks.
 CHUNK_ROWS: Final = 1000
 
 

@@ -76,18 +76,24 @@ class LoginFailed(AuthError):
 
 
 class InvalidToken(AuthError):
-    """The token is unknown, has expired, or was signed with a different key."""
+    """The token is unknown or has expired, or is a JWT that does not match the member's JWT key."""
 
 
 class PasswordTooLong(AuthError):
-    """A new password is longer than the 72 bytes that bcrypt reads. The message is etcd's."""
+    """A new password is longer than the 72 bytes that bcrypt reads.
+
+    The error message is identical to etcd's.
+    """
 
     def __init__(self) -> None:
         super().__init__("bcrypt: password length exceeds 72 bytes")
 
 
 class InvalidPasswordHash(AuthError):
-    """The `hashedPassword` field of a request is not base64. The message is etcd's."""
+    """The `hashedPassword` field of a request is not base64.
+
+    The error message does not mention base64, because it must match what etcd returns in this case.
+    """
 
     def __init__(self) -> None:
         super().__init__("auth: authentication failed, password was given for no password user")

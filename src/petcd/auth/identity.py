@@ -6,9 +6,9 @@ from typing import NamedTuple
 class Identity(NamedTuple):
     """A user name, and the auth revision at which the user was authenticated.
 
-    For a simple token or a client certificate, `revision` is the current auth revision. For a JWT
-    it is the revision at signing. Permission checks fail if `revision` is older than the current
-    auth revision.
+    For a simple token or a client certificate, `revision` is the auth revision at the time the
+    member authenticated the request. For a JWT it is the auth revision at which the JWT was signed.
+    Permission checks on keys fail if users or roles have changed since `revision`.
     """
 
     user: str

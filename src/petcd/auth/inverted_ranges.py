@@ -1,13 +1,14 @@
-"""etcd's permission decision for an inverted range, whose end is not above its start key.
+"""etcd's permission decision for an inverted range: a range [key, end) with `end` <= `key`.
 
-An inverted range is empty, so it reads and deletes nothing. But a transaction that contains an
-inverted range is allowed or denied as a whole, and etcd's decision depends on the shape of its
-interval tree of permissions. A petcd member in a cluster with etcd members must decide the same
-way, so this module builds the same tree.
+An inverted range is empty, so it reads and deletes nothing. The decision still matters, because
+denying the range denies the whole transaction that contains it. etcd's decision depends on the
+shape of the interval tree in which etcd stores the user's permissions. A petcd member in a cluster
+with etcd members must reach the same decision as they do, so this module builds an identical tree.
 
 The tree is a red-black tree of the granted ranges, ordered by start key. A search for [key, end)
-succeeds if it reaches a range that contains `key`. The search does not descend below a range that
-lies between `end` and `key`.
+succeeds if it reaches a granted range that contains `key`. The search skips the subtrees of any
+granted range that lies entirely between `end` and `key`, so it can miss a range that contains
+`key`.
 
 Source: red-black insertion (Cormen et al., Introduction to Algorithms, 13.3), and the observed
 search behavior of etcd 3.5's interval tree.
@@ -42,7 +43,11 @@ class _Node:
 
 
 class GrantedTree:
-    """The tree of one user's ranges, inserted in the order in which the user's roles list them."""
+    """A red-black tree of the key ranges granted to one user.
+
+    The insertion order determines the tree's shape, so `ranges` must be in the order in which the
+    user's roles list them.
+    """
 
     __slots__ = ("_root",)
 

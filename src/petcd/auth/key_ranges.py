@@ -1,11 +1,11 @@
 r"""Sets of key ranges, and whether a set covers a given range.
 
-A range is [key, end). In requests and permissions, an empty `end` means the single key, and `\0`
-means all keys from `key` on. Internally, a single key is [key, key + `\0`) and an open end is
-None.
+A range is [key, end). In requests and permissions, an empty `end` selects only `key`, and an `end`
+of `\0` selects all keys from `key` on. Internally, a single key is stored as [key, key + `\0`), and
+a range without an upper bound has None as its end.
 
-Invariant: the ranges of a set are sorted and neither overlap nor touch, so a covered range lies
-within a single range of the set.
+Invariant: the ranges of a set are sorted, and overlapping or adjacent ranges are merged. A set
+therefore covers a given range only if one stored range contains all of the given range.
 """
 
 from bisect import bisect_right
@@ -16,7 +16,10 @@ Range = tuple[bytes, bytes | None]
 
 
 def range_of(key: bytes, end: bytes) -> Range:
-    """Convert the `key` and `range_end` of a request or permission to the internal form."""
+    """Convert the `key` and `range_end` of a request or permission to a (start, end) pair.
+
+    The returned end is exclusive, and is None if the range has no upper bound.
+    """
     if not end:
         return key, key + b"\0"
     return key, None if end == OPEN_END else end

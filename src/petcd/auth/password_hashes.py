@@ -28,11 +28,13 @@ def bcrypt_cost(stored: bytes) -> int | None:
 def hash_from_client(hashed_password: str) -> bytes:
     """Return the hash to store for a request that has a `hashedPassword` field and no password.
 
-    An empty field gives a hash that no password matches. etcd proposes an empty hash instead, but
-    petcd 0.1.0 members would apply an empty hash as the hash of the empty password.
+    For an empty field, this function returns a bcrypt hash that no password matches. etcd puts an
+    empty hash into the Raft entry instead. petcd avoids that, because a petcd 0.1.0 member that
+    applied such an entry would let the user log in with the empty password.
 
-    Line breaks are ignored, as in Go: the `base64` command wraps an encoded bcrypt hash. Raises
-    InvalidPasswordHash if the field is not base64.
+    Line breaks in the field are ignored, as by Go's base64 decoder, because the `base64` command
+    splits an encoded bcrypt hash over two lines. Raises InvalidPasswordHash if the field is not
+    base64.
     """
     text = hashed_password.replace("\r", "").replace("\n", "")
     if not _BASE64.fullmatch(text):

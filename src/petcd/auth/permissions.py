@@ -38,9 +38,10 @@ class Granted:
         self._tree: GrantedTree | None = None  # built lazily, because inverted ranges are rare
 
     def covers(self, key: bytes, end: bytes) -> bool:
-        """Whether the granted ranges cover the range.
+        """Whether the granted ranges cover the range from `key` to `end`, a request's `range_end`.
 
-        If `end` is not above `key`, the result follows etcd's search of its interval tree.
+        For an inverted range (`end` <= `key`), which contains no keys, the result is the decision
+        that etcd would make; see `inverted_ranges`.
         """
         if end and end <= key and end != OPEN_END:
             if self._tree is None:

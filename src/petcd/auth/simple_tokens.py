@@ -2,20 +2,21 @@
 
     <random letters>.<Raft index of the login entry>
 
-Every member derives the same token from the login entry, so a token is valid on all members. Tokens
-are kept only in memory. Clients must log in again after a member restarts, or if the member
-received a snapshot instead of the entry.
+Each login is a Raft entry that contains the random letters. Every member derives the same token
+from that entry, so a token is valid on all members. Tokens are kept only in memory. A member
+therefore does not know a token if the member has restarted since the login, or if it caught up from
+a snapshot and never applied the login entry. The client must then log in again.
 
-A token expires `ttl_s` after its last use. Changing a password or deleting a user invalidates that
-user's tokens. Disabling authentication invalidates all tokens.
+A token expires `ttl_s` seconds after its last use. Changing a password or deleting a user
+invalidates that user's tokens. Disabling authentication invalidates all tokens.
 
 Source: the behavior of etcd 3.5.
 """
 
 from collections import OrderedDict
 
-# A token takes about 250 bytes. At this limit, a new token evicts the least recently used token.
-# etcd has no limit.
+# The maximum number of tokens that a member stores, at about 250 bytes each. At this limit, a new
+# token evicts the least recently used token. etcd has no limit.
 TOKENS_MAX = 1_000_000
 
 
@@ -24,22 +25,25 @@ class SimpleTokens:
 
     def __init__(self, ttl_s: float = 300.0) -> None:
         self.ttl_s = ttl_s
-        # Each user's generation number. A token from another generation is invalid, so removing the
-        # number invalidates all of a user's tokens in one step.
+        # Each user's current generation number. A token is valid only while the number stored with
+        # the token matches its user's number. Removing a user's number therefore invalidates all of
+        # that user's tokens without a search.
         self._numbers: dict[str, int] = {}
         self._last_number = 0
-        # token -> (user, generation, expiry time), least recently used first. The garbage collector
-        # does not track tuples of strings and numbers.
+        # token -> (user, generation, expiry time), least recently used first. The values are plain
+        # tuples of strings and numbers, which Python's garbage collector does not track, so a large
+        # number of tokens does not slow down garbage collection.
         self._tokens: OrderedDict[str, tuple[str, int, float]] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._tokens)
 
     def assign(self, user: str, random_part: str, index: int, now_s: float) -> str:
-        """Create and return the token for a login entry.
+        """Create and return the token for the login entry at Raft index `index`.
 
-        Returns an empty string if `random_part` is empty. Members that use JWTs propose an empty
-        `random_part`, and a token that consisted of the index alone could be guessed.
+        If `random_part` is empty, creates no token and returns an empty string, because a token
+        that consisted of the index alone could be guessed. `random_part` is empty in the login
+        entries of members that use JWTs.
         """
         if not random_part:
             return ""

@@ -40,11 +40,14 @@ from petcd.wire.walking import bytes_text, text_bytes
 
 AUTH, USERS, ROLES = b"auth", b"authUsers", b"authRoles"
 ENABLED, REVISION = b"authEnabled", b"authRevision"
-# Names are database keys, and this is the maximum key length of etcd's database. An etcd member
-# accepts a longer name from a client, and every etcd member then crashes when it applies the entry.
+# The maximum length of a user or role name. Names are database keys, and this is the maximum key
+# length of etcd's database. petcd rejects longer names. An etcd member accepts a longer name from a
+# client, and every etcd member then crashes when it applies the entry.
 NAME_BYTES_MAX = 32_768
-# etcd iterates only over names that sort before this key. A user whose name sorts later is not
-# listed, keeps a role after the role is deleted, and can access keys only with the root role.
+# etcd iterates only over user and role names that sort before this key, and petcd reproduces the
+# effects. A user whose name starts with the byte 0xff is not listed, and keeps a role after the
+# role is deleted. The permissions of that user's roles are ignored, unless the user has the root
+# role.
 NAMES_END = b"\xff"
 ROOT = "root"
 # The role for requests without credentials. Only the v2 API accepts such requests.
@@ -84,7 +87,7 @@ class AuthStore:
         self._permissions.clear()
         self._guest = None
         self._hashes.clear()
-        self.tokens.clear()  # the snapshot may include a password change
+        self.tokens.clear()  # a snapshot may contain a password change that revoked tokens
         self.enabled = self._backend.get(AUTH, ENABLED) == b"\1"
         self.revision = int.from_bytes(self._backend.get(AUTH, REVISION) or b"", "big") or 1
 
@@ -176,7 +179,7 @@ class AuthStore:
     def password_hash(self, name: str) -> bytes | None:
         """Return the user's stored hash, or None for an unknown user or a no-password user.
 
-        Only hashes are cached, so unknown names use no memory.
+        A result of None is not cached, so login attempts with unknown names use no memory.
         """
         known = self._hashes.get(name)
         if known is None:
@@ -199,11 +202,13 @@ class AuthStore:
         return list(self._role(name).keyPermission)
 
     def user_names(self) -> list[str]:
-        """Return the sorted user names, excluding names at or after NAMES_END."""
+        """Return the sorted user names. As in etcd, names that start with the byte 0xff are
+        omitted."""
         return [bytes_text(name) for name, _ in self._backend.scan(USERS, b"", NAMES_END)]
 
     def role_names(self) -> list[str]:
-        """Return the sorted role names, excluding names at or after NAMES_END."""
+        """Return the sorted role names. As in etcd, names that start with the byte 0xff are
+        omitted."""
         return [bytes_text(name) for name, _ in self._backend.scan(ROLES, b"", NAMES_END)]
 
     def _user(self, name: str) -> User:
@@ -346,11 +351,12 @@ class AuthStore:
         self._put_users(holders)
 
     def grant_permission(self, request: AuthRoleGrantPermissionRequest) -> None:
-        """Grant a permission to a role, or change the type of its permission on the same range.
+        """Grant a permission to a role.
 
-        As in etcd, only the first permission that starts at the same key is considered for
-        replacement, so that petcd and etcd members store identical roles. Raises
-        PermissionNotGiven, InvalidManagement, RoleNotFound.
+        If the role already has a permission on exactly this range, the new permission replaces it.
+        If several of the role's permissions start at the requested key, only the first is
+        considered for replacement. etcd has this rule too, so petcd and etcd members store
+        identical roles. Raises PermissionNotGiven, InvalidManagement, RoleNotFound.
         """
         given = request.perm
         if given is None:
@@ -390,7 +396,10 @@ class AuthStore:
 
 
 def has_password(user: User) -> bool:
-    """Whether the user may have a password. A no-password user needs a client certificate."""
+    """Whether the user may have a password, which is false if `no_password` was set at creation.
+
+    A user without a password can authenticate only with a client certificate.
+    """
     return user.options is None or not user.options.no_password
 
 

@@ -15,5 +15,6 @@ commands  flags  help_text  completion  command lookup, flag parsing, help, shel
 """
 
 COMMAND_PREFIX_VARIABLE = "PETCD_COMMAND_PREFIX"
-"""Environment variable that holds the prefix for running petcd's commands when they are not on the
-PATH. `./dev` sets it."""
+"""The name of an environment variable that `./dev` sets, because it runs petcd's programs from a
+checkout, where they are not on the PATH. petcd puts the variable's value before the program name in
+the example commands that it prints."""

@@ -68,8 +68,8 @@ class Command:
 class Entry:
     """A row of a command table.
 
-    `where` locates the `Command`, as `module:NAME`. `inherits` names the group flags that the
-    command accepts, or is None for all group flags.
+    `where` locates the `Command`, as `module:NAME`. `inherits` lists which flags of the enclosing
+    groups the command accepts. If `inherits` is None, the command accepts all of those flags.
     """
 
     __slots__ = ("inherits", "name", "summary", "where")
@@ -113,7 +113,10 @@ class Group:
         self.description = description
 
     def child(self, word: str) -> Entry | Group | None:
-        """Return the child named `word`, or the only child whose name starts with `word`."""
+        """Return the child named `word`, or else the only child whose name starts with `word`.
+
+        Returns None if no child matches, or if the abbreviation is ambiguous.
+        """
         for entry in self.entries:
             if entry.name == word:
                 return entry
@@ -126,13 +129,20 @@ class UnknownCommand(Exception):
 
 
 class UsageError(Exception):
-    """The arguments of a `petcd` subcommand are invalid. The message gets a pointer to `--help`."""
+    """The arguments of a `petcd` subcommand are invalid.
+
+    `petcd` prints the message with a hint to run `--help`, and exits with `EXIT_CODE`.
+    """
 
     EXIT_CODE = 2
 
 
 class Found:
-    """The result of a lookup: the path from the root to the target, and the remaining words."""
+    """The result of looking up a command line in a command table.
+
+    `path` leads from the root group to the command or group that the command line names. `words`
+    holds the remaining words, which are flags and arguments.
+    """
 
     __slots__ = ("path", "words")
 
@@ -165,9 +175,10 @@ class Found:
 
 
 def find(root: Group, words: Sequence[str]) -> Found:
-    """Look up the command or group that `words` name, as cobra does.
+    """Look up the command or group that `words` name, with the rules of Go's cobra library.
 
-    Raises UnknownCommand only if the top-level command is unknown.
+    Raises UnknownCommand only if the top-level command is unknown. For an unknown subcommand of a
+    nested group, the result is that group.
     """
     path: list[Group | Entry] = [root]
     left = list(words)

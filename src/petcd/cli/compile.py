@@ -46,9 +46,10 @@ def run(session: Session) -> None:
 
 
 def make_copy(source: Path, directory: Path) -> None:
-    """Compile `source` in a temporary directory, then rename that to `directory`.
+    """Compile a copy of `source` in a temporary directory, then rename the copy to `directory`.
 
-    Raises CannotCompile if `directory` contains anything but an earlier compiled copy.
+    An earlier compiled copy in `directory` is replaced. Raises CannotCompile if `directory` is not
+    empty and holds no compiled copy.
     """
     if directory.exists() and any(directory.iterdir()) and not any(directory.glob("*__mypyc.*")):
         raise CannotCompile(f"{directory} contains other files; pass a new directory to --into")

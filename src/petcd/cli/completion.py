@@ -66,12 +66,19 @@ def _quoted(text: str) -> str:
 
 
 def _steps(found: Sequence[Completions]) -> list[str]:
-    """Return a quoted `path/subcommand` pattern for every subcommand of every path."""
+    """Return a quoted shell `case` pattern, `path/subcommand`, for every subcommand in `found`.
+
+    A script uses these patterns to recognize a typed word as a subcommand of the words before it.
+    """
     return [_quoted(f"{place.path}/{name}") for place in found for name, _ in place.commands]
 
 
 def _finding(found: Sequence[Completions], words: str) -> list[str]:
-    """Return the bash and zsh code that computes the command path from the typed `words`."""
+    """Return bash and zsh code that sets `$place` to the subcommands typed so far.
+
+    `words` is the shell expression for the words before the cursor. The code ends by opening a
+    `case` statement on `$place`, which the caller completes.
+    """
     return [
         f'  for word in "{words}"; do',
         '    case "$place/$word" in',

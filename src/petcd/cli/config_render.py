@@ -1,4 +1,4 @@
-"""`petcd config render`: the flags and exit codes of `petcd.config_render`."""
+"""`petcd config render`: the command-line interface of the `petcd.config_render` package."""
 
 from __future__ import annotations
 
@@ -59,7 +59,11 @@ def run(session: Session) -> None:
 
 
 def _load(session: Session) -> list[Resource]:
-    """Apply confd.toml to the unset flags, and read the resources. Raises BadResource."""
+    """Read confd.toml and the template resources in conf.d, and return the resources.
+
+    Settings in confd.toml apply only to flags that neither the command line nor an `ETCDCTL_*`
+    variable has set. Raises BadResource.
+    """
     flags = session.flags
 
     def warn(text: str) -> None:

@@ -42,8 +42,8 @@ def console_of(session: Session) -> Standalone:
     for name in ("endpoints", "cacert", "cert", "key"):
         if not flags.get(name):
             flags.unset(name)
-    # --insecure-skip-tls-verify implies TLS for endpoints without a scheme. As in etcdctl, the
-    # flag's environment variable does not.
+    # The flag --insecure-skip-tls-verify implies TLS for endpoints without a scheme. Setting only
+    # ETCDCTL_INSECURE_SKIP_TLS_VERIFY does not imply TLS, here or in etcdctl.
     implies_tls = flags.boolean("insecure-skip-tls-verify")
     texts = session.endpoint_texts
     if not flags.given & {"endpoints", "discovery-srv"}:

@@ -1,15 +1,18 @@
 """The entry point of the container image: `python -m petcd.cli.container ARGUMENTS`.
 
-etcd's official image has no entry point, so its command lines begin with a program. This entry
-point accepts those command lines as well as bare flags:
+etcd's official image has no entry point, so command lines written for that image begin with a
+program name. This entry point accepts those command lines, and also command lines that begin with a
+flag:
 
-    --name m1 ...                      run `etcd` with these flags; likewise gateway and grpc-proxy
-    /usr/local/bin/etcd --name m1 ...  run `etcd` with the remaining arguments; likewise `etcd ...`
+    --name m1 ...                      run `etcd` with these flags
+    gateway ..., grpc-proxy ...        run `etcd gateway ...` or `etcd grpc-proxy ...`
+    etcd ..., /usr/local/bin/etcd ...  run `etcd` with the remaining arguments
     etcdctl get key                    execute any other program
     --defaults --flag=value ...        run `etcd` with each flag whose ETCD_* variable is not set
 
-The image's default command uses `--defaults`, because `etcd` rejects a flag that is given together
-with its variable.
+The image's default command uses `--defaults`, so that users can override its flags with ETCD_*
+variables. Plain flags would not allow that, because `etcd` rejects a flag whose variable is also
+set.
 """
 
 import os

@@ -1,9 +1,12 @@
 """Cancels open watches whose user has lost read permission for the watched range.
 
-    users or roles change -> check all watches in time slices -> "canceled" with the reason
+After each change to users or roles, the member rechecks all watches in batches, and serves other
+requests between the batches. A watch that is no longer permitted gets a `canceled` response with
+the reason.
 
-Watches that are still permitted are unaffected. A watch keeps the user that its stream started
-with, even if that user's token has since expired. etcd, by contrast, never cancels open watches.
+Watches that are still permitted are unaffected. A watch is checked against the permissions of the
+user who opened its stream, even if that user's token has since expired. etcd, by contrast, never
+cancels an open watch when permissions change.
 """
 
 from collections.abc import Generator
@@ -16,17 +19,21 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 
-# Watches checked per time slice, which takes a few tenths of a millisecond.
+# The number of watches to check before other requests get to run. A batch of this size takes a few
+# tenths of a millisecond.
 WATCHES_PER_SLICE = 250
 
 
 def range_to_watch(request: WatchCreateRequest) -> tuple[bytes, bytes]:
-    """Return the key and range end to check permissions for. An empty key means the first key."""
+    """Return the key and range end on which a watch needs read permission.
+
+    An empty key is replaced by the smallest possible key, a single zero byte.
+    """
     return request.key or b"\0", request.range_end
 
 
 class WatchPermissions:
-    """Rechecks the permissions of one service's watch streams."""
+    """Rechecks the watch streams of one gRPC service after users or roles change."""
 
     def __init__(self, host: Host) -> None:
         self.streams: dict[WatchStream, Call] = {}
@@ -50,7 +57,8 @@ class WatchPermissions:
         if not self._users.enabled:
             return ""
         try:
-            # While a new watch is being checked, `call.context` holds the stream's user.
+            # While the token is being revalidated for a new watch, `call.identity` is None and
+            # `call.context` holds the stream's user.
             who: Identity = call.identity or call.context or self._host.callers.who(call)
             now = Identity(who.user, self._users.revision)
             self._host.member.applier.access.check_range(now, key, end)

@@ -1,4 +1,7 @@
-"""Compiles, in place, the copy of petcd in the working directory. `build` runs this module."""
+"""Compiles, in place, the copy of petcd in the current directory.
+
+`build.compile_copy` runs this module in a subprocess.
+"""
 
 from setuptools import setup
 

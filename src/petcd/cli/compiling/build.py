@@ -19,11 +19,12 @@ from importlib.metadata import version
 from importlib.util import find_spec
 from pathlib import Path
 
-TOOLS = ("mypy~=2.5.0", "setuptools>=77")  # the same mypy version as in pyproject.toml
+TOOLS = ("mypy~=2.5.0", "setuptools>=77")  # mypy's version must match pyproject.toml
 POLL_S = 0.5
 BAR_CELLS = 30
-# The fractions of the build time spent translating to C and compiling the translation units. The
-# rest is spent on the per-module extensions, which are built last.
+# For the progress bar: the fractions of the build time spent translating Python to C, and compiling
+# that C code into the shared library. The rest is spent on the small per-module extensions, which
+# are built last.
 TRANSLATION_SHARE, UNITS_SHARE = 0.15, 0.75
 TRANSLATED = "running build_ext"  # setuptools prints this when mypyc has finished
 UNIT_LINE = re.compile(r"^compiled (\d+) of (\d+)$", re.MULTILINE)  # printed by `extensions`
@@ -81,14 +82,17 @@ def compile_copy(source: Path, work: Path) -> None:
 
 
 def tools_installed() -> bool:
-    """Returns whether setuptools and the required mypy version are installed, as in a checkout."""
+    """Returns whether setuptools and the required mypy version are already installed."""
     if find_spec("setuptools") is None or find_spec("mypyc") is None:
         return False
     return TOOLS[0].startswith(f"mypy~={version('mypy').rpartition('.')[0]}.")
 
 
 def pip_install(*arguments: str) -> None:
-    """Runs `pip install` in its own session, shielded from Ctrl-C. Raises CannotCompile."""
+    """Runs `pip install` in a new process session, so that Ctrl-C does not reach pip.
+
+    Raises CannotCompile if pip fails.
+    """
     command = [sys.executable, "-m", "pip", "install", "--no-input", "--disable-pip-version-check"]
     done = subprocess.run(
         [*command, "--quiet", *arguments],

@@ -23,12 +23,14 @@ from setuptools.errors import CompileError, ExecError
 
 from petcd.cli.compiling.hot_modules import HOTTEST, hot_paths
 
-# `./dev lint` finds type errors. A build environment lacks some of petcd's runtime dependencies.
+# These flags make mypy ignore missing imports, because a build environment lacks some of petcd's
+# runtime dependencies. The strict type check is left to `./dev lint`.
 MYPY_FLAGS = ("--config-file=", "--ignore-missing-imports", "--follow-imports=silent")
-# No other code looks up the library's functions by name, so they can call each other directly.
+# These compiler flags let the shared library's functions call each other directly, without a symbol
+# lookup. That is safe because no other code looks up those functions by name.
 DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
-UNIT_BYTES = 2_000_000  # gives about fifteen units, enough for the cores of most machines
-QUICK_UNIT = "quick_unit"  # the prefix of units that are compiled with few optimizations
+UNIT_BYTES = 2_000_000  # C source per translation unit; about fifteen units can run in parallel
+QUICK_UNIT = "quick_unit"  # file name prefix of the translation units compiled with -Og
 
 
 def hot_extensions(package: str) -> list[Extension]:
@@ -42,7 +44,7 @@ def hot_extensions(package: str) -> list[Extension]:
         debug_level="0",
         multi_file=True,
     )
-    library.extra_compile_args.append("-w")  # mypyc sets -Werror, and new compilers add warnings
+    library.extra_compile_args.append("-w")  # no warnings: mypyc's -Werror would make them fatal
     library.extra_compile_args.extend(DIRECT_CALLS)
     sources = [Path(source) for source in library.sources]
     hottest = [source for source in sources if is_hottest(source)]
@@ -109,8 +111,8 @@ class CompileOnAllCores(build_ext):
     def _compile_header(self) -> None:
         """Precompiles Python.h, which saves two thirds of each small extension's compile time.
 
-        gcc prefers the precompiled header to the original. Other compilers, including the one on
-        macOS, ignore it.
+        gcc automatically uses the precompiled header instead of Python.h. Other compilers,
+        including clang on macOS, ignore the precompiled header.
         """
         if sys.platform == "darwin":
             return

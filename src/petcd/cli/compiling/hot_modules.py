@@ -53,8 +53,9 @@ HOT: dict[str, tuple[str, ...]] = {
     "server": ("busy_polling", "change_listeners", "effects", "linear_reads", "runtime"),
 }  # fmt: skip
 
-# The compiled modules that run for every put and range request. Only these are optimized. Without
-# optimization the others compile in half the time and run about 5% slower.
+# The subset of `HOT` that runs for every put and range request. The C compiler optimizes only these
+# modules. The other modules in `HOT` are built with minimal optimization, which halves their
+# compile time and makes them run about 5% slower.
 HOTTEST: dict[str, tuple[str, ...]] = {
     "wire": ("varint", "hot", "hot_responses", "hot_puts", "hot_client"),
     "raft": ("sizes",),

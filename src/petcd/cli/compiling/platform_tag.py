@@ -1,13 +1,16 @@
 """Computes a compiled wheel's platform tag from the libraries in the wheel.
 
     manylinux_2_17_x86_64    Linux with glibc 2.17 or newer
-    linux_x86_64             this machine; no promise about any other
+    linux_x86_64             known to work only on the Linux machine that built the wheel
     macosx_11_0_arm64        macOS 11 or newer on this architecture
 
-On Linux, a library stores the names of the libraries and symbol versions that it needs as plain
-text, so searching its bytes is enough. A false match makes the tag stricter, never wrong. On macOS,
-the architecture comes from the Mach-O headers. Python's own platform name is not reliable, because
-a universal2 Python builds for a single architecture if ARCHFLAGS selects one.
+On Linux, a shared library lists the libraries and glibc symbol versions that it needs as plain
+text, so this module searches the file's bytes instead of parsing ELF. An accidental match can only
+restrict the tag to fewer systems than necessary.
+
+On macOS, the architecture comes from the Mach-O headers. Python's own platform name is not
+reliable: a universal2 Python reports both architectures, but builds for only one if the ARCHFLAGS
+variable says so.
 
 Source: the manylinux standard (PEP 600).
 """
@@ -20,7 +23,7 @@ GLIBC_VERSION = re.compile(rb"GLIBC_2\.(\d+)")
 LIBRARY = re.compile(rb"\0(lib[\w.+-]+\.so[\w.]*)(?=\0)")
 PARTS_OF_GLIBC = {b"libc.so.6", b"libm.so.6", b"libpthread.so.0", b"libdl.so.2", b"librt.so.1"}
 OLDEST = 17  # the oldest glibc 2.x that has a manylinux tag on every architecture
-PACKED_RELOCATIONS = b"GLIBC_ABI_DT_RELR"  # a glibc requirement that has no version number
+PACKED_RELOCATIONS = b"GLIBC_ABI_DT_RELR"  # needs glibc 2.36, although the name has no version
 PACKED_RELOCATIONS_SINCE = 36
 # The first 8 bytes of a 64-bit Mach-O file for one architecture: the magic number and the CPU type.
 MACH_O_ARCHITECTURES = {
@@ -56,7 +59,7 @@ def macos_tag(platform: str, libraries: list[bytes]) -> str:
 
 
 def foreign_libraries(library: bytes) -> set[bytes]:
-    """Returns the libraries that `library` needs and that are not part of glibc, such as musl."""
+    """Returns the shared libraries outside glibc that `library` needs, such as musl's libc."""
     return set(LIBRARY.findall(library)) - PARTS_OF_GLIBC
 
 

@@ -1,7 +1,7 @@
 """Packs a compiled copy of petcd into a wheel, which pip installs over the pure-Python package.
 
-pip then tracks every file. An upgrade or uninstall removes the compiled modules too, so they never
-end up next to the sources of another version.
+Installing through pip makes pip track the compiled modules. A later upgrade or uninstall therefore
+removes them, so stale compiled modules never remain next to the sources of another petcd version.
 """
 
 import base64
@@ -17,7 +17,8 @@ from pathlib import Path
 from petcd.cli.compiling.build import CannotCompile, pip_install
 from petcd.cli.compiling.platform_tag import platform_tag
 
-# Metadata files that pip writes during installation, or that differ in the compiled wheel.
+# Metadata files that are not copied into the compiled wheel, because pip writes them during
+# installation or because the compiled wheel needs its own version of the file.
 NOT_COPIED = {"RECORD", "INSTALLER", "REQUESTED", "WHEEL", "direct_url.json"}
 
 

@@ -1,6 +1,7 @@
 """`etcdctl downgrade validate`, `enable` and `cancel`.
 
-These commands downgrade a cluster of etcd 3.6 or later toward 3.5, whose data petcd can convert.
+These commands downgrade a cluster of etcd 3.6 or later by one minor version at a time. To migrate
+such a cluster to petcd, downgrade it to etcd 3.5, whose data directories petcd can convert.
 """
 
 from __future__ import annotations

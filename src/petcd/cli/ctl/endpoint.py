@@ -80,7 +80,7 @@ def _probe(session: Session, endpoint: str, channel: Channel) -> Health:
         request = RangeRequest(key=b"health")
         session.call(methods.RANGE, request, RangeResponse, repeatable=True, channel=channel)
     except ClientError as failure:
-        if failure.message != PERMISSION_DENIED:  # a denied read also proves a quorum
+        if failure.message != PERMISSION_DENIED:  # a permission error counts as healthy, as in etcd
             error = str(failure)
     took = format_duration(time.perf_counter_ns() - started)
     if not error:

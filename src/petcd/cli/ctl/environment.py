@@ -1,8 +1,11 @@
-"""Reads `ETCDCTL_*` variables: `ETCDCTL_SOME_FLAG` sets the inherited flag `--some-flag`.
+"""Reads `ETCDCTL_*` variables: `ETCDCTL_SOME_FLAG` sets the flag `--some-flag`.
 
-As in etcd, etcdctl rejects a flag whose variable is also set. For the subcommands of `petcd`, the
-flag overrides the variable. An unrecognized variable or an invalid value is ignored with a warning.
-An empty variable counts as unset.
+Only inherited flags have variables. These are the global flags and the flags of a command group,
+not a command's own flags.
+
+If a flag and its variable are both set, etcdctl exits with an error, as etcd's etcdctl does. For
+the subcommands of `petcd`, the flag overrides the variable instead. An unrecognized variable or an
+invalid value is ignored with a warning. An empty variable counts as unset.
 """
 
 from __future__ import annotations

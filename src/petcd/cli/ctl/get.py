@@ -141,9 +141,10 @@ def range_request(flags: FlagSet, args: list[str]) -> RangeRequest:
 
 
 def streamed(session: Session, request: RangeRequest) -> Iterator[RangeResponse]:
-    """Yield the response in chunks. The last chunk has the `header`, `count` and `more` fields.
+    """Send the request with the RangeStream RPC, and yield the response in chunks.
 
-    The command timeout applies to each chunk, not to the whole response.
+    Only the last chunk has the `header`, `count` and `more` fields. `--command-timeout` applies to
+    each chunk, not to the whole response.
     """
     until = time.monotonic() + session.timeout_s
     stream = session.channel.stream(methods.RANGE_STREAM, until=until)

@@ -31,7 +31,8 @@ if TYPE_CHECKING:
 
 READ_BYTES = 64 << 10
 CATCH_UP_S = 0.02
-"""If the generator's own loop is late by at most this long, the missed requests are still sent."""
+"""If the load generator itself falls behind schedule, it still sends the requests that became due
+within this many seconds, and skips older requests."""
 TICK_S = 0.2
 """The interval between progress updates."""
 CONNECT_S = 5.0
@@ -184,7 +185,7 @@ class LoadDriver:
         return bool(self.load.calls) and self._made + self._waiting >= self.load.calls
 
     def _plan(self, now: float) -> None:
-        """Queue the requests that are due at `now`."""
+        """Queue the requests that the target rate makes due by `now`, up to one per client."""
         capacity = self.load.clients - self._waiting
         if not self.load.rate:
             left = self.load.calls - self._made - self._waiting if self.load.calls else capacity

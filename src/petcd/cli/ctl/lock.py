@@ -42,7 +42,11 @@ def _hold(session: Session, ownership: Ownership) -> None:
 
 
 def _run_command(session: Session, ownership: Ownership) -> None:
-    """Run the user's command. Signals are ignored so that the lock is held until it exits."""
+    """Run the user's command while holding the lock.
+
+    etcdctl ignores SIGINT and SIGTERM meanwhile, so that it does not release the lock before the
+    command has exited.
+    """
     ignore_signals()
     variables = {
         "ETCD_LOCK_KEY": os.fsdecode(ownership.waiter.key),

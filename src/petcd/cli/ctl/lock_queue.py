@@ -3,10 +3,13 @@
     waiter = Waiter(channel, b"name", lease_id)
     waiter.acquire(b"value")    # blocks until the lock is held; revoke the lease to release it
 
-The queue protocol is shared with the client's recipes, in `wire.lock_queue` and
-`wire.queue_position`. etcdctl does not use the recipes' `Lock` class for two reasons: importing the
-Python client would slow its start, and the recipes rejoin the queue after losing their key, whereas
-etcd's etcdctl fails. The caller must keep the lease alive, for example with `keep_lease`.
+Each waiter creates a key under the lock's name, and the oldest key holds the lock.
+`wire.lock_queue` and `wire.queue_position` build these requests, both for this module and for the
+Python client's `Lock` class. etcdctl does not use `Lock` for two reasons. Importing the Python
+client would slow down etcdctl's start. Also, `Lock` rejoins the queue if its key is deleted while
+it waits, whereas etcd's etcdctl exits with an error.
+
+The caller must keep the lease alive, for example with `keep_lease`.
 """
 
 from __future__ import annotations
@@ -121,7 +124,7 @@ def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
         if not found.kvs:
             first = next(_puts(channel, (leader.key, leader.range_end), seen + 1))
             found.header, found.kvs = first.header, first.kvs
-            seen = first.kvs[0].mod_revision  # the header may cover later events too
+            seen = first.kvs[0].mod_revision  # the header's revision may be later than this put
         yield RangeResponse(header=found.header, kvs=found.kvs)
         for put in _puts(channel, (found.kvs[0].key, b""), seen + 1):
             yield RangeResponse(header=put.header, kvs=put.kvs, more=found.more, count=found.count)
@@ -138,7 +141,7 @@ def _puts(channel: Channel, keys: tuple[bytes, bytes], revision: int) -> Iterato
             key=keys[0],
             range_end=keys[1],
             start_revision=revision,
-            progress_notify=True,  # lets an idle watch resume after a compaction
+            progress_notify=True,  # keeps an idle watch's resume revision ahead of compaction
         )
     )
     try:

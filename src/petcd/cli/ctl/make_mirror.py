@@ -40,7 +40,8 @@ from petcd.wire.watch import WatchCreateRequest
 PROGRESS_S = 30.0
 PAGE_KEYS = 1_000
 BATCH_BYTES = 1 << 20
-"""The maximum size of the values in one transaction. Servers accept 1.5 MiB by default."""
+"""The maximum total size of the values in one transaction, which stays below the server's default
+request size limit of 1.5 MiB."""
 # The global flags that have a `--dest-` counterpart.
 DESTINATION_FLAGS = ("cert", "key", "cacert", "insecure-transport", "user", "password")
 SHARED_FLAGS = ("dial-timeout", "keepalive-time", "keepalive-timeout")
@@ -55,7 +56,10 @@ class Mirror:
         self._ops_max = max(ops_max, 1)
 
     def write(self, ops: Iterable[RequestOp]) -> None:
-        """Apply `ops` in one transaction, or several if they exceed a limit. Raises ClientError."""
+        """Apply `ops` to the destination in one transaction. Raises ClientError.
+
+        If `ops` exceed `--max-txn-ops` or BATCH_BYTES, they are split over several transactions.
+        """
         batch: list[RequestOp] = []
         size = 0
         for op in ops:
@@ -132,8 +136,9 @@ def _show_progress(session: Session, mirror: Mirror) -> None:
             session.console.line(str(mirror.total))
             session.console.flush()
         except BrokenPipeError:
-            # Exit with the code that shells report for SIGPIPE. Only the main thread can be
-            # terminated by the signal itself.
+            # Exit with the code that shells report for a process killed by SIGPIPE. This thread
+            # cannot use the real signal, because only the main thread can restore the signal's
+            # default action.
             os._exit(128 + SIGPIPE)
 
 
@@ -163,7 +168,7 @@ def _follow(channel: Channel, names: Names, mirror: Mirror, revision: int) -> No
             key=key,
             range_end=end,
             start_revision=revision,
-            progress_notify=True,  # lets an idle watch resume after a compaction
+            progress_notify=True,  # keeps an idle watch's resume revision ahead of compaction
         )
     )
     while True:

@@ -2,12 +2,13 @@
 
     check the other members --> remove the old ID --> move the old data aside --> add a new ID
 
-A member that lost part of its WAL may have forgotten a vote, or entries that were committed with
-its acknowledgment. Raft would still rely on that vote or acknowledgment. A member with a new ID has
-made no such promises.
+A member that lost part of its WAL may have forgotten a vote that it cast, or entries that were
+committed with its acknowledgment. If it rejoined under its old ID, the other members would still
+rely on that vote or acknowledgment, which could elect two leaders or lose committed entries. A new
+ID has no earlier votes or acknowledgments.
 
-Once added, the new ID counts as a voter even though it is not running yet. The other members must
-therefore form a quorum on their own, and the command checks their health first.
+Once added, the new ID counts toward the quorum size even though the member is not running yet. The
+other members must therefore form a quorum on their own, and the command checks their health first.
 """
 
 from __future__ import annotations
@@ -46,7 +47,8 @@ if TYPE_CHECKING:
 
     _Response = TypeVar("_Response", bound=Message)
 
-# A cluster rejects membership changes for the first few seconds after its members connect.
+# How long to retry a membership change. A cluster rejects membership changes as "unhealthy cluster"
+# until its members have been connected to each other for a few seconds.
 RETRY_TIMEOUT_S = 15.0
 PAUSE_S = 0.5
 
@@ -139,9 +141,10 @@ def _is_responsive(error: str) -> bool:
 
 
 def _moves(data_dir: str, wal_dir: str, member_id: int) -> list[tuple[str, str]]:
-    """Plan how to move the old data out of the new member's way. Return (source, target) paths.
+    """Return the (source, target) renames that move the old data out of the new member's way.
 
-    Raises CommandError if the data cannot be moved, is in use, or belongs to another member.
+    This function renames nothing. Raises CommandError if the data cannot be moved, is in use, or
+    belongs to another member.
     """
     moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
     member = os.path.join(data_dir, "member")

@@ -1,7 +1,8 @@
 """The `protobuf` output format: the encoded response, without a trailing newline.
 
-Most lease commands write only the response header, and `lease revoke` fails. etcd's etcdctl behaves
-the same way, and programs that parse its output depend on that.
+In this format, `lease revoke` reports an error after revoking the lease, and the other lease
+commands write only the response header. etcd's etcdctl has both quirks, and programs that parse its
+output depend on them.
 """
 
 from __future__ import annotations

@@ -81,7 +81,11 @@ _FORMATS = {
 
 
 class Health:
-    """The result of an endpoint health check. `took` is a formatted duration; `error` may be ""."""
+    """The result of an endpoint health check.
+
+    `took` is the duration of the check, formatted for display. `error` is empty if the endpoint is
+    healthy.
+    """
 
     __slots__ = ("endpoint", "error", "healthy", "took")
 
@@ -105,9 +109,11 @@ class SnapshotStatus:
 
 
 class Printer:
-    r"""The base class of output formats. Every method reports that the format is unsupported.
+    r"""The base class of output formats.
 
-    If `hex_bytes` is set, keys and values are printed as `\\xNN` escapes.
+    Each print method raises an "unsupported format" error unless a subclass overrides it.
+    `hex_bytes` is the value of `--hex`, with which the simple format prints keys and values as
+    `\xNN` escapes.
     """
 
     name = ""

@@ -32,7 +32,8 @@ from petcd.wire.auth import (
 )
 
 FIRST_KEY = b"\0"
-"""Replaces an empty key, because a permission's range cannot start with the empty key."""
+"""The smallest valid key. It is sent when the user gives an empty key, because a permission's range
+cannot start with the empty key."""
 RANGE_FLAGS = (
     Flag("prefix", BOOL, False, "select all keys that start with <key>"),
     Flag("from-key", BOOL, False, "select all keys greater than or equal to <key>"),
@@ -138,7 +139,8 @@ def run_revoke_permission(session: Session) -> None:
 def permission_range(flags: FlagSet, words: list[str]) -> tuple[bytes, bytes]:
     """Return the key and range end for `<key> [endkey]`, `--prefix` and `--from-key`.
 
-    Extra arguments are ignored, and so is an end key after an empty key. Raises CommandError.
+    Words after `endkey` are ignored. If `key` is empty, `endkey` is ignored too. Raises
+    CommandError.
     """
     prefix, from_key = flags.boolean("prefix"), flags.boolean("from-key")
     key = os.fsencode(words[0])

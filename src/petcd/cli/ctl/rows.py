@@ -23,7 +23,7 @@ SNAPSHOT_COLUMNS = ("hash", "revision", "total keys", "total size")
 
 
 def truth(value: bool) -> str:
-    """Format a boolean as Go does."""
+    """Format a boolean as `true` or `false`."""
     return "true" if value else "false"
 
 

@@ -13,7 +13,10 @@ KILLED = 255  # exit code to report for a command that was killed by a signal
 
 
 class Failed(Exception):
-    """A command could not be started or failed. `code` is the exit code for this process."""
+    """The user's command could not be started, or it failed.
+
+    `code` is the exit code with which etcdctl should exit.
+    """
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)

@@ -1,9 +1,10 @@
 """The state of one etcdctl invocation: flags, arguments, streams and cluster connection.
 
-A command's `run(session)` validates its arguments, calls `session.prepare()` directly or through
-`channel` or `call`, and prints with `session.printer`. `prepare` runs before the first request. It
-handles environment variables, `--debug`, endpoints, credentials and the output format in that
-order, so that errors are reported in the same order as by etcd's etcdctl.
+A command's `run(session)` validates its arguments, sends requests with `session.call` or
+`session.channel`, and prints with `session.printer`. Each of these three first calls
+`session.prepare()`, which a command can also call directly. `prepare` processes environment
+variables, `--debug`, endpoints, credentials and the output format. It does so in that order, so
+that with several invalid settings it reports the same error as etcd's etcdctl.
 """
 
 from __future__ import annotations
@@ -64,11 +65,17 @@ class Session:
         return write
 
     def channel_log(self, logger: str) -> Log:
-        """Return the log for a channel's failed attempts. An empty `logger` discards them."""
+        """Return the log to which a channel reports failed request attempts.
+
+        If the name `logger` is empty, the returned log discards all messages.
+        """
         return self.log(logger) if logger else silent
 
     def read_variables(self, known_variables: Sequence[str]) -> None:
-        """Set the inherited flags from their `ETCDCTL_*` variables. Raises Ended on a conflict."""
+        """Set the global and command-group flags from their `ETCDCTL_*` variables.
+
+        Raises Ended if a flag and its variable are both set.
+        """
         environment.apply(self.flags, self.inherited, self.env, self.log(), known_variables)
 
     def warn(self, message: str) -> None:
@@ -76,7 +83,11 @@ class Session:
         self.console.error_line(f"Warning: {message}")
 
     def prepare(self, known_variables: Sequence[str] = ()) -> None:
-        """Apply the environment variables and global flags once. Raises CommandError or Ended."""
+        """Apply the environment variables and global flags. Later calls do nothing.
+
+        `known_variables` names further `ETCDCTL_*` variables that the command reads itself, and
+        that must not cause a warning. Raises CommandError or Ended.
+        """
         if self._is_prepared:
             return
         self._is_prepared = True
@@ -173,9 +184,10 @@ class Session:
             self._channel.close()
 
     def log_in(self) -> None:
-        """Verify the credentials, if any. Raises CommandError.
+        """Open the shared channel, which verifies the credentials, if any. Raises CommandError.
 
-        Commands that query each endpoint separately call this first.
+        Commands that query each endpoint separately call this first, so that wrong credentials
+        cause one error instead of one error per endpoint.
         """
         assert self.channel is not None
 
@@ -269,7 +281,9 @@ class Session:
     ) -> _Response:
         """Send a unary request and return the decoded response. Raises ClientError.
 
-        `timed` applies `--command-timeout`. Set `repeatable` if the request is safe to retry.
+        If `timed` is false, `--command-timeout` does not apply and the call can wait indefinitely.
+        Set `repeatable` if the request is safe to retry even when an earlier attempt may have been
+        applied.
         """
         target = self.channel if channel is None else channel
         timeout_s = self.timeout_s if timed else None

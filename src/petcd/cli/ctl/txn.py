@@ -27,8 +27,9 @@ def read_block(
 ) -> list[_Item]:
     """Parse each line up to the next empty line. Raises CommandError.
 
-    The end of input may terminate only the last block. Input that ends earlier is an incomplete
-    transaction.
+    A transaction has three such blocks: comparisons, success requests and failure requests. Only
+    the last block (`is_last`) may end at the end of input instead of at an empty line. If the input
+    ends in an earlier block, the transaction is incomplete and is rejected.
     """
     items: list[_Item] = []
     for raw in source:

@@ -99,9 +99,10 @@ class _Scan:
 
 
 def _literal(text: str) -> tuple[bytes | None, str]:
-    """Parse a quoted string after optional whitespace.
+    """Parse a quoted string at the start of `text`, after optional whitespace.
 
-    Return the string, or None if there is no valid string, and the remaining text.
+    Return the unquoted string and the remaining text. The first result is None if `text` does not
+    start with a valid quoted string.
     """
     stripped = text.lstrip()
     found = _LITERAL.match(stripped)

@@ -59,7 +59,8 @@ def run_add(session: Session) -> None:
 def _new_user(session: Session) -> tuple[str, str]:
     """Return the new user's name and password.
 
-    The argument is split as `name:password` only if no password flag is set.
+    The argument is split as `name:password` only if neither `--new-user-password` nor
+    `--no-password` is set.
     """
     text = _name(session, "add")
     given = session.flags.string("new-user-password")

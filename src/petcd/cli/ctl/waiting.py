@@ -65,7 +65,7 @@ class Wakeup:
 
 
 class Ownership:
-    """Ownership of a lock, or leadership of an election, through the key of `waiter`."""
+    """A held lock or election leadership, which lasts as long as the key of `waiter` exists."""
 
     def __init__(self, session: Session, waiter: Waiter, wakeup: Wakeup) -> None:
         self.waiter = waiter
@@ -73,11 +73,14 @@ class Ownership:
         self._wakeup = wakeup
 
     def hold(self) -> bool:
-        """Block until a signal arrives (True) or until the key or its lease is lost (False)."""
+        """Keep the lock or leadership, blocking until a signal arrives or ownership is lost.
+
+        Return True after SIGINT or SIGTERM, and False if the waiter's key or its lease was lost.
+        """
         channel, key, wake = dedicated_channel(self._session), self.waiter.key, self._wakeup.wake
 
         def watch() -> None:
-            with suppress(ClientError):  # the lease renewal thread still detects expiry
+            with suppress(ClientError):  # without the watch, lease renewal still detects expiry
                 watch_key(channel, key)
                 wake()
 
@@ -97,10 +100,11 @@ def ignore_signals() -> None:
 
 @contextmanager
 def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[Ownership]:
-    """Acquire the lock or election named by the first argument, with a lease of `ttl_s` seconds.
+    """Acquire a lock or win an election, with a lease of `ttl_s` seconds.
 
-    The lease is always revoked on exit, which deletes the waiter's key. If the lease or key is lost
-    while waiting, raises CommandError with the message `lost`.
+    The command's first argument names the lock or election, and `value` is stored in the waiter's
+    key. Leaving the `with` block always revokes the lease, which deletes that key. If the lease or
+    key is lost while waiting, raises CommandError with `lost` as the message.
     """
     channel = session.channel
     request = LeaseGrantRequest(TTL=ttl_s)
@@ -120,7 +124,7 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
         yield Ownership(session, waiter, wakeup)
     finally:
         wakeup.restore_signals()
-        channel.log = silent  # a thread may still be blocked on this channel
+        channel.log = silent  # stop logs from a thread that still uses this channel
         _revoke(session, lease_id, ttl_s)
 
 

@@ -45,7 +45,10 @@ class Watching:
         self.commands[self.watcher.create(line.request)] = line.command
 
     def show(self, updates: list[WatchUpdate]) -> None:
-        """Print the updates and run their commands. Raises Ended if a command fails."""
+        """Print the updates, and run each watch's command, if it has one, for every event.
+
+        Raises Ended if a command fails.
+        """
         console = self.session.console
         for update in updates:
             if update.canceled:

@@ -17,7 +17,8 @@ from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
 from petcd.storage.errors import PidConflict, StorageError
 
 CHILD = "PETCD_BACKUP_CHILD"
-"""This variable is set for the child process that retries the backup."""
+"""The environment variable that marks the child process which retries the backup after a PID
+conflict. The marked child does not start another retry."""
 
 
 def run(session: Session) -> None:
@@ -44,8 +45,9 @@ def make_backup(flags: FlagSet, console: Console) -> str:
     try:
         back_up(places, _new_id(), _new_id(), log_info)
     except PidConflict as error:
-        # This process has the same PID as the member, which happens when each is the first process
-        # in its own container. Retry in a child process, which has a different PID.
+        # LMDB identifies readers by PID, and this process has the same PID as the running member.
+        # That happens when each is the first process in its own container. Retry in a child
+        # process, which has a different PID.
         if os.environ.get(CHILD):
             return str(error)
         console.flush()

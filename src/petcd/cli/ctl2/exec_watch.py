@@ -55,7 +55,11 @@ def run(session: Session) -> None:
 
 
 def _key_and_command(args: Sequence[str]) -> tuple[str, list[str]]:
-    """Split `key -- command`. Without `--`, the key is the last argument, as in etcd."""
+    """Split the arguments `<key> -- <command>` into the key and the command.
+
+    Without `--`, the last argument is the key and the arguments before it are the command, as in
+    etcd.
+    """
     if len(args) < 2:
         raise CommandFailed("Error:  key and command to exec required", BAD_ARGUMENTS)
     if "--" in args[1:]:

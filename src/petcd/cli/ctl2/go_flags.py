@@ -1,9 +1,9 @@
-"""Parses flags like the command-line library of etcd's v2 tools.
+"""Parses flags like urfave/cli, the command-line library of etcd's v2 etcdctl.
 
-A flag is written as `-name value` or `--name=value`, with one or two dashes. The short name is an
-ordinary alias, so short flags cannot be combined. Flag parsing stops at the first positional
-argument or at `--`. A command's own flags are first moved before its arguments, so that `set /k v
---ttl 60` works.
+A flag is written as `-name value` or `--name=value`, with one or two dashes. A short name is only
+another name for its flag, so `-r -f` cannot be combined into `-rf`. `read` stops parsing flags at
+the first positional argument or at `--`. To make `set /k v --ttl 60` work, `flags_first` moves a
+command's own flags before its arguments.
 
 Source: the documented behaviour of Go's flag package and of urfave/cli 1.22.
 """

@@ -26,7 +26,8 @@ from petcd.client.v2.keys import Keys
 from petcd.saved_text import UnreadableText, decode
 
 TTL_S_MIN = 300
-"""The minimum TTL of an imported key, which gives its owner time to refresh it."""
+"""The minimum TTL of an imported key that has an expiry time. Shorter TTLs are raised to this
+value, so that the client that owns the key has time to refresh it."""
 YEAR_2000 = 946684800.0
 """An expiry time before this timestamp means that the node never expires."""
 
@@ -70,7 +71,7 @@ class Node:
         return node
 
     def files(self, now: float) -> Iterator[File]:
-        """Yield all keys in this subtree, skipping hidden nodes."""
+        """Yield all keys in this subtree, skipping hidden nodes, whose names start with `_`."""
         if self.children is None:
             yield File(self.path, self.value, self.ttl_s(now))
             return

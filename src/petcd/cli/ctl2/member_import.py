@@ -129,4 +129,4 @@ def _write(client: Keys, key: Key) -> tuple[bool, bool]:
         return True, False
     if key.value is None or node.is_dir:
         return True, key.value is None and node.is_dir
-    return True, node.value == replace_surrogates(key.value)  # responses replace invalid UTF-8
+    return True, node.value == replace_surrogates(key.value)  # the API replaces invalid UTF-8

@@ -7,7 +7,10 @@ from petcd.client.v2.keys import Event
 
 
 def show_event(console: Console, event: Event, output: str) -> None:
-    """Print one response. An unknown format prints an error but does not fail the command."""
+    """Print one response in the format that `output` names.
+
+    If the format is unknown, print an error to stderr instead, without failing the command.
+    """
     previous = "" if event.previous is None else event.previous.value
     if output == "simple":
         if event.action == "delete":

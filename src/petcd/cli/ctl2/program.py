@@ -1,6 +1,7 @@
 """Looks up the v2 command on a command line, parses its flags and runs it.
 
-Global flags must precede the command name. Unlike v3 commands, names cannot be abbreviated.
+Global flags must precede the command name. The names of v2 commands, unlike those of v3 commands,
+cannot be abbreviated.
 """
 
 from __future__ import annotations

@@ -27,7 +27,11 @@ DIAL_TIMEOUT_S = 30.0
 
 
 class Session:
-    """One invocation. `flags` are the command's own; `global_flags` precede the command name."""
+    """One invocation of a v2 command.
+
+    `flags` holds the command's own flags. `global_flags` holds the flags that were given before the
+    command name.
+    """
 
     def __init__(
         self, *, flags: FlagSet, global_flags: FlagSet, env: Mapping[str, str], console: Console
@@ -68,16 +72,16 @@ class Session:
     # -- the cluster -------------------------------------------------------------------------------
 
     def keys(self) -> Keys:
-        """Return a client for the keys API, with the endpoints of `synced_cluster`.
+        """Return a client for the v2 keys API. Raises CommandFailed.
 
-        Raises CommandFailed.
+        The client uses the client URLs that the members advertise, unless `--no-sync` is set.
         """
         return Keys(self.synced_cluster())
 
     def synced_cluster(self) -> Cluster:
-        """Return a client for the client URLs that the members advertise. Raises CommandFailed.
+        """Ask the cluster for its members' client URLs, and return a client that uses those URLs.
 
-        With `--no-sync`, the client keeps the given endpoints instead.
+        With `--no-sync`, the client keeps the endpoints that the user gave. Raises CommandFailed.
         """
         cluster = self.open_cluster()
         if not self.global_flags.boolean("no-sync"):
@@ -86,13 +90,16 @@ class Session:
         return cluster
 
     def given_cluster(self) -> Cluster:
-        """Return a client for the given endpoints, without syncing them."""
+        """Return a client for the user's endpoints, instead of the members' advertised URLs."""
         cluster = self.open_cluster()
         self._note(f"Cluster-Endpoints: {', '.join(cluster.endpoints)}")
         return cluster
 
     def auth(self) -> Auth:
-        """Return an auth API client with the command's deadline. Raises CommandFailed."""
+        """Return a v2 auth API client whose deadline is `--total-timeout` from now.
+
+        Raises CommandFailed.
+        """
         from petcd.client.v2.auth import Auth
 
         cluster = self.synced_cluster()
@@ -114,7 +121,10 @@ class Session:
         )
 
     def _discovered(self) -> list[str]:
-        """Return the endpoints from DNS discovery, or [] without a domain. Raises CommandFailed."""
+        """Return the endpoints from DNS discovery, or [] if no `--discovery-srv` domain is set.
+
+        Raises CommandFailed.
+        """
         domain = self.string("discovery-srv", "ETCDCTL_DISCOVERY_SRV")
         if not domain:
             return []
@@ -215,14 +225,22 @@ class Session:
 
 
 def key_command_error(error: V2Failure, code: int) -> CommandFailed:
-    """Convert a failure to the error format of the key commands."""
+    """Convert a failure to the error format of commands such as `get` and `set`.
+
+    The message is `Error:  <failure>`. If the cluster is unavailable, details follow on further
+    lines.
+    """
     detail = f"\n{error.detail()}" if isinstance(error, ClusterUnavailable) else ""
     return CommandFailed(f"Error:  {error}{detail}", code)
 
 
 @contextlib.contextmanager
 def plain_errors(before: str = "") -> Iterator[None]:
-    """Report failures as the member, user and role commands do: the bare message, exit code 1."""
+    """Convert a V2Failure to the error format of the `member`, `user` and `role` commands.
+
+    The exit code is 1, and the message is `before` plus the failure's text, with no `Error:`
+    prefix.
+    """
     try:
         yield
     except V2Failure as error:

@@ -32,7 +32,10 @@ def run(session: Session) -> None:
 
 
 def events(keys: Keys, key: str, after_index: int, recursive: bool) -> Iterator[Event]:
-    """Yield every change to `key` after `after_index`, indefinitely. Raises V2Failure."""
+    """Yield every change to `key` after the index `after_index`, indefinitely.
+
+    If `after_index` is 0, yield only future changes. Raises V2Failure.
+    """
     wait_index = after_index % (1 << 64)
     if wait_index:
         wait_index += 1
