@@ -77,7 +77,11 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
 
 
 def endpoint_of(text: str, with_tls: bool) -> Endpoint:
-    """Parse one endpoint. `with_tls` applies if it has no scheme. Raises InvalidArgument."""
+    """Parse one endpoint. Raises InvalidArgument.
+
+    `with_tls` says whether an endpoint without a scheme uses TLS. For an `srv://` endpoint, it says
+    whether the discovered endpoints must use TLS.
+    """
     text = text.strip()
     if text.startswith(SRV):
         return Endpoint(text, "srv", text.removeprefix(SRV).strip("/"), with_tls)

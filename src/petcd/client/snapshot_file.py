@@ -19,7 +19,11 @@ class SnapshotCorrupt(Exception):
 
 
 class SnapshotFile:
-    """Writes to `path.part`, which `finish` renames to `path`. Use it as a context manager."""
+    """Writes a snapshot to `path.part`, which `finish` renames to `path`.
+
+    Use it as a context manager: leaving the block deletes `path.part` unless `finish` has renamed
+    it.
+    """
 
     def __init__(self, path: str | PathLike[str]) -> None:
         """Create the temporary file. Raises OSError."""
@@ -39,7 +43,10 @@ class SnapshotFile:
         self._last = held[-DIGEST_BYTES:]
 
     def finish(self) -> int:
-        """Verify, sync and rename the file; return its size. Raises SnapshotCorrupt, OSError."""
+        """Verify the checksum, fsync the temporary file and rename it to `path`.
+
+        Returns the file's size in bytes. Raises SnapshotCorrupt or OSError.
+        """
         if self._size <= DIGEST_BYTES or self._digest.digest() != self._last:
             raise SnapshotCorrupt(f"checksum mismatch after {self._size} bytes; try again")
         self._file.flush()

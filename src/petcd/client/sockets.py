@@ -1,8 +1,10 @@
 """A fast-loading stand-in for the standard library's `socket` module.
 
-`socket` is the C module `_socket` plus enumerations of its constants, and importing those would
-take a quarter of the run time of `etcdctl get`. If the application has already imported `socket`,
-that module is used, because gevent may have patched it. Names are therefore looked up on each use:
+`socket` wraps the C module `_socket` and adds enums for its constants. Importing the enums would
+take a quarter of the run time of `etcdctl get`, so this module takes its attributes directly from
+`_socket`. If the application has already imported `socket`, the attributes come from `socket`
+instead, because gevent may have patched it. This choice is made on each attribute access, so import
+the module itself and not names from it:
 
     from petcd.client import sockets as socket
 """

@@ -35,11 +35,12 @@ class Target(NamedTuple):
 
 
 class LookupFailed(Exception):
-    """The lookup returned no records. The message matches Go's."""
+    """The lookup failed or returned no records. The message has the format of Go's DNS errors."""
 
 
 Lookup = Callable[[str, str], list[Target]]
-"""`(service, domain)` -> targets. Raises LookupFailed."""
+"""A function that takes `(service, domain)` and returns the SRV records of `_service._tcp.domain`.
+It raises LookupFailed."""
 
 
 def service_of(service: str, name: str, scheme: str) -> str:
@@ -77,7 +78,11 @@ def resolver(address: tuple[str, int] | None = None, timeout_s: float = LOOKUP_T
 
 
 def in_order(targets: Sequence[Target], draw: Callable[[], float]) -> list[Target]:
-    """Sort by priority, and shuffle targets of equal priority by weight (RFC 2782)."""
+    """Sort targets by priority, lowest number first (RFC 2782).
+
+    Targets of equal priority are shuffled, and a target with a higher weight is more likely to come
+    first. `draw` returns a random number between 0 and 1.
+    """
     weighted = [
         (each.priority, -(draw() ** (1 / each.weight)) if each.weight else draw(), each)
         for each in targets
@@ -86,9 +91,10 @@ def in_order(targets: Sequence[Target], draw: Callable[[], float]) -> list[Targe
 
 
 def client_endpoints(lookup: Lookup, domain: str, name: str) -> list[tuple[str, Target]]:
-    """Return a domain's (client URL, record) pairs, https first.
+    """Return a domain's (client URL, SRV record) pairs, with the https URLs first.
 
-    Raises LookupFailed, with both errors, if neither service has records.
+    `name` is the optional service name, as in `_etcd-client-NAME`. If both the https lookup and the
+    http lookup fail, raises LookupFailed with both error messages.
     """
     found: list[tuple[str, Target]] = []
     faults: list[str] = []
@@ -125,7 +131,8 @@ def endpoints_of_domain(domain: str, *, only_tls: bool, timeout_s: float) -> lis
 
     Raises OSError if the lookup fails, or if `only_tls` is set and there are no TLS endpoints.
     """
-    lookup = resolver(timeout_s=timeout_s / 2)  # There are two lookups: https and http.
+    # There are two lookups (https and http), so each gets half of the timeout.
+    lookup = resolver(timeout_s=timeout_s / 2)
     try:
         found = [parse_endpoint(url) for url, _ in client_endpoints(lookup, domain, "")]
     except LookupFailed as error:

@@ -1,9 +1,11 @@
 """TLS for the client's connections: configuration, and error messages in Go's wording.
 
-`ClientTls` wraps the sockets of `connect_any`, which runs the handshake while it waits for other
-endpoints. The wrapped socket is a `TlsStream`, which behaves like a plain non-blocking socket.
+`connect_any` dials the endpoints and asks `ClientTls` to wrap each connected socket. `connect_any`
+then runs the TLS handshake itself, so that it can wait for other endpoints at the same time. The
+wrapped socket is a `TlsStream`, which behaves like a plain non-blocking socket.
 
-This module imports `ssl`, so `etcdctl` imports it only when an endpoint uses TLS.
+This module imports `ssl`, which is slow to load, so `etcdctl` imports this module only when an
+endpoint uses TLS.
 """
 
 from __future__ import annotations
@@ -23,7 +25,8 @@ __all__ = ["ClientTls", "TlsError", "text_of"]
 _UNTRUSTED = (2, 18, 19, 20, 21)
 _OUT_OF_DATE = (9, 10)
 _OTHER_NAME = (62, 64)
-"""OpenSSL's X509_V_ERR codes for an untrusted chain, a wrong time, and a wrong host."""
+"""OpenSSL's X509_V_ERR codes for an untrusted chain (`_UNTRUSTED`), an expired or not yet valid
+certificate (`_OUT_OF_DATE`), and a certificate for another host (`_OTHER_NAME`)."""
 _PLAIN_PEER = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "HTTP_REQUEST", "PACKET_LENGTH")
 
 
@@ -40,8 +43,9 @@ class ClientTls:
     """The TLS configuration of one client, shared by all of its connections.
 
     `protocol` is the ALPN protocol, `h2` or `http/1.1`. Without `ca_file`, the system's CAs are
-    trusted. Server certificates must be valid for `server_name`, or else for the endpoint's host.
-    Changed files are reloaded, and `on_fault` receives a message if they are unusable.
+    trusted. Server certificates must be valid for `server_name` or, if `server_name` is empty, for
+    the endpoint's host. Certificate and key files that change on disk are reloaded for the next
+    connection. If the changed files are unusable, `on_fault` is called with the reason.
     """
 
     def __init__(
@@ -83,8 +87,11 @@ class ClientTls:
 
     @staticmethod
     def awaited(error: OSError) -> int:
-        """Return the poll event that the handshake needs after `error`, or 0 if the handshake has
-        failed."""
+        """Return the poll event to wait for after a handshake step raised `error`.
+
+        The result is POLLIN or POLLOUT if the step would have blocked, and 0 if the handshake has
+        failed.
+        """
         if isinstance(error, ssl.SSLWantReadError):
             return select.POLLIN
         return select.POLLOUT if isinstance(error, ssl.SSLWantWriteError) else 0

@@ -52,7 +52,10 @@ class Comparison:
 
 
 class Compared(Generic[T]):
-    """A property of a `Key` that supports `==`, `!=`, `<` and `>`; numbers also `<=` and `>=`."""
+    """A property of a `Key`, such as its value or version. Comparing it creates a `Comparison`.
+
+    Every property supports `==`, `!=`, `<` and `>`. Numeric properties also support `<=` and `>=`.
+    """
 
     __slots__ = ("_aspect", "_key")
 

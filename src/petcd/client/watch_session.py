@@ -1,6 +1,8 @@
 """The state machine of a watch stream: its watches, their resume points and response handling.
 
-The session does no I/O and outlives the streams it runs on:
+A watch's resume point is the revision at which the watch restarts after a reconnection. The session
+does no I/O, and it keeps its watches when the caller replaces a broken gRPC stream with a new
+stream:
 
 ```
 watch = session.create(WatchCreateRequest(...))
@@ -11,13 +13,16 @@ session.failed(error)                 -> updates; there will be no further strea
 ```
 
 Invariants:
+
 * A resumed watch starts after the last event it delivered, so no event is lost or duplicated. If a
   watch has no start revision, the session remembers the revision at which the server created the
-  watch, and resumes from there.
-* At most one create request is in flight, because the response does not identify its request.
+  watch, and resumes after that revision.
+* At most one create request is in flight, because a create response does not say which request it
+  belongs to.
 * A watch ends exactly once: `watch.ended` is set, and its last update gives the reason.
-* A broadcast progress response does not advance any watch's resume point, because etcd before 3.5.8
-  can send it ahead of events that are still pending for slow watches.
+* A broadcast progress response (a response addressed to all watches on the stream) does not advance
+  any watch's resume point. etcd before 3.5.8 can send such a response ahead of events that are
+  still pending for slow watches, and resuming from its revision would skip those events.
 
 Retries, timers and value decoding are left to the caller. Source: the behavior of etcd's client/v3
 watcher.
@@ -58,7 +63,7 @@ class Watch:
         self.id: int | None = None
         self.ended = False
         self.refusals = 0
-        """The number of rejected create requests since the last successful one."""
+        """How many times in a row the server has rejected the request to create this watch."""
 
 
 class WatchUpdate:
@@ -93,7 +98,11 @@ class WatchUpdate:
 
     @property
     def is_progress(self) -> bool:
-        """Whether this is a progress notification: no events up to `header.revision`."""
+        """Whether this update is a progress notification.
+
+        A progress notification has no events. It reports that the watch has no further events up to
+        `header.revision`.
+        """
         return not (self.events or self.canceled or self.compact_revision) and bool(
             self.header.revision
         )
@@ -140,13 +149,14 @@ class WatchSession:
             self._drop(watch.id)
 
     def pause(self, watch: Watch) -> None:
-        """Cancel a watch on the server, but keep its resume point for `resume`."""
+        """Cancel a watch on the server, but remember its next revision, so that `resume` can
+        continue the watch from there."""
         if watch.id is not None:
             self._drop(watch.id)
             watch.id = None
 
     def resume(self, watch: Watch) -> None:
-        """Request a paused or rejected watch again."""
+        """Queue a new create request for a watch that was paused, or that the server rejected."""
         watch.ended = False
         self.wanted.append(watch)
         self._ask_next()

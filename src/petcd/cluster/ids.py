@@ -15,8 +15,9 @@ def _first_eight_bytes(data: bytes) -> int:
 def member_id(peer_urls: Iterable[str], token: str, added_unix_s: int | None = None) -> int:
     """Compute a member's ID from its peer URLs and the cluster token.
 
-    `added_unix_s` is passed only for members that are added at run time, so that a member that is
-    re-added with the same URLs gets a new ID.
+    `added_unix_s` is the time at which the member is added to a running cluster, and None for an
+    initial member. The time is part of the hash, so that a member that is removed and re-added with
+    the same URLs gets a new ID.
     """
     text = "".join(sorted(peer_urls)) + token
     if added_unix_s is not None:

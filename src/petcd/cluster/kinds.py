@@ -1,17 +1,22 @@
 """The implementation that each member runs (its "kind"), and whether v2 writes are allowed.
 
-Each member publishes its kind:
+When a member starts, it publishes its attributes through the Raft log. Its kind is recorded from
+that entry:
 
     "0.1.0+1"   petcd, with its version and feature level; without "+", the level is 0
     ""          etcd
     (absent)    unknown: the member was added but has not started, and may be petcd or etcd
 
-etcd members store v2 data separately from v3 data, so they must not receive petcd's v2 entries.
-From feature level 1 on, a leader withholds v2 entries from members of unknown kind (see
-`petcd.server.v2_entries`). v2 writes are therefore allowed while such members exist, as long as the
-other members form a quorum. If the quorum needs a member of unknown kind, a v2 entry withheld from
-that member would block the cluster. In that case v2 writes wait until the member starts, as all
-other writes do.
+An etcd member would apply petcd's v2 log entries to its separate v2 store, so its keys would
+diverge from those of the petcd members. v2 writes are therefore rejected while the cluster has an
+etcd member.
+
+A member of unknown kind may turn out to be etcd. A leader with feature level 1 or higher withholds
+v2 entries from such a member (see `petcd.server.v2_entries`). v2 writes are therefore allowed while
+members of unknown kind exist, as long as all other members have level 1 or higher and form a
+quorum. If a quorum is impossible without a member of unknown kind, a v2 entry withheld from that
+member could not be committed and would block all later entries. In that case v2 writes wait until
+the member starts. All other writes wait too, because there is no quorum until then.
 """
 
 from __future__ import annotations
@@ -21,11 +26,11 @@ from typing import Protocol
 
 from petcd.cluster.ids import format_id
 
-# Feature levels:
+# The feature level tells other members which behavior a petcd member implements:
 #
-# * Level 1 withholds v2 entries from members of unknown kind, and stores a v2 metadata record for
-#   each revision in which the v2 API created directories.
-# * Level 2 checks the user's permissions when it applies an entry.
+# * A member with level 1 withholds v2 entries from members of unknown kind while it is the leader.
+#   It also stores a v2 metadata record for each revision in which the v2 API created directories.
+# * A member with level 2 also checks the requesting user's permissions when it applies an entry.
 LEVEL = 2
 
 OPEN, WAITING, REFUSED = range(3)
@@ -66,10 +71,13 @@ def kind_key(member_id: int) -> bytes:
 
 
 def v2_writes(members: Iterable[Known], kinds: Mapping[int, str]) -> int:
-    """Return the state of v2 writes: OPEN, WAITING (for a member to start) or REFUSED.
+    """Return whether v2 writes are allowed (OPEN), must wait for a member to start (WAITING), or
+    are rejected (REFUSED).
 
-    A member that has client URLs has published its attributes. If `kinds` has no entry for such a
-    member, the member list came from etcd, so the member counts as an etcd member.
+    `kinds` maps a member ID to the petcd version and feature level that the member has published,
+    or to "" for etcd. A member that has client URLs has published its attributes, so `kinds`
+    normally has an entry for it. If the entry is missing, the member list was written by etcd,
+    which does not record kinds, so the member counts as an etcd member.
     """
     unknown, known_kinds, voters, known_voters = 0, [], 0, 0
     for member in members:

@@ -3,8 +3,8 @@
     bucket `members`          key: ID in hexadecimal, value: JSON {"id", "peerURLs", "name", ...}
     bucket `members_removed`  key: ID in hexadecimal, value: "removed"
     bucket `cluster`          key: "clusterVersion", value: "3.5.0"
-                              key: "petcd/" + ID, value: the member's kind, "" for etcd
-                              (petcd's own keys, which etcd ignores)
+                              key: "petcd/" + ID, value: the member's petcd version and feature
+                              level, or "" for etcd (petcd's own keys, which etcd ignores)
 
 Invariants: a removed ID is never reused. Each ID is in exactly one of `members` and
 `members_removed`. The backend always matches the state in memory. The JSON format is etcd's, so
@@ -40,7 +40,11 @@ class MemberInfo:
 
     @property
     def is_started(self) -> bool:
-        """Whether the member has ever started. A member publishes its name in its first entry."""
+        """Whether the member has ever started.
+
+        A member's name is empty until the member starts and publishes the name through the Raft
+        log.
+        """
         return bool(self.name)
 
     def to_json(self) -> bytes:
@@ -70,7 +74,7 @@ class MemberInfo:
 
 
 def promotion(member_id: int) -> bytes:
-    """Encode the JSON of etcd's change that promotes a learner to a voter."""
+    """Encode the JSON body of a membership change that promotes a learner, in etcd's format."""
     fields = {"id": member_id, "peerURLs": None, "isPromote": True}
     return json.dumps(fields, separators=(",", ":")).encode()
 
@@ -113,7 +117,11 @@ class TooManyLearners(ChangeRejected):
 
 
 class Membership:
-    """The members of a cluster. Call the matching `check_*` method before each change."""
+    """The members of a cluster.
+
+    The methods that change the member list do not validate their arguments. Call the matching
+    `check_*` method first, such as `check_add` before `add`.
+    """
 
     def __init__(
         self, *, backend: Buckets, cluster_id: int, local_id: int, learners_max: int = 1
@@ -126,11 +134,12 @@ class Membership:
         self.cluster_id = cluster_id
         self.local_id = local_id
         self.version: str | None = None
-        # Whether every member is known to run petcd. etcd members store v2 data separately.
+        # Whether every member is known to run petcd. This matters to the v2 API, because etcd
+        # members store v2 data separately from v3 data and petcd members do not.
         self.is_all_petcd = True
         # Whether any member has published that it runs etcd.
         self.has_etcd = False
-        self.v2_writes = OPEN  # whether v2 writes are allowed; see the `kinds` module
+        self.v2_writes = OPEN  # OPEN, WAITING or REFUSED; see `kinds.v2_writes`
         # Incremented on every change of the member list, so that callers can detect changes.
         self.changes = 0
         self._learners_max = learners_max
@@ -175,8 +184,9 @@ class Membership:
     def _update_kind_flags(self) -> None:
         """Recompute the flags that depend on whether each member runs petcd or etcd.
 
-        A member that has not published its implementation may run etcd: either it has not started,
-        or the member list came from an etcd snapshot.
+        A member with no entry in `_kinds` may run etcd, so it makes `is_all_petcd` false. The entry
+        is missing if the member has not started yet, or if the member list came from an etcd
+        snapshot.
         """
         self.is_all_petcd = all(self._kinds.get(i) for i in self._members)
         self.has_etcd = any(self._kinds.get(i) == "" for i in self._members)
@@ -207,8 +217,9 @@ class Membership:
     def check_remove(self, member_id: int) -> None:
         """Raise ChangeRejected if the member is unknown or is the last voter.
 
-        A Raft configuration needs at least one voter. The quorum check before the proposal is not
-        enough, because it may be disabled or out of date.
+        A Raft configuration needs at least one voter. The strict reconfiguration check, which runs
+        before the change is proposed, does not guarantee this: that check may be disabled, or the
+        member list may have changed since it ran.
         """
         self._check_known(member_id)
         voters = [known.id for known in self._members.values() if not known.is_learner]
@@ -264,9 +275,9 @@ class Membership:
     def publish(
         self, member_id: int, name: str, client_urls: Iterable[str], petcd_version: str = ""
     ) -> None:
-        """Record the attributes that a member publishes. A removed member is ignored.
+        """Record the name, client URLs and petcd version that a member publishes when it starts.
 
-        `petcd_version` is empty for an etcd member.
+        Does nothing if the member has been removed. `petcd_version` is empty for an etcd member.
         """
         known = self._members.get(member_id)
         if known is not None:

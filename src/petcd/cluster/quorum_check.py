@@ -1,14 +1,14 @@
 """Strict reconfiguration check: would enough started voters remain for a quorum?
 
-A change that Raft accepts can still make the cluster unavailable: a voter that has never started
-raises the quorum but does not help to reach it. Only voters count, so learners can be added and
+A membership change that Raft accepts can still make the cluster unavailable: a voter that has never
+started increases the quorum size but cannot vote. Only voters count, so learners can be added and
 removed freely.
 
-The check runs on the member that receives the request. Two concurrent changes could each pass it
-and still break the quorum together. Each change therefore lists, in a JSON field that etcd ignores,
-the voters against which it was checked. The leader drops a change whose list differs from the
-current voters (`is_outdated`). Together with Raft's rule of one change at a time, this ensures that
-the check saw the member list that is actually changed.
+The check runs on the member that receives the request. Two concurrent changes could each pass the
+check and still break the quorum together. Each change therefore lists the IDs of the voters at the
+time of the check, in a JSON field that etcd ignores. The leader drops a change whose list differs
+from the current voters (`is_outdated`). Raft also allows only one pending change at a time, so a
+change is always applied to the same set of voters that it was checked against.
 
 Source: the strict reconfiguration check of etcd 3.5.
 """
@@ -30,9 +30,11 @@ def voters_of(members: Iterable[MemberInfo]) -> list[MemberInfo]:
 
 
 def may_add_voter(members: Sequence[MemberInfo]) -> bool:
-    """Return whether the started voters would still form a quorum with one more voter.
+    """Return whether the started voters would still form a quorum after adding a voter that has not
+    started.
 
-    A single-member cluster may always grow, so that it can be rebuilt from its last member.
+    A single-member cluster may always add a voter, so that a cluster can be rebuilt from its last
+    member.
     """
     voters = voters_of(members)
     started = _started(voters)
@@ -64,16 +66,21 @@ _CHECKED_WITH = "checkedWithVoters"
 
 
 def checked_with(body: bytes, members: Iterable[MemberInfo]) -> bytes:
-    """Add the IDs of the current voters to a change's JSON, which may be empty."""
+    """Return the JSON `body` of a membership change with the IDs of the current voters added.
+
+    `is_outdated` later compares these IDs with the leader's voters. An empty `body` is treated as
+    `{}`.
+    """
     fields = json.loads(body) if body else {}
     fields[_CHECKED_WITH] = _ids(members)
     return json.dumps(fields, separators=(",", ":")).encode()
 
 
 def is_outdated(body: bytes, members: Iterable[MemberInfo]) -> bool:
-    """Return whether the voters differ from those against which a change was checked.
+    """Return whether the voters have changed since a membership change passed the quorum check.
 
-    Returns False if the change does not list any voters.
+    `body` is the change's JSON, to which `checked_with` added the voter IDs at the time of the
+    check. Returns False if `body` has no such list.
     """
     if _CHECKED_WITH.encode() not in body:
         return False

@@ -8,8 +8,9 @@
     /0/version                       3.5.0
     /1                               v2 keys; empty, because petcd keeps them in the v3 store
 
-An etcd 3.5 member treats this tree as authoritative, because the member list in the accompanying
-database may be older. petcd does likewise when it receives a snapshot from an etcd member.
+A snapshot consists of this tree and a database, and both contain a member list. An etcd 3.5 member
+uses the list in the tree, because the list in the database may be older. petcd also uses the list
+in the tree when it receives a snapshot from an etcd member.
 
 Source: etcd 3.5's api/v2store (the JSON) and api/membership (the paths).
 """
@@ -32,7 +33,8 @@ from petcd.cluster.membership import (
 )
 
 _NEVER = "0001-01-01T00:00:00Z"
-# The size of the v2 store's event history. etcd restores the array as is, without resizing it.
+# The capacity of the event history in etcd's v2 store. etcd restores the history array without
+# resizing it, so `encode` must write an array of this length.
 _EVENTS = 1000
 
 
@@ -125,7 +127,11 @@ def _text(value: object) -> str:
 
 
 def _node(path: str, content: str | dict[str, Any]) -> dict[str, Any]:
-    """Build a v2 node: a key for a string, or a directory with its children for a dict."""
+    """Build the JSON of a v2 node.
+
+    A string `content` gives a key with that value. A dict gives a directory with one child for each
+    item.
+    """
     children = None
     if isinstance(content, dict):
         inside = path.rstrip("/")

@@ -27,7 +27,10 @@ class MemberAddress:
         return self._url(self.host, self.client_port)
 
     def listen_url(self, port: int) -> str:
-        """Return the URL to listen on. A host name other than localhost becomes 0.0.0.0."""
+        """Return the URL on which the member listens for `port`.
+
+        If `host` is a DNS name other than localhost, the URL has 0.0.0.0 (all interfaces) instead.
+        """
         try:
             ipaddress.ip_address(self.host)
         except ValueError:
@@ -37,7 +40,11 @@ class MemberAddress:
 
     @property
     def listen_client_urls(self) -> str:
-        """The client listen URLs. They include loopback, so that a local etcdctl needs no flags."""
+        """The value of `--listen-client-urls`.
+
+        It always covers a loopback address, so that etcdctl on the member's host needs no
+        `--endpoints`.
+        """
         own = self.listen_url(self.client_port)
         local = self._url("127.0.0.1", self.client_port)
         reached = ("127.", "[::]", "localhost", EVERYWHERE)

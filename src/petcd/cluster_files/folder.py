@@ -9,9 +9,10 @@
                  peer.pem     its key and certificate for the peer port
                  peer-ca.pem  the CA certificates for verifying peers
 
-The CA files determine what all other files should contain. A CA rotation replaces the CA file
-first, then updates each of the other files atomically. An interrupted run leaves files that work
-together, and the next run completes it.
+`ca.key` and `peer-ca.key` determine which CAs the other files must trust, and which CA must have
+issued each certificate. A CA rotation replaces the CA's `.key` file first, then updates each of the
+other files atomically. If the rotation is interrupted, the certificates and trust bundles on disk
+still work together, and running the command again completes the rotation.
 """
 
 import contextlib
@@ -42,13 +43,20 @@ from petcd.storage.files import OsFiles, replace_file, sync_directory
 
 CONFIGURATION = "etcd.yaml"
 UNFINISHED = ".part"
-"""The staging directory of `create`. While it exists, the other files may be incomplete."""
+"""The subdirectory in which `create` builds all files before it moves them into place. While this
+subdirectory exists, the files next to it may be incomplete."""
 CREATED = ("members", "clients", "ca.pem", "peer-ca.key", "ca.key")
-"""In the order in which `create` moves them into place. The last one marks completion."""
+"""The top-level names that `create` produces, in the order in which it moves them into place.
+`ca.key` is last, so its presence shows that all other files are in place."""
 
 
 class Role(NamedTuple):
-    """One CA: its name, its key file, and globs for its trust bundles and issued certificates."""
+    """Describes the client CA or the peer CA.
+
+    `title` is the CA's name, and `key` is the file with its key and certificate. `trusted` holds
+    glob patterns for the trust bundles that contain the CA's certificate, and `identities` holds
+    glob patterns for the certificates that the CA issues.
+    """
 
     title: str
     key: str
@@ -113,7 +121,10 @@ class Folder:
     # -- making and adding -------------------------------------------------------------------------
 
     def create(self, members: Sequence[Member], clients: Sequence[str], hosts: Hosts) -> None:
-        """Create all files, or none. The directory may already exist if empty, as a mount does."""
+        """Create all files of a new cluster, or none of them if a step fails.
+
+        The directory may already exist if it is empty, for example because it is a mount point.
+        """
         is_new = not os.path.lexists(self.path)
         make_directory(self.path)
         with self.locked():
@@ -178,7 +189,8 @@ class Folder:
         shutil.rmtree(self._at(part), ignore_errors=True)
         clients, peers = (self._authority(role) for role in ROLES)
         everywhere = list(dict.fromkeys([*member.hosts, *LOCAL]))
-        # Peers verify a member's source address, which on one machine can be any of LOCAL.
+        # Peers check a connection's source address against the certificate. If the members share
+        # one machine, that address can be any of the loopback addresses in LOCAL.
         hosts = everywhere if member.is_local else member.hosts
         server = self._sign(clients, member.name, everywhere, SERVER)
         texts = {
@@ -208,7 +220,10 @@ class Folder:
     # -- renewing ----------------------------------------------------------------------------------
 
     def renew(self, *, everything: bool) -> None:
-        """Renew the certificates that expire soon, or all of them if `everything` is true."""
+        """Renew the certificates that have less than a third of their validity period left.
+
+        If `everything` is true, renew all member and client certificates.
+        """
         for role in ROLES:
             self._reconcile(
                 role, self._authority(role), lambda old: everything or self._is_due(old)
@@ -240,14 +255,18 @@ class Folder:
                     raise FolderError(f"{self._at(path)} was issued by the old CA: repeat --new-ca")
         for role, authority in found.items():
             self._reconcile(role, authority.without_former())
-            self._write(
-                role.key, authority.without_former().identity.pem()
-            )  # last, as it marks completion
+            # Write the CA's own file last: dropping the old CA from it marks the rotation as done.
+            self._write(role.key, authority.without_former().identity.pem())
 
     def _reconcile(
         self, role: Role, authority: Authority, is_due: Callable[[Identity], bool] = lambda _: False
     ) -> None:
-        """Update a CA's trust bundles first, and then the certificates that it issues."""
+        """Update the files of one CA: first its trust bundles, then the certificates that it
+        issues.
+
+        A certificate is reissued if `authority` did not sign it, or if `is_due` returns True for
+        it.
+        """
         for path in self._files(role.trusted):
             self._write(path, authority.trusted())
         for path in self._files(role.identities):
@@ -346,7 +365,12 @@ def _placed(
     token: str,
     state: str,
 ) -> dict[str, Any]:
-    """Build a member's settings, with default directories for a local or a remote host."""
+    """Build a member's settings, and choose its configuration and data directories.
+
+    Directories that are set in `hosts` take precedence. Otherwise, a member on a loopback address
+    uses its configuration inside `path` (the `petcd init` directory) and stores its data next to
+    `path`. Any other member uses /etc/etcd and /var/lib/etcd.
+    """
     here = os.path.join(path, "members"), os.path.dirname(path)
     config_dir, data_dir = here if member.is_local else ("/etc/etcd", "/var/lib/etcd")
     return settings(

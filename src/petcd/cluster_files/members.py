@@ -18,7 +18,7 @@ from petcd.cluster_files.addresses import MemberAddress
 
 CLIENT_PORT = 2379
 PORT_MAX = 65534
-"""The highest client port. It leaves one port for peers."""
+"""The highest client port. It is one below 65535, because the peer port is the client port + 1."""
 LOCAL = ("localhost", "127.0.0.1", "::1")
 """Added to every server certificate, so that clients on a member's host can connect locally."""
 
@@ -45,10 +45,11 @@ class Member:
 
 
 def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Member]:
-    """Parse the comma-separated words of `--member`. Raises ValueError.
+    """Parse the value of `--member`, already split at commas, into members. Raises ValueError.
 
-    A member without a port gets ports that no other member on its host uses, including those in
-    `taken`.
+    A NAME=HOST word starts a member, and each following word without `=` is another host of that
+    member. A member without a port gets a client port and a peer port that no other member on its
+    host uses. `taken` lists the existing members, whose names and ports cannot be reused.
     """
     groups: list[tuple[str, list[str]]] = []
     for word in words:
@@ -128,7 +129,10 @@ def settings(
     token: str,
     state: str,
 ) -> dict[str, Any]:
-    """Build a member's settings. `folder` is the directory of its certificates on its host."""
+    """Build the settings for a member's configuration file.
+
+    `folder` is the directory that will hold the member's certificates on the member's host.
+    """
     place = member.place
     return {
         "name": member.name,

@@ -1,7 +1,9 @@
-"""Go's `time.Time` and `time.Duration` for templates: the result of `datetime` and its methods.
+"""Go's `time.Time` and `time.Duration` for templates.
 
-Times have nanosecond precision and lie in the years 1 to 9999. Methods that return several values
-(`Date`, `Clock`, `Zone`, `ISOWeek`) are omitted, because Go's templates cannot call them either.
+The template function `datetime` returns a `time.Time`, and this module implements the methods that
+templates can call on it. Times have nanosecond precision and lie in the years 1 to 9999. Methods
+that return several values (`Date`, `Clock`, `Zone`, `ISOWeek`) are omitted, because Go's templates
+cannot call them either.
 
 Source: the documentation of Go's `time` package.
 """
@@ -20,7 +22,8 @@ MONTHS: Final = (*_MONTHS.split(), "December")
 DAYS: Final = ("Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday")
 TIME: Final = "time.Time"
 YEAR_1_NS: Final = -62_135_596_800 * SECOND
-"""Go's zero time in Unix nanoseconds. `Truncate` and `Round` count from there."""
+"""Go's zero time (January 1 of year 1) in Unix nanoseconds. `Truncate` and `Round` round to
+multiples of a duration since this time, not since the Unix epoch."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _OUT_OF_RANGE: Final = "the time is outside the years 1 to 9999"
 _LAYOUT: Final = re.compile(

@@ -1,7 +1,8 @@
-"""confd's template functions, with the same names, arguments and result order.
+"""confd's template functions, with the names, arguments and result order that they have in confd.
 
-The key functions see only the keys of one resource, without its prefix: `getv "/port"`. Patterns
-follow Go's `path.Match`, in which `*` does not match a slash.
+The functions that read keys see only the keys of the resource (the `conf.d/*.toml` file) that is
+being rendered, with the resource's prefix removed. With the prefix `/app`, `getv "/port"` reads the
+key `/app/port`. Key patterns follow Go's `path.Match`, in which `*` does not match a slash.
 """
 
 from __future__ import annotations
@@ -105,7 +106,10 @@ class Keys:
         return [key[len(above) :].split("/") for key in self._values if key.startswith(above)]
 
     def names(self, folder: str) -> list[str]:
-        """Implement `ls`: list the direct children. If `folder` is a key, add its base name."""
+        """Implement `ls`: return the sorted names of the direct children of `folder`.
+
+        If `folder` is itself a key, the result also includes the last segment of `folder`.
+        """
         own = {posixpath.basename(folder)} if folder in self._values else set()
         return sorted({parts[0] for parts in self._parts_below(folder)} | own)
 
@@ -172,7 +176,11 @@ def _upper(text: str) -> str:
 
 
 def _lower(text: str) -> str:
-    """Go's `ToLower`, which maps each character to one character and ignores its context."""
+    """Go's `ToLower`, which maps each character to exactly one character.
+
+    Unlike `str.lower`, it ignores the neighboring characters, so a Greek sigma has no special form
+    at the end of a word.
+    """
     if text.isascii():
         return text.lower()
     return "".join([each.lower()[0] for each in replace_surrogates(text)])
@@ -231,7 +239,11 @@ def _length(value: Any) -> int:
 
 
 def _sort_by_length(values: list[Any]) -> list[Any]:
-    """Sort in place, as confd does: a variable that holds the list sees the new order."""
+    """Sort strings by their length in bytes, or key-value pairs by the length of their keys.
+
+    The list is sorted in place, as in confd, so a template variable that holds the list sees the
+    new order.
+    """
     values.sort(key=_length)
     return values
 
@@ -251,7 +263,11 @@ def _variable(name: str, *default: str) -> str:
 
 
 def _addresses(host: str) -> list[str]:
-    """Resolve a host, or return []. The result is sorted to keep the output stable."""
+    """Return a host's IP addresses, or [] if the lookup fails.
+
+    The addresses are sorted, so that the rendered file does not change when DNS returns them in a
+    different order.
+    """
     try:
         found = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):

@@ -1,6 +1,7 @@
 """Renders `*.j2` templates in Jinja2's sandbox, with the same functions as Go templates.
 
-Records become mappings: `kv.Key`, `kv.Value`. An undefined name is an error.
+A function result that is a struct in Go templates becomes a mapping, so a key-value pair `kv` has
+`kv.Key` and `kv.Value`. An undefined name is an error.
 """
 
 from __future__ import annotations
@@ -32,7 +33,10 @@ def execute(source: Source, functions: Mapping[str, Function]) -> str:
 
 
 def _line(error: Exception) -> int:
-    """Return the template line that raised `error`. Jinja2 adds it to the traceback."""
+    """Return the number of the template line that raised `error`, or 1 if it is unknown.
+
+    Jinja2 adds a frame with the template's line number to the traceback.
+    """
     frames = traceback.extract_tb(error.__traceback__)
     lines = [frame.lineno for frame in frames if frame.filename == "<template>"]
     return (lines[-1] if lines else 0) or 1
@@ -40,14 +44,19 @@ def _line(error: Exception) -> int:
 
 def _plain(name: str, function: Function) -> Callable[..., Any]:
     def call(*arguments: Any) -> Any:
+        # Copy lists, so that `reverse` and the sort functions leave Jinja2's variables unchanged.
         copies = [list(each) if isinstance(each, list) else each for each in arguments]
-        return _value(function.apply(name, copies))  # only Go templates reverse and sort in place
+        return _value(function.apply(name, copies))
 
     return call
 
 
 def _value(value: Any) -> Any:
-    """Convert a record to its string form if it has one, and otherwise to a mapping."""
+    """Convert the result of a template function for Jinja2.
+
+    A `Record` (a Go struct) becomes its string form if it has one, as a time does, and otherwise a
+    mapping of its fields. Lists are converted item by item.
+    """
     if isinstance(value, list):
         return [_value(each) for each in value]
     if isinstance(value, Record):

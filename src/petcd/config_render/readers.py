@@ -1,9 +1,10 @@
-"""Reads the keys of all resources, and waits for them to change.
+"""Reads the keys that the template resources need, and waits for those keys to change.
 
-| API | read | wait |
-| --- | --- | --- |
-| v3 | paginated, all at one revision | one stream with a watch for each key range |
-| v2 | one request for each key | long polls on the common parent, from the first response's index |
+The v3 reader reads all keys in pages, at one revision. It waits on one stream that has a watch for
+each key range.
+
+The v2 reader sends one request for each configured key. It waits by long-polling the common parent
+directory of all configured keys, starting after the etcd index in the first of those responses.
 
 Both readers recover from lost connections, lost members and compacted history: `wait` returns, and
 the caller reads all keys again.
@@ -47,7 +48,8 @@ INDEX_CLEARED: Final = 401
 """The v2 error code for a watch that starts before the retained event history."""
 RETRY_S: Final = 1.0
 POLL_S: Final = 2.0
-"""The polling interval for a v2 user who may read the keys but not watch their common parent."""
+"""How often the keys are read again if a v2 user may read them but has no permission to watch their
+common parent directory."""
 
 
 class Unreachable(Exception):
@@ -80,7 +82,11 @@ class Reader(Protocol):
 
 
 class Outage:
-    """Reports each cluster outage once, and gives up after `limit_s` seconds (0: never)."""
+    """Tracks the periods in which no member responds, and calls `report` when one starts or ends.
+
+    `begin` raises OutageTooLong once an outage has lasted `limit_s` seconds. A limit of 0 means no
+    limit.
+    """
 
     def __init__(self, limit_s: float, report: Callable[[str], None]) -> None:
         self._limit_s = limit_s
@@ -116,7 +122,10 @@ class _Snapshot:
         """The `key` and `range_end` of each range that the user was permitted to read."""
 
     def read(self, root: str, *, children: bool) -> bool:
-        """Read the key `root`, or the keys under it. Return False if permission is denied."""
+        """Read the key `root` into `values` or, if `children` is set, the keys under `root/`.
+
+        Returns False if permission is denied, and True otherwise.
+        """
         key = (root.rstrip("/") + "/" if children else root).encode("utf-8", "surrogateescape")
         end = prefix_end(key) if children else b""
         wanted = Get(prefix=key) if children else Get(key)
@@ -142,10 +151,11 @@ def _decoded(pair: KeyValue[bytes]) -> tuple[str, str]:
 class V3Reader:
     """Reads and watches keys through the v3 API.
 
-    The key `/app` and the keys under `/app/` are requested separately, because a role usually
-    covers only one of the two. A configured key is readable if the user may read the keys under it,
-    or if the key itself exists and is readable. Any other case is an error, so that a missing
-    permission cannot produce an empty file.
+    For a configured key such as `/app`, the key `/app` and the keys under `/app/` are requested
+    separately, because a role usually grants access to only one of the two. A configured key counts
+    as readable if the user may read the keys under it, or if the key itself exists and the user may
+    read it. Otherwise `read` raises ReadFailed, so that a missing permission cannot produce an
+    empty file.
     """
 
     def __init__(
@@ -157,10 +167,11 @@ class V3Reader:
         timeout_s: float,
         page_timeout_s: float,
     ) -> None:
-        """Each item of `keys` lists the alternative names of one key, as in `Resource.keys`.
+        """Each item of `keys` lists the names under which one configured key may be stored.
 
-        At least one name of each key must be readable. `timeout_s` limits the first request of a
-        read, and `page_timeout_s` each later request.
+        For example, `("/app", "app")` is one key with and without its leading slash. At least one
+        name of each key must be readable. `timeout_s` limits the first request of a read, and
+        `page_timeout_s` limits each later request.
         """
         self._channel = channel
         self._calls = Calls(channel, timeout_s)
@@ -175,7 +186,7 @@ class V3Reader:
         while True:
             try:
                 return self._read()
-            except Compacted:  # the revision of the first response is gone, so start over
+            except Compacted:  # the read's revision was compacted between two requests; start over
                 continue
             except (DeadlineExceeded, Unavailable) as error:
                 raise Unreachable(str(error)) from None
@@ -215,7 +226,9 @@ class V3Reader:
                 self._outage.begin()
                 was_lost = True
                 continue
-            if was_lost:  # the cluster may have been restored from a backup with lower revisions
+            if was_lost:
+                # Make the caller read all keys again. During the outage the cluster may have been
+                # restored from a backup with lower revisions, which the watch would not report.
                 self._close_watcher()
                 return
             updates = watcher.wait()
@@ -270,7 +283,8 @@ class V2Reader:
             self._index = self._index or error.index
             return {}
         except V2Failure as error:
-            if is_connecting(error) or isinstance(error, ClusterUnavailable):  # includes no leader
+            # ClusterUnavailable also covers members that respond but have no leader.
+            if is_connecting(error) or isinstance(error, ClusterUnavailable):
                 raise Unreachable(str(error).strip()) from None
             raise ReadFailed(str(error)) from None
         self._index = self._index or event.index
@@ -298,7 +312,9 @@ class V2Reader:
                     time.sleep(POLL_S)
                     return
                 raise WatchCanceled(str(error)) from None
-            except V2Failure:  # the cluster may come back from a backup with lower indexes
+            except V2Failure:
+                # Make the caller read all keys again. The cluster may be restored from a backup
+                # with lower indexes, and a watch from `index` would then miss changes.
                 time.sleep(RETRY_S)
                 return
             index = event.node.modified_index + 1

@@ -74,7 +74,8 @@ class Renderer:
         self._pending_reloads: set[str] = set()
         """The destinations that were replaced but whose `reload_cmd` failed."""
         self._warnings: dict[str, list[str]] = {}
-        """The warnings of each resource's last update, which are not repeated."""
+        """The warnings from each resource's last update, by resource path. The next update does not
+        print these warnings again."""
 
     def update(self, values: Mapping[str, str]) -> int:
         """Write the files that have changed. Returns the number of resources that failed."""

@@ -7,8 +7,9 @@ dest = "/etc/nginx/nginx.conf"
 keys = ["/nginx"]                these keys and all keys under them
 ```
 
-Paths, commands and keys are UTF-8 in every locale, as they are for confd. Convert them with
-`to_os` when passing them to the operating system.
+Paths, commands and keys are treated as UTF-8 regardless of the locale, as in confd. Python would
+encode them with the locale's encoding, so convert them with `to_os` when passing them to the
+operating system.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ TYPES: Final[Mapping[str, type]] = {
 }
 REQUIRED: Final = ("src", "dest")
 ID_MAX: Final = (1 << 32) - 2
-"""The highest user or group ID. `chown` treats the next number as "do not change"."""
+"""The highest user or group ID. `chown` treats ID_MAX + 1 as "do not change"."""
 ID_UNSET: Final = -1
 """confd treats this `uid` or `gid` as not set."""
 _TYPE_NAMES: Final = {
@@ -56,9 +57,10 @@ class BadResource(Exception):
 class Resource:
     """One parsed resource file.
 
-    `keys` has one tuple for each configured key: the names, including the prefix, under which the
-    key is looked up in the store. `mode`, `uid` and `gid` are None if the destination file keeps
-    its current value.
+    `keys` has one tuple for each configured key. The tuple lists the full names, including
+    `prefix`, under which the key is looked up in the store: with a leading slash, and possibly also
+    without one. `mode`, `uid` and `gid` are None if the resource does not set them, in which case
+    an existing destination file keeps its mode, owner or group.
     """
 
     path: str
@@ -75,9 +77,10 @@ class Resource:
     def visible(self, values: Mapping[str, str]) -> dict[str, str]:
         """Select this resource's keys from `values`, under the names that its template uses.
 
-        A name is the key without the prefix, and starts with a slash. A key that is stored without
-        a leading slash is also visible without one. If the store has both `/a` and `a`, the name
-        `/a` refers to the key `/a`.
+        The template's name for a key is the stored key with the resource's prefix removed, and it
+        starts with a slash. A key that is stored without a leading slash is visible under two
+        names, such as `/a` and `a`. If the store has both `/a` and `a`, the name `/a` refers to the
+        key `/a`.
         """
         roots = [root for spellings in self.keys for root in spellings]
         start = len(self.prefix.rstrip("/"))
@@ -105,8 +108,9 @@ def _cleaned(path: str) -> str:
 def _spellings(prefix: str, key: str) -> tuple[str, ...]:
     """Return the names under which a configured key is looked up in the store.
 
-    confd always adds a leading slash. v3 keys need not have one (`petcd register` writes
-    `services/...`), so a key that is configured without the slash is also looked up without it.
+    confd always adds a leading slash, so the first name has one. v3 keys need not start with a
+    slash (`petcd register` writes `services/...`). If the key is configured without a leading
+    slash, the result therefore has a second name without the slash.
     """
     absolute = _cleaned(f"{prefix}/{key}")
     if (prefix or key).startswith("/") or absolute == "/":
@@ -163,8 +167,9 @@ def resources(
 ) -> list[Resource]:
     """Read all resources under `confdir`/conf.d, sorted by path. Raises BadResource.
 
-    A non-empty `prefix` replaces the prefix of each resource. If `prefix` comes from a file,
-    `prefix_file` is that file's path, and each replaced prefix produces a warning.
+    A non-empty `prefix` replaces the prefix of each resource. `prefix_file` is the path of the
+    settings file that set `prefix`, or "" if no file did. If `prefix_file` is given, `warn` is
+    called for each resource whose own prefix is replaced by a different prefix.
     """
     top = os.path.join(confdir, "conf.d")
     if not os.path.isdir(to_os(top)):
@@ -243,7 +248,11 @@ def _mode(path: str, fields: Mapping[str, Any]) -> int | None:
 
 
 def _owner_uid(path: str, fields: Mapping[str, Any], warn: Callable[[str], None]) -> int | None:
-    """Look up `owner`. confd ignores this field, so an unknown user is only a warning."""
+    """Return the user ID of the resource's `owner`, or None if `owner` is unset or unknown.
+
+    An unknown user is only a warning, because confd ignores this field and so accepts such a
+    resource.
+    """
     owner = fields.get("owner")
     if not owner:
         return None

@@ -26,7 +26,8 @@ FLAG_OF_SETTING: Final[Mapping[str, str]] = {
     "prefix": "prefix",
     "sync-only": "sync-only",
 }
-"""Settings whose value is passed to a flag unchanged."""
+"""The `confd.toml` settings whose value is passed to a flag unchanged, and the name of each flag.
+"""
 TYPES: Final[Mapping[str, type]] = {
     **dict.fromkeys(("backend", "confdir", "prefix", "scheme", "srv_domain", "srv_record"), str),
     **dict.fromkeys(("client_cakeys", "client_cert", "client_key", "password", "username"), str),
@@ -132,7 +133,11 @@ def _credentials(
 
 
 def _interval(path: str, settings: Mapping[str, Any]) -> dict[str, str]:
-    """Return `--interval` if the file asks for polling. `watch = true` takes precedence."""
+    """Return the value of `--interval` if the file asks for polling, and {} otherwise.
+
+    The file asks for polling if it has `watch = false`, or if it sets `interval` and omits `watch`.
+    With `watch = true`, `interval` is ignored.
+    """
     if settings.get("watch", "interval" not in settings):
         return {}
     interval_s = settings.get("interval", DEFAULT_INTERVAL_S)

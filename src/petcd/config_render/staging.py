@@ -32,8 +32,8 @@ OUTPUT_BYTES_MAX: Final = 10_000
 MODE: Final = 0o644
 """The mode of a new file whose resource sets no mode."""
 NOT_ALLOWED: Final = (errno.EPERM, errno.EACCES, errno.EINVAL, errno.ENOTSUP)
-"""Errors of `chown` and `chmod` that are only warnings. EINVAL is an ID that the user namespace
-does not map."""
+"""The errors of `chown` and `chmod` that produce a warning instead of failing the update. EINVAL
+means that the user or group ID is not mapped in the process's user namespace."""
 
 
 class Staged:
@@ -97,9 +97,10 @@ class Staged:
     def install(self, warn: Callable[[str], None]) -> bool:
         """Validate the new content with `check_cmd` and replace the file. Raises BadResource.
 
-        As in confd, an owner that cannot be set does not stop the update; `warn` reports it.
-        Returns False, and leaves the file alone, if the only difference is an owner that cannot be
-        set.
+        Returns whether the destination changed. As in confd, a failure to set the file's owner does
+        not stop the update; `warn` reports the failure. If the old file differs from the wanted
+        file only in an owner that cannot be set, the old file is left alone and the result is
+        False.
         """
         directory, name = os.path.split(self._path)
         try:
@@ -130,7 +131,8 @@ class Staged:
     def _set_permissions(self, handle: int, warn: Callable[[str], None]) -> None:
         mode, uid, gid = self._wanted_permissions()
         status = os.fstat(handle)
-        # The group is set separately: an unprivileged user may change it, but not the owner.
+        # Set the group and the owner in separate calls, because an unprivileged user may be allowed
+        # to change a file's group but not its owner.
         if gid != status.st_gid and not self._tried(
             f"group to {gid}", lambda: os.fchown(handle, -1, gid), warn
         ):
@@ -184,7 +186,11 @@ def _permissions(status: os.stat_result) -> tuple[int, int, int]:
 
 
 def run(command: str, complaint: str) -> None:
-    """Run a shell command. If it fails, raise BadResource with `complaint` and its output."""
+    """Run a shell command.
+
+    If the command fails, raise BadResource with a message that starts with `complaint` and ends
+    with the command's output.
+    """
     try:
         code, printed = _run_shell(command)
     except OSError as error:  # no memory for the process, or no disk space for its output
@@ -196,7 +202,8 @@ def run(command: str, complaint: str) -> None:
 
 def _run_shell(command: str) -> tuple[int, str]:
     """Run a shell command and return its exit code and output. Raises OSError."""
-    # Use a file, because a daemon started by the command would keep a pipe open.
+    # Collect the output in a file. A daemon started by the command would keep a pipe open, so
+    # reading the pipe would never finish.
     with tempfile.TemporaryFile() as output:
         done = subprocess.run(
             ["/bin/sh", "-c", to_os(command)],

@@ -2,8 +2,8 @@
 
     web/          the HTML, CSS and JavaScript modules, served without a build step
     files         loads the static files and defines their security headers
-    walks         algorithms for listing one tree level and for search, without I/O
-    lookups       runs the walks on a member's store, with permission checks
+    walks         algorithms that list one level of the key tree and search keys, without I/O
+    lookups       runs those algorithms on a member's store, with permission checks
     audit_page    serves a member's audit log
     members       collects the status of all members
     routes        the HTTP routes under /console
@@ -11,7 +11,7 @@
     read_only     rejects writes, for `petcd console --read-only`
     standalone    the server of `petcd console`
 
-The page uses the v3 JSON API like any other client. It also has a few requests of its own, for
-tasks that would otherwise take thousands of requests or be impossible in a browser. The page has
-only the permissions of its user.
+The page uses the v3 JSON API like any other client. The server also offers a few console-only
+methods, for tasks that would otherwise take thousands of v3 requests or be impossible in a browser.
+Every request from the page is limited to the permissions of the logged-in user.
 """

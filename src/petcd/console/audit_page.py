@@ -1,7 +1,8 @@
 """Serves a member's audit log to users with the root role.
 
-The log reveals which keys each client accesses, and the clients' addresses. While authentication is
-disabled the log is unrestricted, because any client can then read all keys and users anyway.
+Access is restricted because the log reveals which keys each client accesses, and the clients'
+addresses. While authentication is disabled, any client may read the log, because any client can
+then read all keys and list all users anyway.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ from petcd.wire.console import AuditLogRequest, AuditLogResponse
 AUDIT_LOG: Final = b"/petcd.Console/AuditLog"
 
 ReadBack = Callable[[AuditLogRequest, Callable[[AuditLogResponse | OSError], None]], None]
-"""A function that reads audit records outside the event loop, and then calls the callback on the
-event loop."""
+"""A function that takes a request and a callback. It reads the requested audit records outside the
+event loop, and then calls the callback on the event loop with the response or an OSError."""
 
 
 class AuditPage:

@@ -1,8 +1,9 @@
-"""Forwards the calls of the standalone console, and of its JSON gateway, to a remote cluster.
+"""Forwards the calls that `petcd console` receives to a remote cluster.
 
-All calls go to the same member for as long as it responds, so users see their own writes. The
-console's own methods are not part of the v3 API and etcd members do not have them, so this module
-implements them with standard calls, mostly sequences of Range requests.
+These are the v3 calls that arrive through the JSON gateway, and the console-only methods, such as
+key search. All calls go to the same member for as long as that member responds, so users see their
+own writes. The console-only methods are not part of the v3 API and etcd members do not have them,
+so this module implements them with standard v3 calls, mostly sequences of Range requests.
 """
 
 from __future__ import annotations
@@ -45,7 +46,7 @@ _STATUS: Final = b"/etcdserverpb.Maintenance/Status"
 _DEFRAGMENT: Final = b"/etcdserverpb.Maintenance/Defragment"
 STATUS_TIMEOUT_S: Final = 4.0
 """How long a member has to accept a connection and return its status. This is slightly longer than
-the dial timeout."""
+the console's dial timeout (`standalone.DIAL_TIMEOUT_S`)."""
 _STREAMS: Final = {
     **dict.fromkeys(("Watch", "LeaseKeepAlive"), BIDI),
     **dict.fromkeys(("Snapshot", "Observe"), SERVER_STREAM),
@@ -64,8 +65,11 @@ def forwarded(forwarding: GrpcForwarding) -> Router:
 
 
 def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]) -> Router:
-    """Return a router for the console's own methods. `forwarding` sends calls to any member, and
-    `each` holds one forwarder per member."""
+    """Return a router for the console-only methods, which are not part of the v3 API.
+
+    `forwarding` sends calls to any available member, and serves key listings and searches. `each`
+    holds one forwarder per member, for status and defragment requests.
+    """
     read = partial(_pass_on, forwarding, _RANGE)
     router = Router()
     for path, kind, walk in (
@@ -82,7 +86,11 @@ def forwarded_lookups(forwarding: GrpcForwarding, each: Sequence[GrpcForwarding]
 
 
 def _has_no_audit_log(call: Any, _: bytes) -> None:
-    """Report that the audit log is unavailable: a member shows it only in its own console."""
+    """Report that the audit log is unavailable here.
+
+    The audit log can be viewed only in the console that a member serves itself, not through `petcd
+    console`.
+    """
     call.reply(AuditLogResponse(place="elsewhere").encode())
 
 
@@ -96,7 +104,9 @@ def _read_all(
             raise CallError(CANCELLED, "the client disconnected")
         body = yield inner_call(call, read, wanted)
         found = RangeResponse.decode(body)
-        # Use the first response's header, so that a watch from its revision misses no change.
+        # Return the header of the first Range response. Later responses may have higher revisions,
+        # and a watch that started from one of those could miss changes to the keys that were read
+        # first.
         header = header or found.header
         try:
             wanted = walk.send(Read(found.kvs, found.count))
@@ -222,8 +232,11 @@ class _Stream:
         return getattr(self._call, "finish" if name == "fail" else name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Set an attribute on the wrapped call. A watch's half-close is not forwarded, because the
-        watch must continue after the client's last request."""
+        """Set an attribute on the wrapped call, except `on_half_close` of a Watch call.
+
+        The member is therefore not told when the client has sent its last watch request, because
+        the watch must keep delivering events after that.
+        """
         if name != "on_half_close" or self._call.method.name != "Watch":
             setattr(self._call, name, value)
 

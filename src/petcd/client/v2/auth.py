@@ -37,7 +37,11 @@ class Role:
 
 
 class Auth:
-    """Sends auth requests. All methods raise V2Failure; `Refused` carries the server's reason."""
+    """Sends auth requests, which must all finish by the monotonic deadline `until`.
+
+    Every method raises V2Failure if it fails. If the server rejects a request, the exception is the
+    subclass `Refused`, with the server's reason as its message.
+    """
 
     def __init__(self, cluster: Cluster, until: float) -> None:
         self._cluster = cluster

@@ -1,9 +1,10 @@
 """Endpoint selection and failover for the v2 client.
 
-Endpoints are tried in order, starting with the last one that responded. The order is shuffled
-initially, to spread clients across members. Status 500 or 503 means that the member has no leader,
-so the next endpoint is tried. Requests that are not idempotent (create and delete) are one-shot:
-they are sent to only one endpoint. Redirects are followed.
+Endpoints are tried in order, starting with the endpoint that responded most recently. The order is
+shuffled initially, to spread clients across members. Status 500 or 503 means that the member has no
+leader, so the next endpoint is tried. Deletes, and writes that require that the key does not exist,
+are not idempotent. Such a request is "one-shot": it is sent to only one endpoint, and is not
+retried on another endpoint if it fails. Redirects are followed.
 
 `members.sync_endpoints` replaces the endpoints with the client URLs that the members advertise.
 """
@@ -42,9 +43,10 @@ _REASONS = {501: "Not Implemented", 502: "Bad Gateway", 504: "Gateway Timeout"}
 class Settings:
     """Connection settings for all endpoints.
 
-    Times are in seconds, and a `header_timeout_s` of 0 means no limit. `trace` is called for each
-    request. `credentials` are the user name and password. `tls` loads the certificates when the
-    first https endpoint is dialed.
+    Times are in seconds. `header_timeout_s` limits the wait for a response's headers, and 0 means
+    no limit. `trace` is called with the URL and the request before each request is sent.
+    `credentials` are the user name and password. `tls` is a function that loads the certificates;
+    it is called when the first https endpoint is dialed.
     """
 
     __slots__ = ("credentials", "dial_timeout_s", "header_timeout_s", "tls", "trace")
@@ -78,7 +80,8 @@ class Dialer:
     ) -> Response:
         """Send a request to one endpoint and follow redirects.
 
-        `until` is the overall deadline. `long_poll` disables the header timeout, for long polls.
+        `until` is the monotonic deadline for the request and all its redirects, or None for no
+        deadline. `long_poll` disables the header timeout, for a request that waits for a change.
         Raises EndpointFailure or DeadlinePassed.
         """
         for _ in range(REDIRECTS_MAX + 1):
@@ -178,7 +181,7 @@ def _redirected(url: Url, request: Request, location: str) -> tuple[Url, Request
 
 
 class Cluster:
-    """The endpoints of one cluster."""
+    """Sends requests to a cluster, and fails over between its endpoints."""
 
     def __init__(self, endpoints: Sequence[str], settings: Settings) -> None:
         self.dialer = Dialer(settings)
@@ -197,9 +200,11 @@ class Cluster:
         one_shot: bool = False,
         long_poll: bool = False,
     ) -> Response:
-        """Try the endpoints in order and return the first response. Raises V2Failure.
+        """Try the endpoints in order, and return the first response whose status is not 5xx.
 
-        `request` builds the request for an endpoint's URL.
+        `request` is a function that builds the request for an endpoint's URL. With `one_shot`, only
+        one endpoint is tried; if it fails, the next call starts at the following endpoint.
+        `long_poll` disables the header timeout. Raises V2Failure.
         """
         if not self._urls:
             raise NoEndpoints

@@ -54,7 +54,11 @@ class Refused(V2Failure):
 
 
 class EndpointFailure(V2Failure):
-    """One endpoint failed. `connecting` means that the connection failed, broke or timed out."""
+    """A request to one endpoint failed.
+
+    `connecting` is True if the cause was the network connection: it could not be established, it
+    broke, or dialing timed out.
+    """
 
     def __init__(self, text: str, connecting: bool = False) -> None:
         super().__init__(text)
@@ -75,7 +79,10 @@ class ClusterUnavailable(V2Failure):
 
 
 class KeysError(V2Failure):
-    """An error response from the keys API. `index` is the store's index."""
+    """An error response from the keys API.
+
+    `index` is the store's index (the etcd index) at the time of the error.
+    """
 
     def __init__(self, code: int, message: str, cause: str, index: int) -> None:
         super().__init__(f"{code}: {message} ({cause}) [{index}]")
@@ -84,7 +91,11 @@ class KeysError(V2Failure):
 
 
 def is_connecting(error: V2Failure) -> bool:
-    """Return whether the error consists only of connection failures, so no member was reached."""
+    """Return whether `error` means that no member was reached.
+
+    This is the case if every endpoint that was tried had a connection failure, or if the deadline
+    passed.
+    """
     if isinstance(error, ClusterUnavailable):
         return all(failure.connecting for failure in error.failures)
     if isinstance(error, EndpointFailure):

@@ -53,7 +53,11 @@ class TimeUp(Exception):
 
 
 class HttpConnection:
-    """An HTTP/1.1 connection. `usable` is False after a failure or when the server closes it."""
+    """An HTTP/1.1 connection.
+
+    `usable` says whether the connection can carry another request. It becomes False after a
+    failure, or when the server does not keep the connection alive.
+    """
 
     def __init__(self, sock: socket.socket) -> None:
         self._sock = sock

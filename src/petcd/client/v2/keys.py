@@ -19,7 +19,11 @@ FORM = "application/x-www-form-urlencoded"
 
 
 class Node:
-    """A key or directory. `nodes` is None if the response omitted it; `ttl_s` 0 means no TTL."""
+    """A key or directory.
+
+    `nodes` lists a directory's children, and is None if the response had no `nodes` field. A
+    `ttl_s` of 0 means no TTL.
+    """
 
     __slots__ = (
         *("created_index", "expiration", "is_dir", "key", "modified_index"),
@@ -82,7 +86,11 @@ def _typed(value: object, kind: type[_Kind]) -> _Kind:
 
 
 class Keys:
-    """The keys API. All methods raise V2Failure; `until` is a monotonic deadline."""
+    """Sends requests to the v2 keys API.
+
+    Every method raises V2Failure if it fails. The `until` argument of a method is its deadline in
+    monotonic time, or None for no deadline.
+    """
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
@@ -162,7 +170,10 @@ class Keys:
         )
 
     def next_event(self, key: str, wait_index: int, recursive: bool) -> Event:
-        """Wait for the first event at or after `wait_index`. 0 waits for the next change."""
+        """Wait for the first event on `key` whose index is `wait_index` or higher.
+
+        If `wait_index` is 0, wait for the next change from now on.
+        """
         query = {"wait": "true", "waitIndex": str(wait_index), "recursive": _flag(recursive)}
         while True:
             response = self._cluster.ask(

@@ -65,7 +65,11 @@ def member_leader(cluster: Cluster, until: float | None) -> Member:
 
 
 def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
-    """Add a member. Raises V2Failure; `Refused` carries the server's reason."""
+    """Add a member and return it.
+
+    Raises V2Failure. If the server rejects the change, the exception is the subclass `Refused`,
+    with the server's reason as its message.
+    """
     urls = checked_urls([peer_url])
     response = checked(cluster.ask(lambda url: _request(url, "POST", "", urls), until), 201, 409)
     if response.status != 201:
@@ -76,7 +80,11 @@ def member_add(cluster: Cluster, peer_url: str, until: float | None) -> Member:
 def member_update(
     cluster: Cluster, member: str, peer_urls: Sequence[str], until: float | None
 ) -> None:
-    """Replace a member's peer URLs. Raises V2Failure; `Refused` carries the server's reason."""
+    """Replace the peer URLs of the member whose hexadecimal ID is `member`.
+
+    Raises V2Failure. If the server rejects the change, the exception is the subclass `Refused`,
+    with the server's reason as its message.
+    """
     urls = checked_urls(peer_urls)
     response = cluster.ask(lambda url: _request(url, "PUT", member, urls), until)
     if checked(response, 204, 404, 409).status != 204:

@@ -1,8 +1,8 @@
-"""Parses endpoint URLs, and escapes paths and forms like the Go client.
+"""Parses endpoint URLs, and percent-encodes paths and forms like etcd's Go client.
 
 An endpoint is `http://host:port`, optionally with a path that is prepended to `/v2/...`. The
-default scheme is http. Text is escaped as UTF-8, with surrogate escapes restored to their original
-bytes.
+default scheme is http. Text is converted to UTF-8 before it is percent-encoded. Bytes that were not
+valid UTF-8, which Python represents as surrogate escapes, are sent with their original values.
 """
 
 from __future__ import annotations
@@ -19,7 +19,11 @@ _OF_A_PATH = _UNRESERVED | frozenset(b"$&+,/:;=@")
 
 
 class Url:
-    """An endpoint URL. `shown` is used in messages, and `host` in the Host header."""
+    """An endpoint URL.
+
+    `shown` is the whole URL as it appears in messages. `host` is the host and port for the Host
+    header.
+    """
 
     __slots__ = ("host", "path", "scheme", "shown")
 

@@ -793,7 +793,7 @@ class Etcd3Client:
         """List the active alarms.
 
         Args:
-            member_id: The member ID to send in the request. 0 means all members.
+            member_id: Sent in the request, but the server ignores it and lists all members' alarms.
             alarm_type: `"no space"` for `NOSPACE` alarms only, or `"none"` for all alarms.
 
         Returns:

@@ -37,7 +37,11 @@ class FailFastIo(Io):
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
     ) -> Connection:
-        """Connect once. Raises Unavailable, or DialTimeout if the request's own deadline passed."""
+        """Try once to connect to any of the endpoints.
+
+        Raises Unavailable if no member can be reached. If the request's deadline `until` has
+        passed, the dial error (normally DialTimeout) propagates instead.
+        """
         connect_deadline = self.now() + CONNECT_S
         try:
             until_s = connect_deadline if until is None else min(until, connect_deadline)
@@ -80,7 +84,11 @@ class Transport:
         self.watches = Watches(self._watch_channel)
 
     def call(self, path: bytes, request: Message, response: type[M]) -> M:
-        """Send a request, even to a member without a leader. Raises Etcd3Exception."""
+        """Send a unary request and return its response. Raises Etcd3Exception.
+
+        The request does not require the member to have a leader, so a member that has lost its
+        leader still accepts it.
+        """
         what = path.rpartition(b"/")[2].decode()
         call = Call(path, request.encode(), response.decode, what=what, leaderless=True)
         with translating():

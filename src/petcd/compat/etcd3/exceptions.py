@@ -71,7 +71,10 @@ class StatusCode(IntEnum):
 
 
 class RpcError(Etcd3Exception):
-    """Any other server error. Replaces `grpc.RpcError`, which python-etcd3 lets propagate."""
+    """A server error that has no more specific exception class in this module.
+
+    python-etcd3 raises `grpc.RpcError` for these errors. This class takes its place.
+    """
 
     def __init__(self, error: e.ClientError) -> None:
         super().__init__(str(error))

@@ -1,4 +1,7 @@
-"""A lock with python-etcd3's key layout, so that users of both libraries exclude each other."""
+"""A distributed lock that uses the same keys as python-etcd3's lock.
+
+A lock held through either library therefore also blocks users of the other library.
+"""
 
 from __future__ import annotations
 
@@ -38,8 +41,9 @@ class LockClient(Protocol):
 class Lock:
     """A distributed lock that expires after `ttl` seconds unless it is refreshed.
 
-    Create it with `Etcd3Client.lock`. As in python-etcd3, a `with` block waits up to 10 seconds and
-    then runs even if the lock was not acquired. Call `acquire` and check its result to avoid that.
+    Create it with `Etcd3Client.lock`. As in python-etcd3, a `with` block waits up to 10 seconds for
+    the lock and then runs its body even if the lock was not acquired. To run code only while you
+    hold the lock, call `acquire` and check its result.
 
     Args:
         name: The lock's name. Its key is `/locks/` followed by the name.
@@ -100,7 +104,8 @@ class Lock:
         if free:
             return 0
         _, holder = responses[0][0]
-        # Use the header's revision, because the key's own revision may have been compacted.
+        # The caller watches for the key's deletion from this revision on. Use the store's current
+        # revision, because the revision at which the key was written may have been compacted.
         revision: int = holder.response_header.revision
         return revision
 

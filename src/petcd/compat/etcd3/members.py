@@ -70,5 +70,8 @@ class Member:
 
     @property
     def active_alarms(self) -> Iterator[Alarm]:
-        """The active alarms, as `Etcd3Client.list_alarms` returns them for this member's ID."""
+        """The active alarms of the whole cluster.
+
+        The request contains this member's ID, but the server does not filter alarms by member.
+        """
         return self._etcd_client.list_alarms(member_id=self.id)

@@ -41,8 +41,10 @@ class Watcher:
     ) -> tuple[int, ActiveWatch]:
         """Create a watch and wait for the server to confirm it. Return its ID and the watch.
 
-        `progress_notify` has no effect, because the client always tracks progress itself. Raises
-        WatchTimedOut or ConnectionFailedError.
+        `progress_notify` has no effect: the client always requests progress notifications, to know
+        where to resume, and never passes them to the application. If the server does not confirm
+        the watch in time, raises WatchTimedOut, or ConnectionFailedError if the client has no
+        timeout.
         """
         request = WatchCreateRequest(
             key=to_bytes(key),
@@ -64,7 +66,11 @@ class Watcher:
         return number, active
 
     def call_back(self, key: Text, callback: Callback, **options: Any) -> int:
-        """Start a thread that passes each response, and any final error, to `callback`."""
+        """Create a watch and return its ID.
+
+        A new thread passes each response to `callback`. If the watch fails, the thread passes the
+        exception to `callback`.
+        """
         number, active = self.begin(key, **options)
         Thread(target=_deliver, args=(active, callback), name="petcd watch", daemon=True).start()
         return number
