@@ -19,7 +19,8 @@ if TYPE_CHECKING:
     from petcd.dns_server.service import NameServer
 
 SKYDNS_NEGATIVE_TTL_S = 30
-"""The negative caching TTL of SkyDNS zones, the same as in CoreDNS."""
+"""How long resolvers may cache a "no such record" response for a SkyDNS zone. CoreDNS uses this TTL
+too."""
 
 
 def run(session: Session) -> None:
@@ -102,7 +103,8 @@ def _serve(server: NameServer, zones: str, console: Console) -> None:
         hint = ""
         if isinstance(error, PermissionError):
             hint = "; ports below 1024 need root or CAP_NET_BIND_SERVICE"
-        # uvloop's messages repeat the address, and a failed host lookup has no positive errno.
+        # The text comes from the errno, because uvloop's own message repeats the address. A failed
+        # host lookup has no positive errno, so its own message is used.
         number = error.errno or 0
         why = os.strerror(number) if number > 0 else error.strerror or error
         raise CommandError(ERROR, f"cannot listen on {server.address}: {why}{hint}") from None

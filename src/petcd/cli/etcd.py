@@ -31,7 +31,7 @@ from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNo
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
 
-# Startup shows its loading progress after reading this many rows.
+# Startup shows its loading progress once it has read this many rows from the database.
 PROGRESS_ROWS = 100_000
 CORRUPTION_ADVICE = (
     "if the other members have a quorum, replace this member with `etcdctl member replace`; "
@@ -43,7 +43,8 @@ REMOVAL_GRACE_S = 1.0
 
 
 def version_text() -> str:
-    """Return the --version output. Tools parse the first line, and the rest describes petcd."""
+    """Return the --version output. The first line has etcd's format, because tools parse it. The
+    other lines describe petcd."""
     machine = platform.machine().replace("x86_64", "amd64").replace("aarch64", "arm64")
     return (
         f"etcd Version: {ETCD_VERSION}\n"
@@ -55,7 +56,8 @@ def version_text() -> str:
 
 
 def modules_text() -> str:
-    """Describe whether the modules are compiled and, if not, how to compile them."""
+    """Describe whether petcd's hot-path modules are compiled with mypyc and, if not, how to compile
+    them."""
     if are_compiled():
         return "compiled"
     command = "./dev compile" if COMMAND_PREFIX_VARIABLE in os.environ else "petcd compile"
@@ -65,8 +67,9 @@ def modules_text() -> str:
 def banner(config: ServerConfig, kind: str) -> str:
     """Return the summary that is printed on a terminal once the member or proxy is ready.
 
-    The commands of a development checkout are not on the PATH, so `./dev run` passes their prefix
-    in an environment variable.
+    In a development checkout, `etcdctl` is not on the PATH. `./dev run` therefore sets the
+    environment variable `COMMAND_PREFIX_VARIABLE` to the text that must precede `etcdctl` in the
+    summary's example command.
     """
     urls = ", ".join(config.listen_client_urls)
     address = config.listen_client_urls[0].removeprefix("http://")
@@ -84,9 +87,10 @@ def banner(config: ServerConfig, kind: str) -> str:
 
 
 def example_tls_flags(config: ServerConfig) -> str:
-    """Return the TLS flags for the example commands, which are the same for etcdctl and curl.
+    """Return the TLS flags for the example commands in the startup banner. etcdctl and curl accept
+    the same flags.
 
-    The server does not know the client's file names, so the flags use placeholders.
+    The server does not know the client's file names, so the flags use placeholders such as `CERT`.
     """
     if not config.listen_client_urls[0].startswith(("https:", "unixs:")):
         return ""
@@ -126,7 +130,8 @@ class Member:
         self._has_audit_log = bool(config.audit_log)
 
     async def start(self) -> None:
-        """Start the server. With an audit log, SIGHUP reopens the logs instead of exiting."""
+        """Start the server. If an audit log is configured, SIGHUP reopens that log instead of
+        terminating the process."""
         if self._has_audit_log:
             loop = asyncio.get_running_loop()
             loop.add_signal_handler(signal.SIGHUP, self._server.reopen_logs)
@@ -137,7 +142,8 @@ class Member:
 
     @staticmethod
     def _end(removed: "asyncio.Future[None]") -> None:
-        """Send SIGTERM to a removed member after a delay that lets its last messages go out."""
+        """Send SIGTERM to this process after the member has been removed from the cluster. The
+        signal is delayed so that the member can still send its last messages."""
         removed.get_loop().call_later(REMOVAL_GRACE_S, signal.raise_signal, signal.SIGTERM)
 
     async def stop(self) -> None:

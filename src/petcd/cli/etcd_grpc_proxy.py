@@ -40,7 +40,8 @@ from petcd.transport.tls.contexts import VERSIONS, ServerTls, TlsError, TlsSetti
 
 _EVERYWHERE = ("", "0.0.0.0", "::")
 GRPC_OVERHEAD_BYTES = 512 << 10
-"""Added to the maximum message size to allow for gRPC overhead, as on a member."""
+"""Added to --max-send-bytes to allow for gRPC overhead. A member adds this allowance to its own
+request size limit too."""
 
 _USED = (
     Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address"),
@@ -289,7 +290,8 @@ def urls_of(flags: FlagSet, remotes: Sequence[Remote]) -> list[str]:
 
 
 def tls_of(flags: FlagSet, urls: Sequence[str], log: Logger) -> ProxyTls:
-    """Build the TLS settings for member and client connections that use TLS. Raises TlsError."""
+    """Build the TLS settings for the proxy's connections to members and for its client port. A side
+    that does not use TLS gets no settings. Raises TlsError."""
     served = _served_tls(flags, log)
     if not _is_secured(urls):
         return ProxyTls(clients=served)
@@ -308,8 +310,9 @@ def tls_of(flags: FlagSet, urls: Sequence[str], log: Logger) -> ProxyTls:
 def _warn_of_name(path: str, log: Logger) -> None:
     """Warn if the proxy's client certificate has a common name.
 
-    etcd members authenticate every proxied request as the user with that name. petcd members
-    recognize proxied requests and do not use the proxy's common name for them.
+    With authentication and --client-cert-auth enabled, etcd members treat the proxy's clients as
+    the user with that name. petcd members recognize proxied requests and do not use the proxy's
+    common name for them.
     """
     from cryptography import x509  # Slow to import, and few proxies have a client certificate.
 

@@ -1,8 +1,9 @@
 """The `etcdctl` program: looks up the command, parses its flags and runs it.
 
-`ETCDCTL_API` selects the v2 commands (`ctl2`) or the v3 commands (`ctl`). The default is v3, unless
-the command or a leading flag exists only in v2. `ctl.exits` lists the v3 exit codes. Keep this
-module and its imports small, because they add to the startup time of every invocation.
+`ETCDCTL_API` selects the v2 commands (`ctl2`) or the v3 commands (`ctl`). If the variable is not
+set, v3 is used, unless the command exists only in v2 or the first argument is a flag that exists
+only in v2. `ctl.exits` lists the v3 exit codes. Keep this module and its imports small, because
+they add to the startup time of every invocation.
 """
 
 from __future__ import annotations
@@ -11,7 +12,8 @@ import gc
 import os
 import sys
 
-# Importing `signal` builds enums, which takes longer than running a short command.
+# `_signal` is imported instead of `signal`, because importing `signal` builds enums, which takes
+# longer than running a short command.
 from _signal import SIG_DFL, SIGINT, SIGPIPE, signal  # type: ignore[import-not-found]
 from collections.abc import Callable, Mapping, Sequence
 from io import BytesIO
@@ -46,7 +48,8 @@ FLAGS_ONLY_IN_SET_2 = frozenset(
 """Global flags that exist only in the v2 API, as in `etcdctl -o extended get /key`."""
 
 GC_OBJECTS = 50_000
-"""Garbage collection threshold, set above the number of objects that a short command imports."""
+"""Garbage collection threshold. It exceeds the number of objects that a short command creates while
+importing modules, so the imports trigger no collection."""
 
 Run = Callable[[Sequence[str], Mapping[str, str], Console], int]
 
@@ -113,7 +116,11 @@ def _means_set_2(words: Sequence[str]) -> bool:
 
 
 def run_command(root: Group, words: Sequence[str], env: Mapping[str, str], console: Console) -> int:
-    """Run a command from the table `root`, with cobra's error handling. Return the exit code."""
+    """Run a command from the table `root`, and return the exit code.
+
+    An error is printed to stderr as `Error: <message>`, in the format of cobra, the command-line
+    library of etcd's tools.
+    """
     try:
         return _run(root, words, env, console)
     except CommandError as error:

@@ -26,7 +26,11 @@ class Versions:
 
 
 def help_of(found: Found, command: Command | None, versions: Versions) -> str:
-    """Return the help for `found`. `command` is its declaration, or None for a group."""
+    """Return the help for the command or group that the command line named, which is
+    `found.target`.
+
+    `command` is the loaded declaration of that command, or None if the target is a group.
+    """
     target = found.target
     program = found.path[0].name
     sections = [("NAME", [f"{found.title()} - {target.summary}"])]

@@ -51,7 +51,11 @@ def now() -> datetime.datetime:
 
 
 def selected_action(flags: FlagSet) -> str:
-    """Return the name of the action flag, or "" to create or extend. Raises UsageError."""
+    """Return the name of the action flag that is set, such as "renew". Raises UsageError.
+
+    Returns "" if no action flag is set. The command then creates the directory, or adds members and
+    clients to an existing directory.
+    """
     selected = [flag.name for flag in ACTIONS if flag.name != "all" and flags.boolean(flag.name)]
     if len(selected) > 1:
         raise UsageError(f"--{selected[0]} cannot be combined with --{selected[1]}")

@@ -21,9 +21,10 @@ CLIENT = "root"
 
 
 def act(action: str, flags: FlagSet, now: datetime.datetime) -> str:
-    """Run the action that the flag `action` names ("" creates or adds), and return its output.
+    """Run an action of `petcd init`, and return the text to print. Raises ValueError or OSError.
 
-    Raises ValueError, OSError.
+    `action` is the name of an action flag, such as "renew". If `action` is "", the directory is
+    created or, if it exists, members and clients are added to it.
     """
     path = os.path.abspath((flags.args or [FOLDER])[0])
     folder = Folder(path, now, datetime.timedelta(days=flags.integer("days")))
@@ -106,7 +107,8 @@ def _end_former_authorities(folder: Folder) -> str:
 
 
 def _renewal_summary(folder: Folder, verb: str = "renewed") -> str:
-    """List each replaced file after `verb`, and explain how to copy the files to the members."""
+    """Return one line "`verb` FILE" for each file that was rewritten, followed by instructions for
+    copying the files to the members."""
     if not folder.written:
         return ""
     copying = copy_lines(folder)

@@ -28,13 +28,16 @@ def start_lines(folder: Folder, names: Iterable[str]) -> str:
 
 
 def copy_lines(folder: Folder) -> str:
-    """Return the commands that copy files to the members that read them from another place."""
+    """Return the commands that copy each member's files from the `petcd init` directory to the
+    directory that the member reads them from. A member that reads them in place needs no command.
+    """
     found = [_copy_line(folder, *each) for each in folder.configurations().items()]
     return "".join(found)
 
 
 def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> str:
-    """Return an etcdctl command that connects as `client` to all members except `without`."""
+    """Return the command line `etcdctl ... WORDS`, which uses the certificate of `client`. Its
+    endpoints are all members except the member named `without`."""
     endpoints = ",".join(
         values["advertise-client-urls"]
         for name, values in folder.configurations().items()
@@ -81,7 +84,11 @@ def _place_of(values: Settings) -> str:
 
 
 def _copy_line(folder: Folder, name: str, values: Settings) -> str:
-    """Return the copy command for one member. It overwrites in place, which keeps file owners."""
+    """Return the shell command that copies a member's files to the directory that the member reads
+    them from, or "" if the files are already there.
+
+    The command overwrites existing files in place, so they keep their owners.
+    """
     source, place = os.path.join(folder.path, "members", name), _place_of(values)
     if place == source:
         return ""

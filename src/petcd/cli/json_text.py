@@ -1,8 +1,9 @@
 """Formats protobuf messages as JSON, exactly as Go's `encoding/json` prints etcd's structs.
 
 Fields have their .proto names and appear in declaration order. Zero values are omitted, bytes are
-base64, and 64-bit integers and enums are numbers. A oneof is an object with one member, under its
-Go name. This is not the canonical protobuf JSON mapping, but users' scripts depend on it.
+base64, and 64-bit integers and enums are numbers. A oneof appears under its Go field name, as an
+object that holds the one field that is set: `"Response":{"response_put":{...}}`. This format is not
+the canonical protobuf JSON mapping, but users' scripts depend on it.
 """
 
 from __future__ import annotations

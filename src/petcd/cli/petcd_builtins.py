@@ -1,7 +1,7 @@
-"""`petcd version`, and the help texts of the subcommands that are dispatched elsewhere.
+"""`petcd version`, and the help texts of `petcd help`, `server`, `ctl` and `utl`.
 
-`petcd_runner` implements `petcd help`, and `petcd.main` starts the aliases `server`, `ctl` and
-`utl`.
+Those four commands are not run from this module: `petcd_runner` implements `petcd help`, and
+`petcd.cli.petcd.main` starts the aliases `server`, `ctl` and `utl`.
 """
 
 from __future__ import annotations

@@ -18,7 +18,8 @@ _CONSOLE_FLAGS = (
     *("endpoints", "discovery-srv", "discovery-srv-name", "insecure-discovery", "dial-timeout"),
     *("cacert", "cert", "key", "insecure-transport", "insecure-skip-tls-verify", "debug"),
 )
-"""The console takes no credentials because users log in on its page."""
+"""The connection flags of `petcd console`. They exclude the user name and password, because users
+log in on the console's web page."""
 
 ALIASES = {"server": "petcd.cli.etcd", "ctl": "petcd.cli.etcdctl", "utl": "petcd.cli.etcdutl"}
 """Subcommands that run one of etcd's programs, each with the module that has its `main`."""

@@ -1,10 +1,11 @@
 """Finds and runs the subcommands of `petcd`.
 
-The subcommands share etcdctl's flag syntax, help layout and `ETCDCTL_*` variables. etcdctl must
-behave like etcd's own etcdctl, but these subcommands differ from it in three ways:
+The subcommands share etcdctl's flag syntax, help layout and `ETCDCTL_*` variables. petcd's etcdctl
+must behave exactly like the Go etcdctl. The `petcd` subcommands need not, and differ from etcdctl
+in three ways:
 
-* An unknown subcommand is an error at every level.
-* A flag overrides its environment variable. etcdctl rejects the combination.
+* An unknown subcommand is always an error, even inside a group such as `petcd queue`.
+* A flag overrides its environment variable. etcdctl fails if both are set.
 * A failure prints only `Error: <message>`, without the help text or JSON log lines.
 """
 
@@ -32,14 +33,17 @@ INTERRUPTED: Final = 130
 
 
 class PetcdSession(Session):
-    """A session in which flags override variables and failed attempts are not logged."""
+    """The session of a `petcd` subcommand. Unlike in etcdctl, a flag overrides its environment
+    variable, and failed request attempts are not logged."""
 
     def channel_log(self, logger: str) -> Log:
-        """Return a log that discards everything. The command's error reports the final failure."""
+        """Return a log that discards the client's messages about failed attempts. If the last
+        attempt fails too, the command prints that error itself."""
         return silent
 
     def read_variables(self, known_variables: Sequence[str]) -> None:
-        """Fill in the connection flags that the command line did not set."""
+        """Set the connection flags that are not on the command line from their `ETCDCTL_*`
+        environment variables."""
         known = [*known_variables, *(environment.variable_of(flag.name) for flag in GLOBAL_FLAGS)]
         for warning in environment.apply_as_defaults(self.flags, self.inherited, self.env, known):
             self.warn(warning)

@@ -86,7 +86,8 @@ def _notify(notifier: Notifier, state: str, log: Log) -> None:
 
 
 def _ping_watchdog(loop: asyncio.AbstractEventLoop, notifier: Notifier, log: Log) -> None:
-    """Send systemd watchdog pings from the serving event loop, so that they stop if it hangs."""
+    """Send a systemd watchdog ping, and schedule the next ping. The pings run on the service's own
+    event loop, so systemd stops receiving them if that loop hangs."""
     if notifier.watchdog_s:
         _notify(notifier, ALIVE, log)
         loop.call_later(notifier.watchdog_s, _ping_watchdog, loop, notifier, log)

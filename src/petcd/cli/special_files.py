@@ -6,7 +6,8 @@ import os
 
 
 def is_stream(path: str) -> bool:
-    """Return whether `path` is a device or pipe, which must be written directly."""
+    """Return whether `path` is a device or pipe. The caller must write to such a path directly,
+    instead of renaming a temporary file over it."""
     absolute = os.path.abspath(path)
     if absolute.startswith(("/dev/", "/proc/")) and not absolute.startswith("/dev/shm/"):
         return True

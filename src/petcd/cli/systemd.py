@@ -4,8 +4,8 @@
     STOPPING=1   the process is shutting down
     WATCHDOG=1   the process is alive; sent every half of the unit's WatchdogSec
 
-Outside a unit, `NOTIFY_SOCKET` is not set and notifications are silently dropped. A failed delivery
-is reported to the caller and does not stop the service.
+If systemd did not start the process, `NOTIFY_SOCKET` is not set and notifications are silently
+dropped. A failed delivery is reported to the caller and does not stop the service.
 
 Source: the manual pages sd_notify(3) and sd_watchdog_enabled(3).
 """

@@ -10,7 +10,8 @@
   v2/                the client for the v2 API
 ```
 
-This file imports nothing, so that a command-line tool loads only the modules it uses. The channel
-handles requests and responses as encoded messages (`petcd.wire`), and decodes them only for
-stateful streams (watches and lease keepalives) and for logins.
+This file imports nothing, so that a command-line tool loads only the modules it uses. The channel,
+which is the layer that does failover and retries, passes requests and responses on as encoded
+protobuf bytes (see `petcd.wire`). Below the public API, messages are decoded only for logins and
+for streams whose state the client tracks: watches and lease keepalives.
 """

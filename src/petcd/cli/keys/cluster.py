@@ -1,8 +1,9 @@
 """The requests that `petcd tree`, `dump`, `load` and `diff` send.
 
-`--command-timeout` limits each request. If the flag is not set, the timeout is increased after the
-cluster's first response. A busy etcd with a million keys needs seconds to return one page, because
-it also counts all the keys after that page.
+`--command-timeout` limits each request. If the flag is not set, its default applies only to the
+first request, and later requests get the longer `LATER_TIMEOUT_S`. They need more time because a
+busy etcd with a million keys takes seconds to return one page of a range: etcd also counts all the
+keys after that page.
 """
 
 from __future__ import annotations
@@ -33,8 +34,8 @@ from petcd.wire.varint import read_varint
 
 T = TypeVar("T")
 SCAN_FACTOR: Final = 4
-"""`Cluster.existing` scans at most this many keys per requested key, then reads keys individually.
-"""
+"""Limits the range scan in `Cluster.existing`. Once the scan has returned about this many times as
+many keys as were requested, the remaining requested keys are read one by one."""
 LATER_TIMEOUT_S: Final = 60.0
 """Timeout of each request after the first, unless `--command-timeout` is set."""
 RENEWAL_BATCH: Final = 100
@@ -97,7 +98,8 @@ class Cluster:
                 found |= {each.raw_key: each for each in page if each.raw_key in wanted}
                 wanted -= {key for key in wanted if page and key <= page[-1].raw_key}
                 seen += len(page)
-        except PermissionDenied:  # the user may read these keys, but not the whole range
+        # The user lacks permission for the whole range, but may have it for each key.
+        except PermissionDenied:
             pass
         if scan.call is not None:
             for key in wanted:
@@ -109,8 +111,9 @@ class Cluster:
     def pairs(self, prefix: bytes, revision: int) -> Iterator[Pair]:
         """Yield all key-value pairs with `prefix` at `revision`, in key order.
 
-        Uses a range stream, which the server produces in a single pass. Falls back to pagination if
-        the server has no range streams or the stream fails. Raises ClientError.
+        Uses the RangeStream RPC, which returns the whole range in chunks from one pass over the
+        keys. If the server does not implement that RPC or the stream fails, the remaining keys are
+        read with paginated Range requests. Raises ClientError.
         """
         last = b""
         try:

@@ -8,8 +8,10 @@ Keys and values are base64, and etcdctl omits empty values. The reader also acce
 several responses in one file, and numbers in quotes, as the JSON gateway writes them. The whole
 file is parsed in memory.
 
-The caller must decide how to handle two gaps in etcdctl's output. The output has lease IDs but no
-TTLs, and the output of `--keys-only` looks exactly like keys with empty values.
+etcdctl's output lacks two pieces of information. It has lease IDs but no TTLs, so the `leased_keys`
+argument of `open_dump` decides what happens to keys with a lease. Also, the output of `--keys-only`
+looks exactly like keys with empty values, so `allow_empty_values` decides whether a file without
+any values is accepted.
 """
 
 from __future__ import annotations
@@ -38,7 +40,8 @@ _NOT_SPACE: Final = re.compile(r"\S")
 
 
 class Opened(NamedTuple):
-    """An open dump, and warnings about content that the input file lacks or that was skipped."""
+    """An open dump, with warnings for the user: that the input holds only part of a key range, or
+    that keys with a lease were skipped."""
 
     dump: Dump
     warnings: list[str]

@@ -55,8 +55,8 @@ class NewFile:
     def finish(self) -> None:
         """Sync the file and move it to its final path.
 
-        Raises OSError. The error is FileExistsError if the path was created in the meantime and may
-        not be replaced.
+        Raises OSError. The error is FileExistsError if `replaces` is False and another process has
+        created the final path since this file was opened.
         """
         self.file.flush()
         if not self._part:
@@ -69,7 +69,8 @@ class NewFile:
         sync_directory(os.path.dirname(self._path))
 
     def _link(self) -> None:
-        """Hard-link the file, which never overwrites. Rename it if links are not supported."""
+        """Hard-link the temporary file to the final path. Unlike a rename, a link never overwrites
+        an existing file. If the file system does not support links, rename the file instead."""
         try:
             os.link(self._part, self._path)
         except FileExistsError:
@@ -114,7 +115,7 @@ class Dump:
 
     @property
     def position(self) -> int:
-        """The number of bytes that the current iteration has read."""
+        """The number of bytes of the file that `entries` has read so far, for showing progress."""
         return self._file.tell()
 
     def entries(self) -> Iterator[tuple[int, Pair | Node]]:

@@ -39,7 +39,8 @@ class Head(NamedTuple):
 
 
 class Lease(NamedTuple):
-    """A lease, with TTLs in seconds. A negative `remaining` means that the lease had expired."""
+    """A lease, with its granted and remaining TTL in seconds. A negative `remaining` means that the
+    lease had already expired when the dump was taken."""
 
     id: int
     granted: int
@@ -125,7 +126,8 @@ def read(text: str | bytes, api: int) -> Line:
 
 
 def _line(fields: dict[str, Any], api: int) -> Line:
-    """Build a line from `fields`, removing each field that is recognized."""
+    """Build a dump line from the JSON object `fields`. Each recognized field is removed from
+    `fields`, so that the caller can report the rest as unknown."""
     if "key" in fields:
         return _pair(fields) if api == 3 else _node(fields)
     if "lease" in fields and api == 3:

@@ -2,10 +2,11 @@
 
 The whole dump is validated first. The keys are then written in batches, one transaction each:
 
-1. Put the batch, on condition that its key range is empty.
+1. Put the batch, on condition that the cluster has no keys in the range that the batch spans.
 
-2. If the range is not empty, read the existing keys and apply `--existing`. Put the selected keys
-   on condition that none has changed since the read, and retry otherwise.
+2. If the cluster has keys in that range, read them, and let `--existing` decide which to overwrite.
+   Put the missing and the chosen keys on condition that none of them has changed since the read.
+   If one has changed, repeat this step.
 
 A key that already matches the dump counts as loaded. The command is therefore idempotent, and can
 be run again after any interruption.
@@ -69,7 +70,8 @@ class Loader:
     def __init__(self, cluster: Cluster, dump: Dump, existing: str, *, dry_run: bool) -> None:
         self.counts = Counts()
         self.lost_leases = 0
-        """Number of leases that expired during the load, deleting the keys loaded until then."""
+        """Number of leases that expired during the load. Each expiry deleted the keys that had
+        already been loaded with that lease."""
         self._cluster = cluster
         self._dump = dump
         self._existing = existing
@@ -77,10 +79,12 @@ class Loader:
         self._leases: dict[int, int] = {}
         self._renew_at = 0.0
         self._expects_new_keys = True
-        """Whether all keys of the last batch were new, so the next batch probably is new too."""
+        """Whether no key of the last batch existed in the cluster. If so, the next batch is first
+        tried as a single conditional write, without reading its keys."""
 
     def put(self, batch: dict[bytes, Pair]) -> None:
-        """Write the keys in `batch` that `--existing` selects. Raises Conflict or ClientError."""
+        """Write the keys in `batch` that the cluster lacks. With `--existing=replace`, also
+        overwrite keys whose value or lease differs. Raises Conflict or ClientError."""
         wanted = list(batch.values())
         if self._expects_new_keys and not self.dry_run and self._put_if_range_empty(wanted):
             return
@@ -100,13 +104,14 @@ class Loader:
                 return
 
     def _put_if_range_empty(self, wanted: list[Pair]) -> bool:
-        """Put the keys if their range is empty, which one comparison checks. Return whether the
-        keys were written."""
+        """Put the keys in one transaction, on condition that the cluster has no key in the range
+        from the smallest to the largest of them. Return whether the keys were written."""
         first, last = min(wanted).key, max(wanted).key
         when = [Key(start=first, end=last + b"\0").create_revision == 0]
         try:
             self._expects_new_keys = self._put(wanted, when)
-        except PermissionDenied:  # the user may read these keys, but not the whole range
+        # The user lacks permission for the whole range, but may have it for each key.
+        except PermissionDenied:
             self._expects_new_keys = False
         self.counts.new += len(wanted) * self._expects_new_keys
         return self._expects_new_keys
@@ -118,7 +123,12 @@ class Loader:
         return self._cluster.transact(Txn(when, puts)).succeeded
 
     def _choose(self, wanted: list[Pair], found: list[KeyValue[bytes] | None]) -> dict[bytes, int]:
-        """Return the keys to write with their current revisions, and count the skipped keys."""
+        """Decide which keys to write, and add the skipped keys to `counts`. Raises Conflict.
+
+        `found` has the cluster's current key-value pair, or None, for each item of `wanted`. The
+        result maps each key to write to its current modification revision, which is 0 for a new
+        key.
+        """
         chosen: dict[bytes, int] = {}
         counts = self.counts
         for pair, current in zip(wanted, found, strict=True):
@@ -143,8 +153,8 @@ class Loader:
     def _grant(self, wanted: list[Pair]) -> None:
         """Grant the leases of the keys in `wanted`.
 
-        Granting can be slow, so the leases granted earlier are renewed in between when they are
-        due.
+        Granting many leases can take longer than a TTL. Between grants, this method therefore
+        renews the leases that were granted earlier if their renewal is due.
         """
         for pair in wanted:
             if self._leases and time.monotonic() >= self._renew_at:
@@ -188,7 +198,8 @@ class Batches:
             if pair.lease and leases[pair.lease].remaining < 0:
                 self.expired += 1
                 continue
-            more = 3 * len(pair.key) + len(pair.value)  # a key is compared, put and maybe read
+            # Each key counts three times, because it is compared, put and possibly read.
+            more = 3 * len(pair.key) + len(pair.value)
             full = len(batch) == self._ops_max or size + more > BATCH_BYTES
             if batch and (full or pair.key in batch):
                 yield batch
@@ -295,7 +306,8 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         if loader.dry_run:
             raise CommandError(INTERRUPTED, f"{why}\nnothing was written") from None
         text = f"{why}\n{loader.counts.summary(False)}\nRun the command again to resume"
-        if not dump.leases:  # loaded keys with a lease could expire before the load resumes
+        # With leases, --from-line is unsafe: keys already loaded may expire before the next run.
+        if not dump.leases:
             text += f"; add --from-line {batches.next_line} to skip the keys already loaded"
         raise CommandError(INTERRUPTED, f"{text}.") from None
     bar.finish()

@@ -1,7 +1,8 @@
 """`petcd dump --api 2`, and `petcd load` for v2 dumps, which contain directories and files.
 
-The whole tree is read in one request, which is the only way to read it at a single index. Hidden
-nodes, whose names start with `_`, are not listed by the v2 API and so are not dumped.
+The whole tree is read in one request, because separate v2 requests could see different states of
+the store. Hidden nodes, whose names start with `_`, are not listed by the v2 API and so are not
+dumped.
 """
 
 from __future__ import annotations
@@ -24,7 +25,8 @@ from petcd.client.v2.keys import Node as Found
 
 NOT_FOUND: Final = 100
 CONCURRENT_WRITE_CODES: Final = (102, 105)
-"""The v2 errors "Not a file" and "Key already exists", which indicate a concurrent write."""
+"""The codes of the v2 errors "Not a file" and "Key already exists". During a load, they mean that
+another client has written the node since the load read it."""
 FAILURES_MAX: Final = 3
 """Maximum number of attempts to write a node when endpoints fail."""
 
@@ -126,7 +128,11 @@ def _read_tree(keys: Keys, top: str, timeout_s: float) -> dict[str, str | None]:
 def _write(
     keys: Keys, node: Node, current: dict[str, str | None], existing: str, timeout_s: float
 ) -> str:
-    """Write a node and return the outcome. After a concurrent write, reread and decide again."""
+    """Write a node, and return the outcome: "new", "replaced", "unchanged" or "kept".
+
+    If another client has written the node concurrently, or an endpoint fails, reread the node into
+    `current` and decide again whether to write it.
+    """
     failures = 0
     while (what := _outcome(node, current, existing)) in ("new", "replaced"):
         until = time.monotonic() + timeout_s
@@ -147,7 +153,8 @@ def _write(
 
 
 def _outcome(node: Node, current: dict[str, str | None], existing: str) -> str:
-    """Return the planned outcome for a node. An existing directory is never replaced."""
+    """Return what loading `node` would do, given the cluster's nodes in `current`: "new",
+    "unchanged", "replaced" or "kept". An existing directory is never replaced."""
     if node.key not in current:
         return "new"
     if node.value == current[node.key]:

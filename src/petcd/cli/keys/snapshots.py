@@ -1,9 +1,12 @@
 """Reads the current keys of a snapshot file in key order, without restoring the snapshot.
 
-A snapshot contains the whole key history in revision order. The last row of each key wins, and a
-tombstone means that the key is deleted. Like the server, this module hides the keys that petcd's v2
-API writes for directories. The v2 API stores a `Note` record for each of its writes. These records
-identify the directory keys, and are also stored in revision order.
+A snapshot contains the whole key history, one row per change, in revision order. The last row of a
+key holds its current value, or is a tombstone if the key is deleted.
+
+petcd stores each v2 directory as a key that ends in "/". The server hides these directory keys from
+v3 clients, and this module omits them too. To tell them from ordinary keys, it uses the `Note`
+records that the v2 API stores for its writes. A `Note` describes the v2 write of one revision. The
+records are also stored in revision order, so they are read alongside the rows.
 """
 
 from __future__ import annotations
@@ -30,7 +33,7 @@ def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[Pair]]:
     """
     last = [0]
     rows = sorted_rows(_rows(file, prefix, last))
-    first = list(islice(rows, 1))  # reads the whole file
+    first = list(islice(rows, 1))  # sets `last`: sorting reads the whole file first
     return last[0], _pairs(chain(first, rows))
 
 

@@ -14,7 +14,8 @@ from struct import Struct
 from typing import BinaryIO, Final
 
 RUN_BYTES: Final = 32 << 20
-"""A run is written to a temporary file when it reaches this size."""
+"""Rows are collected in memory up to this size, then sorted and written to a temporary file (a
+run)."""
 ROW_BYTES: Final = 200
 """Estimated memory overhead of a row, in addition to its key and value."""
 _LENGTHS: Final = Struct(">II")

@@ -25,8 +25,8 @@ _FILE: Final = b"f"
 class Side(NamedTuple):
     """One input of a comparison.
 
-    `api` is 2 for a v2 dump and 3 otherwise. A v2 directory is represented as a key with a marker
-    value.
+    `api` is 2 for a v2 dump and 3 otherwise. In the `pairs` of a v2 dump, a directory has the value
+    `d`, and a file's value is prefixed with `f`, so a directory never equals a file.
     """
 
     name: str
@@ -38,7 +38,8 @@ class Side(NamedTuple):
 def open_side(session: Session, text: str, prefix: bytes, files: ExitStack) -> Side:
     """Open `text` as a file if that file exists, and as a list of endpoints otherwise.
 
-    Opened resources are added to `files`. Raises InvalidDump, ClientError, CommandError or OSError.
+    Opened files and connections are registered with `files`, which closes them. Raises InvalidDump,
+    ClientError, CommandError or OSError.
     """
     if os.path.exists(text):
         file = files.enter_context(open(text, "rb"))  # noqa: SIM115

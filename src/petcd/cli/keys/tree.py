@@ -39,7 +39,8 @@ Below = Callable[[Branch], Sequence[Branch]]
 
 
 class Printer:
-    """Prints a tree line by line. `below` returns the children of a folder that are shown."""
+    """Prints a tree line by line. `below` is a function that takes a folder and returns the
+    children to print under it."""
 
     def __init__(self, session: Session, below: Below, depth_max: int) -> None:
         self._line = session.console.line

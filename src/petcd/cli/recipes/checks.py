@@ -27,7 +27,8 @@ def with_timeout(check: Check) -> Check:
     """Wrap a check with an overall timeout.
 
     Socket timeouts apply to each operation, so a response that arrives byte by byte could take any
-    time. A check that hangs is not started again until it has finished.
+    time. A check that times out keeps running in its thread. Until it finishes, later calls raise
+    TimeoutError immediately instead of starting the check again.
     """
     last: Future[bool] | None = None
 

@@ -25,8 +25,9 @@ class SessionClient(Client[bytes]):
 def open_client(session: Session, prefix: str) -> Client[bytes]:
     """Return a client, after checking that the cluster responds to a read of `prefix`.
 
-    Recipes retry indefinitely, so without this check a wrong endpoint would hang the command.
-    `prefix` must cover keys that the command reads anyway. Raises CommandError or ClientError.
+    Recipes such as queues retry their requests indefinitely, so without this check a wrong endpoint
+    would hang the command. Pass a `prefix` that the command reads anyway, so that the check needs
+    no additional permission. Raises CommandError or ClientError.
     """
     try:
         client = SessionClient(session)
@@ -67,7 +68,8 @@ def limit(session: Session, name: str) -> int:
 
 
 def values(session: Session) -> Iterator[bytes]:
-    """Yield the arguments after the name or, if there are none, the non-empty lines of stdin."""
+    """Yield the arguments that follow the queue or topic name or, if there are none, the non-empty
+    lines of stdin."""
     if session.args[1:]:
         yield from map(os.fsencode, session.args[1:])
         return

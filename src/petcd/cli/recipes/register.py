@@ -60,7 +60,7 @@ def parse_service(fields: object) -> ServiceSpec:
 
 
 def _number(text: str) -> float | str:
-    """Convert a quoted number to a number. Return any other text unchanged."""
+    """Convert text such as "3" or "0.5" to a number. Return any other text unchanged."""
     with suppress(ValueError):
         if math.isfinite(number := float(text)):
             return int(number) if number.is_integer() else number
@@ -68,7 +68,8 @@ def _number(text: str) -> float | str:
 
 
 def weight_problem(metadata: Mapping[str, Any]) -> str:
-    """Explain why balancers and SRV records cannot use the weight. Return "" if they can."""
+    """Return a warning if load balancers and SRV records cannot use the `weight` in a service's
+    metadata, because it is invalid or its name is misspelled. Otherwise return ""."""
     if "weight" not in metadata:
         other = next((key for key in metadata if str(key).strip().lower() == "weight"), None)
         return f"{other!r} in the metadata has no effect; write 'weight'" if other else ""
@@ -139,7 +140,8 @@ def run(session: Session) -> None:
     for one in services:
         if problem := weight_problem(one.metadata):
             report(f"Warning: {one.name} at {one.address}: {problem}")
-    # Probe only this service's keys: the user may have no permission for the other services.
+    # The connection check reads only the first service's keys, because the user may lack permission
+    # to read all of `prefix`.
     with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
         wakeup = Wakeup()  # defers signals, so that every registered service is also deregistered

@@ -62,7 +62,7 @@ def _do(session: Session, job: Job[bytes], command: Sequence[str]) -> None:
             session.console.line(job.value)
             session.console.flush()
     except BaseException:
-        with suppress(ClientError):  # the job is then redelivered when its lease expires
+        with suppress(ClientError):  # if requeueing fails, the job is redelivered after --ttl
             job.again()
         raise
     if not job.done():

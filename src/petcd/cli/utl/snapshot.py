@@ -27,8 +27,8 @@ def need_data_dir(session: Session) -> str:
 def run_save(session: Session) -> None:
     """Save a snapshot of a stopped member.
 
-    The command fails without `--data-dir`, so that a script cannot assume that a snapshot was
-    saved.
+    Without `--data-dir` there is nothing to save. The command then exits with an error instead of
+    only printing a hint, so that a script does not mistake the run for a successful backup.
     """
     data_dir = session.flags.string("data-dir")
     if not data_dir:

@@ -23,7 +23,8 @@ from petcd.storage.errors import StorageError
 from petcd.transport.tls.cipher_suites import warnings_about
 from petcd.transport.tls.settings import TlsError, TlsSettings
 
-# Rows between two progress lines; converting this many takes a few seconds.
+# A progress line is printed each time this many database rows have been converted, which takes a
+# few seconds.
 PROGRESS_ROWS = 250_000
 TLS_FLAGS = {
     "cert-file": "client port certificate",
@@ -38,7 +39,8 @@ TLS_FLAGS = {
     "tls-min-version": "lowest TLS version",
     "tls-max-version": "highest TLS version",
 }
-"""The member's flags that decide whether its certificates work with petcd."""
+"""The TLS flags of `etcd` that `take-over` also accepts, in order to check that the member's
+certificates work with petcd. Each flag is mapped to its description in the help."""
 
 
 def run(session: Session) -> None:

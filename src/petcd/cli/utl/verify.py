@@ -22,7 +22,8 @@ from petcd.wire.codec import DecodeError
 
 T = TypeVar("T")
 UNREADABLE = (DecodeError, IndexError, LeaseRecordCorrupt, struct.error)
-"""The exceptions raised by corrupt records in structurally valid database pages."""
+"""The exceptions that decoding a corrupt record can raise when the database page that holds the
+record is itself intact."""
 DIRECTORY_FLAGS = (
     Flag("data-dir", STRING, "", "data directory of a stopped member (required)"),
     Flag("wal-dir", STRING, "", "WAL directory of the member, if outside --data-dir"),

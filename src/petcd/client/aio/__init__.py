@@ -14,6 +14,7 @@
 ```
 
 `tools/generate_blocking.py` generates `../blocking/` from these files. The modules marked as
-handwritten have a separate blocking version with the same names. No other module here uses asyncio
-directly, so the simulator can substitute its own `Io`.
+handwritten are not converted: each has a handwritten counterpart in `../blocking/` that defines the
+same names. The other modules use asyncio only through the `Io` class in `io`, so the simulator can
+run them with its own `Io`.
 """

@@ -6,17 +6,18 @@ stream = connection.stream(path)
 stream.send(message); await stream.receive(timeout_s)   -> message, None at the end, or ClientError
 ```
 
-`Connection` connects the sans-IO HTTP/2 engine to an asyncio transport. Proxies use the engine
-directly:
+`Connection` connects the sans-IO HTTP/2 engine to an asyncio transport. petcd's proxies bypass
+`unary` and `stream`, and open calls on `Connection.engine` directly. Data flows between the engine
+and the socket as follows:
 
 ```
   engine.open, call.send ... -> on_output -> one write per loop iteration, more for many calls
   data_received -> engine.receive -> callbacks of the calls
 ```
 
-A connection with open calls sends a ping after `KEEPALIVE_S` of silence, and counts as lost if
-nothing arrives within `KEEPALIVE_TIMEOUT_S`. A hung server is thus detected like a dead server. The
-channel chooses endpoints and reconnects.
+A connection with open calls sends a ping after `KEEPALIVE_S` without data from the server, and
+counts as lost if still nothing arrives within `KEEPALIVE_TIMEOUT_S` of the ping. A hung server is
+thus detected like a dead server. Choosing an endpoint and reconnecting are left to `Channel`.
 """
 
 from __future__ import annotations
@@ -40,20 +41,25 @@ from petcd.transport.http2.client import Http2ClientEngine
 from petcd.transport.http2.client_call import ClientCall
 
 KEEPALIVE_S = 10.0
-"""The shortest interval that grpc-go clients allow. Servers close connections below 5 s."""
+"""Seconds without data from the server before a keepalive ping is sent. This is the shortest
+interval that grpc-go clients allow. By default, servers close a connection whose client pings more
+often than every 5 s."""
 KEEPALIVE_TIMEOUT_S = 10.0
 UNREAD_BYTES_MAX = 4 << 20
-"""With more unread bytes than this in a stream, flow control pauses the server."""
+"""If the application leaves more than this many received bytes of a stream unread, HTTP/2 flow
+control stops the server from sending more on that stream."""
 CLOSE_TIMEOUT_S = 0.5
 """How long a closing connection may take to send its last bytes."""
 SCAN_DELAY_S = 2e-6
-"""The minimum delay between two scans for expired deadlines is this value times the number of open
-calls: 10 ms with 5,000 calls. The delay bounds the cost of the scans."""
+"""One timer per connection scans all open calls for expired deadlines. To bound the cost of these
+scans, two scans are at least this many seconds per open call apart: 10 ms with 5,000 calls."""
 SOCKET_BUFFER_BYTES = 256 << 10
-"""With more unsent bytes than this, the engine pauses its streams."""
+"""If the transport buffers more than this many unsent bytes, the HTTP/2 engine stops producing
+output for its streams until the buffer drains."""
 PENDING_CHUNKS_MAX = 256
-"""Once this many output chunks are pending (about 64 calls), they are written without waiting for
-the end of the loop iteration. The server can then start work while more calls are created."""
+"""Output is normally written once per event loop iteration. As soon as this many chunks of output
+are pending (about 64 calls), they are written early, so that the server can start on these calls
+while the client creates more."""
 
 
 class Connection(asyncio.Protocol):
@@ -73,14 +79,16 @@ class Connection(asyncio.Protocol):
         self._keepalive_timeout_s = keepalive_timeout_s
         self.is_left = False
         self.pings_idle = False
-        """Whether to ping while no calls are open. etcd servers forbid that."""
+        """Whether to send keepalive pings even while no calls are open. etcd servers do not allow
+        such pings."""
         self._gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._paused = False
         self._received_at = 0.0
         self.greeted: asyncio.Future[None] = self._loop.create_future()
-        """Done when the server has sent its first bytes, which it does unprompted."""
+        """Completes when the server's first bytes arrive. An HTTP/2 server sends its SETTINGS frame
+        without waiting for a request."""
         self._pinged = False
         self._timer: asyncio.TimerHandle | None = None
         self._scan: asyncio.TimerHandle | None = None
@@ -181,13 +189,14 @@ class Connection(asyncio.Protocol):
             transport.close()
 
     def close(self) -> None:
-        """Send GOAWAY and close. Open calls end."""
+        """Send GOAWAY and close the connection, without waiting for open calls to complete."""
         if not self.engine.closed:
             self.engine.finish()
         self.flush()
 
     async def end(self) -> None:
-        """Close and wait for the socket to close. Abort it if the server stops reading."""
+        """Close the connection, and wait until the socket is closed. Abort the socket if that takes
+        longer than `CLOSE_TIMEOUT_S`, which happens if the server has stopped reading."""
         self.close()
         if self._transport is not None:
             await asyncio.wait([self._gone], timeout=CLOSE_TIMEOUT_S)
@@ -219,7 +228,8 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._paused = False
         self.engine.resume_writing()
-        # asyncio is inside a write, and a failed write here would close the transport twice.
+        # The flush is deferred because asyncio calls this method from inside its own write. If a
+        # nested write failed, asyncio would close the transport twice.
         self._schedule()
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -340,7 +350,8 @@ class Stream:
             self._waiter.set_result(None)
 
     def cancel(self) -> None:
-        """Cancel the stream, even if it has ended. No further messages arrive."""
+        """Cancel the stream, so that no further messages arrive. It is safe to cancel a stream that
+        has already ended."""
         self.call.cancel()
         if self.connection.is_left:
             self.connection.leave()
@@ -355,7 +366,8 @@ async def connect_any(
     keepalive_s: float,
     keepalive_timeout_s: float,
 ) -> Connection:
-    """Connect to the first endpoint that responds. Attempts start in order, slightly staggered.
+    """Connect to the first endpoint that responds. The attempts run concurrently, but start one
+    after another in the order of `endpoints`, with a short delay in between.
 
     `until` is a deadline on `time.monotonic`, or None. Raises DialTimeout or DialError.
     """
@@ -389,7 +401,8 @@ async def connect_any(
 
 
 def _dial_error(endpoint: Endpoint, error: OSError | AddressError) -> DialError:
-    """Convert an error to Go's wording, which the blocking client also uses."""
+    """Convert a connection error to a DialError worded like Go's errors, such as `dial tcp
+    HOST:PORT: connect: connection refused`. The blocking client uses this wording too."""
     if isinstance(error, _HandshakeFailed):
         return DialError(str(error), in_handshake=True)
     if isinstance(error, _Silent):

@@ -11,7 +11,8 @@ from petcd.client.aio.io import Io
 from petcd.client.errors import Unauthenticated
 
 UNUSED_S = 10.0
-"""Maximum age of a token for starting a stream. A restarted member rejects earlier tokens."""
+"""A new stream logs in again if the token is more than this many seconds old. An older token is not
+trusted, because a member that has restarted rejects the tokens issued before its restart."""
 
 
 class Credentials:
@@ -33,7 +34,8 @@ class Credentials:
         """The number of completed logins, used to detect that another request refreshed the token.
         """
         self.unused_until = 0.0
-        """The time until which a new stream may reuse the token."""
+        """The time on the `Io` clock until which a new stream may use the current token instead of
+        logging in again."""
         self.renewing = (io or Io()).lock()
         """Held while logging in."""
 
@@ -43,7 +45,8 @@ class Credentials:
             return self.password
         try:
             return self.password()
-        # For example, a password file is being replaced. Later requests try again.
+        # The failure may be temporary, for example while a password file is being replaced. Only
+        # this request fails: the next login calls the function again.
         except Exception as error:
             failed = Unauthenticated(
                 f"the password function failed for user {self.user!r}: {error!r}"

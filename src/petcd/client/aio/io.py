@@ -1,8 +1,8 @@
 """The client's runtime services for asyncio: clock, randomness, connections and concurrency.
 
-The modules that `client/blocking/` is generated from reach the runtime only through an `Io`, so the
-simulator can substitute its own. `until` is a deadline on the `now()` clock, or None for no
-deadline.
+`client/blocking/` is generated from modules of this package. Those modules use these services only
+through an `Io` object, so the simulator can substitute its own `Io`. In all methods, `until` is a
+deadline on the `now()` clock, or None for no deadline.
 """
 
 from __future__ import annotations
@@ -26,8 +26,11 @@ T = TypeVar("T")
 
 
 class Io:
-    """The asyncio runtime. A connection with open requests is pinged after `keepalive_s` of
-    silence."""
+    """The clock, randomness, connections and background tasks of the asyncio client.
+
+    A connection with open requests sends a keepalive ping after `keepalive_s` seconds without data
+    from the server.
+    """
 
     def __init__(
         self,
@@ -53,11 +56,12 @@ class Io:
         return self._tls is not None
 
     def home(self) -> object:
-        """Identify where a connection can be used: the current process and event loop."""
+        """Return a value that identifies the current process and event loop. A connection can be
+        used only in the process and event loop that opened it."""
         return os.getpid(), asyncio.get_running_loop()
 
     def caller(self) -> object:
-        """Identify the current task, as the owner of a reentrant lock."""
+        """Return the current task. Reentrant locks use this value to recognize their owner."""
         return asyncio.current_task()
 
     def now(self) -> float:
@@ -77,8 +81,9 @@ class Io:
     ) -> Connection:
         """Connect to the first endpoint that responds. Raises DialTimeout or DialError.
 
-        Only the blocking `Io` uses the `wanted` callback. On an event loop, a connection attempt
-        that is no longer needed is cancelled instead.
+        `wanted` returns False once the connection is no longer needed. Only the blocking client's
+        `Io` calls it. This `Io` ignores `wanted`, because the task of an unneeded attempt is
+        cancelled instead.
         """
         return await connect_any(
             endpoints,

@@ -1,7 +1,8 @@
 """Syntax that only one of the two clients supports.
 
 `client["key"]` exists only in the blocking client (`petcd.client.blocking.items`). `Entered` exists
-only in the asyncio client: the generator replaces `Entered[T]` with `T`.
+only in the asyncio client: `tools/generate_blocking.py` replaces `Entered[T]` with `T` in the
+blocking client.
 """
 
 from collections.abc import Coroutine, Generator
@@ -14,7 +15,8 @@ M = TypeVar("M", bound=AbstractAsyncContextManager[Any])
 
 
 class Items(Generic[V]):
-    """An empty mixin, because `client["key"]` cannot be awaited. Use `await client.get("key")`."""
+    """An empty counterpart of the mixin that gives the blocking client its `client["key"]` syntax.
+    The asyncio client does not support that syntax: use `await client.get("key")`."""
 
     __slots__ = ()
 

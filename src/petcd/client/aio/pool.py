@@ -12,7 +12,8 @@ from petcd.client.aio.connection import Connection
 from petcd.client.aio.io import Event, Io, Job
 
 Dial = Callable[[float | None], Awaitable[Connection]]
-"""Opens a connection before a deadline (None for no deadline)."""
+"""The type of a function that opens a connection. Its argument is the deadline, or None for no
+deadline."""
 
 
 class Pool:
@@ -39,10 +40,12 @@ class Pool:
         return self._current
 
     def give(self, connection: Connection) -> None:
-        """Do nothing after a request: the connection stays shared."""
+        """Return a connection to the pool after a request. This does nothing here, because all
+        requests share the connection. The method exists for the blocking client's pool."""
 
     def interrupted(self, connection: Connection) -> None:
-        """Do nothing after a cancelled request: the other requests on the connection continue."""
+        """Handle the cancellation of a request on `connection`. This does nothing here, because the
+        connection stays usable for the other requests."""
 
     def drop(self, connection: Connection) -> None:
         """Stop using a connection for new requests. Requests in flight continue."""
@@ -52,7 +55,8 @@ class Pool:
         self._open = [each for each in self._open if not each.engine.closed]
 
     async def dial(self, make: Dial, until: float | None) -> Connection | None:
-        """Start or join a connection attempt. Return None if the deadline passes first."""
+        """Open a connection with `make`, or wait for the attempt that another request has already
+        started. Return the connection, or None if the deadline `until` passes first."""
         dialing = self._dialling
         if dialing is None or dialing.is_given_up:
             dialing = self._dialling = _Dialling(self._io, self._done)

@@ -52,9 +52,11 @@ class Calls:
             raise self.annotated(e.Internal(f"malformed response: {error}"), call) from None
 
     def annotated(self, error: e.ClientError, call: Call[Any]) -> e.ClientError:
-        """Add the operation and endpoint to an error, for the application to see.
+        """Return `error` with the operation and the endpoint added, so that its message tells the
+        application which request failed.
 
-        The error becomes OutcomeUnknown if the request is a write that may have been applied.
+        The result is an OutcomeUnknown error instead if the request is a write that may have been
+        applied.
         """
         is_lost = isinstance(error, _LOST) or error.message.startswith(e.RESPONSE_LOST_PREFIX)
         if is_lost and not call.reads and not error.unprocessed:

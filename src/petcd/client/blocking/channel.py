@@ -18,11 +18,12 @@ channel.close()
 | The token is invalid or outdated | Log in once for all affected requests, then retry |
 | Any other error | Raise |
 
-As in the Go client, a request waits for a connection until its deadline, so callers do not notice a
-server that restarts in time. After an endpoint fails, new requests use the next endpoint, while
-requests in flight on the failed endpoint continue. The channel backs off each time it has tried a
-majority of the endpoints, and logs every failed attempt. A stream cannot be retried transparently,
-so each stream starts with a fresh token.
+As in the Go client, a request waits for a connection until its deadline, so the request succeeds if
+a restarting server is back before that deadline. After an endpoint fails, new requests use the next
+endpoint, while requests in flight on the failed endpoint continue. With N endpoints, the channel
+pauses for about `BACKOFF_S` after every N // 2 + 1 failed attempts of a request. It logs every
+failed attempt. The channel cannot retry a stream whose token is rejected, so it makes sure that
+each stream starts with a recently issued token.
 
 The connection pool decides how many requests share a connection. The channel does not balance load.
 Source: the behavior of etcd's client/v3.
@@ -54,29 +55,33 @@ REDIAL_FIRST_S = 0.05
 REDIAL_GROWTH = 1.6
 REDIAL_MAX_S = 1.0
 DIAL_FIRST_S = 4.0
-"""Initial time limit for a connection attempt. Redialing recovers faster from a network outage than
-TCP's retransmission backoff. The limit doubles up to `DIAL_MAX_S`, grpc-go's connect timeout."""
+"""Initial time limit for a connection attempt. The limit is short because, after a network outage,
+a new attempt connects sooner than an old attempt whose TCP retransmissions have backed off. The
+limit doubles after each timeout up to `DIAL_MAX_S`, which is grpc-go's connect timeout."""
 DIAL_MAX_S = 20.0
 UNRESPONSIVE_S = 0.9
 """Fail over if a request times out after waiting at least this long for its response."""
 EARLY_S = 0.1
-"""The server may report an expired deadline this much earlier than the client would."""
+"""The server may report an expired deadline slightly before the client's own timer fires. A
+deadline or cancellation error that arrives within this many seconds of the deadline counts as a
+timeout of the request."""
 INFINITE_S = float("inf")
-"""Avoids importing `math`, which would slow down every start of etcdctl."""
+"""Used instead of `math.inf`, because importing `math` would slow down every start of etcdctl."""
 CALLER = "client/channel.py"
 
 _API_VERSION = (b"client-api-version", CLUSTER_VERSION.rpartition(".")[0].encode())
 _USUAL = (_API_VERSION, *methods.REQUIRE_LEADER)
-"""The metadata of most requests. They share this one object, so that a connection can recognize the
-metadata by identity."""
+"""The gRPC metadata of most requests. These requests all pass this one tuple, so a connection can
+tell with an `is` comparison that the metadata has not changed."""
 _STALE_TOKEN = (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
 class _Failure:
     """A failed attempt to send a request.
 
-    `left` is the attempt's time limit in seconds. `logins` is the login count at the time of the
-    attempt, which identifies the token that was used.
+    `left` is the attempt's time limit in seconds. `logins` is the value of `Credentials.logins`
+    when the attempt was made. If that counter has grown since, the attempt's token has already been
+    replaced.
     """
 
     __slots__ = ("connection", "error", "left", "logins")
@@ -93,8 +98,9 @@ class _Failure:
 class Channel:
     """A connection to a cluster, with failover, retries and token refresh.
 
-    `endpoints` must not be empty. `dial_timeout_s` limits a login only if the request that needs
-    the login has no deadline. It may be `math.inf`.
+    `endpoints` must not be empty. `dial_timeout_s` is the time limit for logging in on behalf of a
+    request that has no deadline, and may be `math.inf`. For any other request, the request's own
+    deadline limits the login.
     """
 
     def __init__(
@@ -195,7 +201,11 @@ class Channel:
     def _attempt(
         self, path: bytes, request: bytes, until: float | None, metadata: Metadata
     ) -> bytes:
-        """Send a request, moving to other connections until a member processes it."""
+        """Send a request and return the encoded response.
+
+        If a member is unavailable and certainly did not process the request, resend the request on
+        another connection. Raise any other error.
+        """
         while True:
             connection = self._connected(until)
             left = None if until is None else until - self.io.now()
@@ -248,9 +258,11 @@ class Channel:
     ) -> Stream:
         """Open a stream, waiting for a connection and a token until the deadline `until`.
 
-        The caller must `cancel` the stream when done. With `shares_token`, the stream may reuse a
-        token that another stream has just started with; the caller must then call `distrust_token`
-        if the server rejects the token. Raises ClientError.
+        The caller must `cancel` the stream when done. A stream logs in first, unless the channel's
+        token is at most `UNUSED_S` old and no earlier stream has claimed it. By default, this
+        stream claims the token, so the next stream logs in again. With `shares_token`, the token
+        stays available to later streams, and the caller must call `distrust_token` if the server
+        rejects it. Raises ClientError.
         """
         self._log_in_first(until)
         if self._token():
@@ -277,7 +289,8 @@ class Channel:
             return repeatable and in_time and not _is_local(error)
         if self.credentials is not None and error.message in _STALE_TOKEN:
             self._renew(logins, until)
-            # Also true if the login found authentication disabled and returned no token.
+            # Retry if a login has completed since the failed attempt. A login also counts if it
+            # found authentication disabled and returned no token.
             return self.credentials.logins > logins
         if error.message == e.NOT_SUPPORTED_FOR_LEARNER:
             return len(self.endpoints) > 1
@@ -370,8 +383,9 @@ class Channel:
     def add_endpoints(self, texts: Sequence[str]) -> None:
         """Add endpoints, to be tried after the existing ones.
 
-        A TLS endpoint is skipped if no existing endpoint uses TLS, and a plaintext endpoint if all
-        existing endpoints do: the channel has no settings for that kind of connection.
+        A TLS endpoint is skipped if no existing endpoint uses TLS. Likewise, a plaintext endpoint
+        is skipped if all existing endpoints use TLS. In both cases, the channel is not configured
+        for that kind of connection.
         """
         known = {endpoint.address for endpoint in self.endpoints}
         kinds = {endpoint.tls for endpoint in self.endpoints}
@@ -382,7 +396,9 @@ class Channel:
                 self._order = [*self._order, endpoint]
 
     def leave(self, connection: Connection) -> None:
-        """Drop a connection and fail over, unless another request has already failed over."""
+        """Stop using `connection`, and make new requests try the next endpoint first. The order of
+        the endpoints is not changed again if a failover has already happened since `connection` was
+        dialed."""
         if connection.generation == self._pool.generation:
             self._pool.generation += 1
             self._order = _rotated_after(self._order, connection.endpoint)
@@ -414,7 +430,8 @@ class Channel:
         )
         other._parent = self
         self._children.add(other)
-        # Checked last, because a concurrent `close` may have missed the new channel.
+        # `_closed` is checked only after the new channel is in `_children`. A concurrent `close`
+        # then either finds the new channel or is noticed here.
         if self._closed:
             self._children.discard(other)
             raise e.ClientClosed()
@@ -454,7 +471,11 @@ class Channel:
             self.credentials.unused_until = 0.0
 
     def _renew(self, logins: int, until: float | None) -> None:
-        """Log in again, unless the login count shows that another request has already done so."""
+        """Log in again, unless another request has already done so.
+
+        `logins` is the value of `Credentials.logins` that the caller saw with the old token. If the
+        counter has changed, the token has already been replaced.
+        """
         credentials = self.credentials
         assert credentials is not None
         if not credentials.renewing.acquire(until):
@@ -474,8 +495,9 @@ class Channel:
             try:
                 return self.log_in(until)
             except e.Unavailable as error:
-                # The `Io` has stopped trying to connect, as `compat.etcd3.connecting.FailFastIo`
-                # does.
+                # Here, `unprocessed` means that the `Io` has given up connecting, so the login is
+                # not retried. For example, `compat.etcd3.connecting.FailFastIo` gives up after one
+                # attempt.
                 if error.unprocessed:
                     raise
                 self._pause(REDIAL_FIRST_S, until)

@@ -60,7 +60,8 @@ V = TypeVar("V")
 Text = str | bytes
 TIMEOUT_S = 5.0
 KEEPALIVE_S = 10.0
-"""Seconds of silence during a request before the client sends a keepalive ping."""
+"""The client sends a keepalive ping if a request is in flight and it has received nothing from the
+server for this many seconds."""
 
 
 class Client(Items[V], Recipes[V]):

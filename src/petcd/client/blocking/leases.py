@@ -13,8 +13,9 @@ leases.close()        # after closing the channel
 
 All leases of a client share one keepalive stream and one background task (a thread in the blocking
 client), which runs only while there are leases. A lease is lost when the server reports that it has
-expired, or when its TTL passes without a keepalive response. `lost` and `remaining()` read the
-clock, so they are correct as soon as a paused process resumes.
+expired, or when its TTL passes without a keepalive response. `lost` and `remaining()` compare the
+lease's deadline with the current time on every call. They are therefore correct right after a
+suspended process resumes, even before the background task has run.
 """
 
 from __future__ import annotations
@@ -144,11 +145,13 @@ class Leases:
         self._renewer = Renewer(channel, persistent=True)
         self._leases: dict[int, Lease] = {}
         self._changing = channel.io.lock()
-        """Guards the set of leases, which determines whether the background job runs."""
+        """Held while `_leases` changes, and while the renewal task is started or ended because the
+        first lease was added or the last lease is gone."""
         self._job: Job | None = None
         self.expiry_leases: dict[int, tuple[int, float]] = {}
-        """Leases that recipes attach to keys with a maximum age. Maps the age in seconds to the
-        lease ID and the time until which new keys may use that lease."""
+        """Leases that recipes, such as queues, share among keys that must expire after a maximum
+        age. Maps the maximum age in seconds to the lease ID and to the time until which new keys
+        may still be attached to that lease."""
 
     def now(self) -> float:
         """Return the time of the clock that lease deadlines refer to."""
