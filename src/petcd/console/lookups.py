@@ -30,12 +30,13 @@ CHILDREN: Final = b"/petcd.Console/Children"
 SEARCH: Final = b"/petcd.Console/Search"
 CHILDREN_PER_SLICE: Final = 50
 KEYS_PER_READ: Final = 2_000
-"""The number of keys per read. It is small enough that the keys stay in the CPU cache between the
-two passes over them."""
+"""The number of keys that a search of key names reads at a time. The search makes two passes over
+these keys, first to read them and then to match them, and this many keys stay in the CPU cache in
+between."""
 READS_PER_SLICE: Final = 5
 KEYS_PER_SLICE: Final = 5_000
-"""How many keys an unordered search scans before it lets other requests run. A smaller number would
-make a search slower on a busy member."""
+"""How many keys `_search_unordered` scans before it lets other requests run. A smaller number would
+make the search yield more often, and therefore take longer on a busy member."""
 VALUES_PER_SLICE: Final = 500
 
 Request = ChildrenRequest | SearchRequest
@@ -81,8 +82,9 @@ class Lookups:
         def proceed() -> None:
             work = steps(request)
             call.on_cancel = work.close
-            # The response may or may not include changes after this revision, so the web page
-            # starts its watch from this revision.
+            # The response header reports the store's revision from before the lookup starts. The
+            # lookup may or may not see later changes, so the web page watches from that revision to
+            # receive them.
             self._host.drive(work, self._respond, (call, request, self._store.revision))
 
         if self._host.callers.are_checked:
@@ -115,8 +117,8 @@ class Lookups:
             call.fail(*status_of(outcome))
 
     def list_children(self, request: ChildrenRequest) -> Generator[None, None, ChildrenResponse]:
-        """Return one page of children. Each child costs one index lookup, regardless of how many
-        keys are under it."""
+        """Return one page of the children of a prefix in the key tree. Each child costs one index
+        lookup, regardless of how many keys are under that child."""
         walk = children(request)
         try:
             wanted = next(walk)
@@ -131,8 +133,8 @@ class Lookups:
         return response
 
     def search_range(self, request: SearchRequest) -> Generator[None, None, SearchResponse]:
-        """Search a key range. Stored values are read from the backend only if the request searches
-        values."""
+        """Search a key range for the request's text. Values are read from the backend only if the
+        request searches in values rather than in key names."""
         key = request.key or FROM_KEY
         if not request.in_values and key == request.range_end == FROM_KEY:
             response = yield from self._search_unordered(request)
@@ -158,11 +160,12 @@ class Lookups:
     def _search_unordered(
         self, request: SearchRequest
     ) -> Generator[None, None, SearchResponse | None]:
-        """Search all keys in the order in which they are stored in memory, which is faster than key
-        order.
+        """Search the names of all keys in the order in which they are stored in memory, which is
+        faster than key order.
 
-        Returns None if the matches fill a page, or if keys are created or deleted during the scan.
-        The caller must then search in key order.
+        Returns None if the number of matches reaches the search's limit, because the first page of
+        matches in key order is then unknown. Also returns None if keys are created or deleted
+        during the scan. In both cases the caller must search again in key order.
         """
         search, looked_at, hits = Search(request), 0, []
         for keys in self._store.keys_in_memory(KEYS_PER_SLICE):
@@ -200,6 +203,6 @@ class Lookups:
                 if left <= 0:
                     looked_at, next_key = count, each + b"\0"
                     break
-        if search.find_in(b"".join([pair for _, pair in pairs])) < 0:  # the common case
+        if search.find_in(b"".join([pair for _, pair in pairs])) < 0:  # usually, nothing matches
             return [], looked_at, next_key
         return [(each, kv_value(pair)) for each, pair in pairs], looked_at, next_key

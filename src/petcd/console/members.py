@@ -1,7 +1,8 @@
 """Collects the status (version, revision, size) of all members for the console.
 
-The member that serves the page queries the other petcd members on their peer ports. The response
-omits etcd members, which do not support this query, and unreachable members.
+The member that serves the console's web page queries the other members on their peer ports. Its
+response omits unreachable members. It also omits members that run etcd instead of petcd, because
+etcd does not support this query.
 """
 
 from __future__ import annotations
@@ -21,11 +22,13 @@ from petcd.wire.maintenance import StatusResponse
 
 MEMBERS: Final = b"/petcd.Console/Members"
 DEFRAGMENT: Final = b"/petcd.Console/Defragment"
-"""The console's Defragment method. Only `petcd console` serves it, because a member cannot call
+"""The console's method for defragmenting a chosen member. Only the standalone `petcd console`
+server provides this method. The console built into a member does not, because a member cannot call
 another member on behalf of a user."""
 
 AskStatus = Callable[[int, Callable[[int, bytes], None]], None]
-"""Queries a member by ID, and calls back with the HTTP status and an encoded StatusResponse."""
+"""A function that requests the status of the member with the given ID. It passes the HTTP status
+and an encoded StatusResponse to the given callback."""
 
 
 class OtherMembers:
@@ -40,8 +43,9 @@ class OtherMembers:
         router.add(Method(MEMBERS, UNARY, self.show))
 
     def show(self, call: CancellableCall, _: bytes) -> None:
-        """Respond once every member has responded or timed out."""
-        if self._host.callers.are_checked:  # any user is allowed, as for Status
+        """Query the other members, and respond with all statuses once every query has completed or
+        timed out."""
+        if self._host.callers.are_checked:  # like Status, open to any authenticated user
             self._host.callers.admit(
                 call,
                 lambda who: None,

@@ -1,7 +1,8 @@
 """Implements `petcd console --read-only` by rejecting every method that can write.
 
-Any method that is not known to be read-only counts as a write, including a transaction that happens
-to write nothing. Logging in is allowed, because it changes no visible data.
+Any method that is not known to be read-only counts as a write. In particular, every transaction is
+rejected, even a transaction that only reads. Logging in is allowed, because it changes no visible
+data.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ READ_ONLY_MESSAGE: Final = (
 
 
 def reading_only(router: Router) -> Router:
-    """Return a router with the same methods, in which the methods that can write always fail."""
+    """Return a copy of `router` in which the methods that can write fail with PERMISSION_DENIED."""
     front = Router()
     for method in router.methods():
         handler = method.handler
@@ -51,7 +52,7 @@ def _reject_stream(call: Any) -> None:
 
 
 def _list_alarms_only(handler: Any, call: Any, body: bytes) -> None:
-    """Allow an Alarm request only if it lists alarms. The method can also raise and clear them."""
+    """Allow an Alarm request only if it lists alarms, not if it raises or clears an alarm."""
     try:
         is_reading = AlarmRequest.decode(body).action == AlarmAction.GET
     except DecodeError:

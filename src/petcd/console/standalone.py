@@ -1,10 +1,11 @@
 """The server of `petcd console`: serves the web console locally and forwards requests to members.
 
-This server connects to members with its own client certificate, if one is configured, so its
-clients get that certificate's permissions. Requests therefore need an access key, which is
-generated at startup and included in the URL that the command prints. Other users of the machine and
-pages from other sites do not know the key. The key is in the URL fragment, so it does not appear in
-request logs. If the cluster requires a password, the user logs in on the page.
+If a client certificate is configured, this server presents it to the members, so anyone who can use
+this server gets that certificate's permissions. Requests to this server therefore need an access
+key, which is generated at startup and included in the URL that the command prints. Other users of
+the machine and pages from other sites do not know the access key. The access key is in the URL
+fragment, which browsers do not send, so it does not appear in request logs. If the cluster requires
+a password, the user logs in on the console's web page.
 """
 
 from __future__ import annotations
@@ -134,7 +135,8 @@ class Standalone:
         return hmac.compare_digest(request.header(KEY_HEADER) or b"", self._key.encode())
 
     def _has_trusted_host(self, request: HttpRequest) -> bool:
-        """Return whether the Host header is an IP address, localhost or the listen host.
+        """Return whether the Host header is an IP address, localhost or the host that this server
+        listens on.
 
         Rejecting all other names prevents DNS rebinding.
         """

@@ -1,11 +1,14 @@
 """Algorithms that list one level of the key tree and search for a text, without doing I/O.
 
-Each walk is a generator that yields a range to read and receives the result. A member can therefore
-run it on its local store, and `petcd console` over the network. A walk does a bounded amount of
-work and returns the key at which the next request continues.
+Each algorithm is a generator, called a walk, that yields a RangeRequest and receives the result of
+that read. A member can therefore run a walk on its local store, and `petcd console` can run it over
+the network. A walk does a bounded amount of work. If it stops early, its response has a `next_key`,
+at which the client's next request continues.
 
-    children   one read per child: after `a/1`, it skips the subtree and continues at `a0`
-    search     reads up to a few thousand keys at a time, until the match or scan limit is reached
+    children   one read per child: after finding `a/1`, it skips the other keys under `a/` and
+               continues at `a0`, the first possible key after them
+    search     reads up to a few thousand keys at a time, until it has found the maximum number of
+               matches or scanned the maximum number of keys
 """
 
 from __future__ import annotations
@@ -29,15 +32,18 @@ FOUND_MAX: Final = 200
 KEYS_PER_READ_MIN: Final = 50
 KEYS_PER_READ_MAX: Final = 5_000
 READ_BYTES: Final = 1 << 20
-"""The target size of the values in one read, estimated from the previous read."""
+"""The target for the total size of the values in one read of a search. The search chooses the
+number of keys to read from the average value size in its previous read."""
 SCANNED_KEYS_MAX: Final = 20_000
-"""The most keys that one search request scans: about 0.1 s of searching values on a member."""
+"""The most keys that one search request scans. A member takes about 0.1 s to search the values of
+this many keys."""
 EXCERPT_BYTES: Final = 60
-"""The context included on each side of a match."""
+"""How many bytes of the value before and after a match are included in the result's excerpt."""
 
 
 class Read(NamedTuple):
-    """The result of reading a range: the returned key-value pairs and the range's total count."""
+    """The result of reading a range: the returned key-value pairs, and the number of keys in the
+    whole range, regardless of the read's limit."""
 
     kvs: list[KeyValue]
     total: int
@@ -59,7 +65,7 @@ def is_before(key: bytes, range_end: bytes) -> bool:
 
 
 def bounded(limit: int, most: int) -> int:
-    """Return `limit` capped at `most`, or `most` if no limit is set."""
+    """Return `limit` capped at `most`, or `most` if `limit` is 0 or negative (no limit)."""
     return min(limit, most) if limit > 0 else most
 
 
@@ -105,9 +111,10 @@ class Search:
         return (data.lower() if self._any_case else data).find(self._text)
 
     def scan(self, pairs: Iterable[tuple[bytes, bytes]]) -> bool:
-        """Add the matching pairs to the response.
+        """Add the key-value pairs that match the search text to `response`.
 
-        Returns True if the limit is reached. The response then has the key at which to continue.
+        Returns True if `response` now has the maximum number of matches. `response.next_key` is
+        then the key at which the next request continues.
         """
         response = self.response
         for key, value in pairs:

@@ -1,4 +1,4 @@
-"""The authoritative DNS server of `petcd dns`, which serves records from keys.
+"""The authoritative DNS server of `petcd dns`, which serves DNS records derived from etcd keys.
 
 ```
 records     converts registered services and SkyDNS JSON values to records
@@ -7,12 +7,13 @@ directory   indexes the records by name
 answers     resolves a query to records, NXDOMAIN or REFUSED
 replies     parses queries, and encodes and caches responses
 mirror      watches the keys and tracks cluster outages
-listeners   UDP and TCP
+listeners   receives queries over UDP and TCP
 service     connects the mirror to the listeners
 ```
 
-The first five modules do no I/O. The server is not recursive: it refuses names outside its zones,
-and leaves it to the client's resolver to follow a CNAME that points outside them.
+The modules from `records` to `replies` do no I/O. The server is not recursive: it refuses queries
+for names outside its zones. If a CNAME points outside these zones, the client's resolver must
+follow it.
 
 Sources: RFC 1035, 2308, 2782, 6891 and 7766; the SkyDNS key layout, as CoreDNS reads it.
 """

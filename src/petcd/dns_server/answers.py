@@ -2,16 +2,18 @@
 
 | query type | answer |
 | --- | --- |
-| A, AAAA, TXT | the values at or under the name, and those of the names that they point to |
+| A, AAAA, TXT | the values at or under the name; aliases among these records are followed |
 | SRV, MX | one record for each host, with the addresses in the additional section |
-| CNAME, PTR | the target of exactly this name |
+| CNAME, PTR | the target of the queried name itself; names under it are ignored |
 | NS | at the zone apex: the hosts registered under `ns.dns.ZONE` |
 | SOA | at the zone apex: the zone's SOA record |
 
-A name that points to exactly one other name is answered with a CNAME chain and the final records. A
-target outside the zones is not resolved: the answer ends with the CNAME.
+If the queried name is an alias for exactly one other name, the answer contains the CNAME chain and
+the records of the last name in the chain. If a CNAME points outside the served zones, its target is
+not resolved, and the answer ends with that CNAME.
 
-`rotation` rotates the order of the records, for round-robin load balancing.
+The `rotation` argument of the functions here is the number of positions by which they rotate the
+list of records, for round-robin load balancing.
 """
 
 from __future__ import annotations
@@ -31,14 +33,17 @@ from petcd.dns_server.directory import Directory, Labels, labels_of
 from petcd.dns_server.records import Record, value_of
 
 NAMES_MAX: Final = 100
-"""How many names are followed for one query. CoreDNS follows a chain of at most ten."""
+"""The maximum number of names visited while following aliases for one query. For comparison,
+CoreDNS follows a chain of at most ten aliases."""
 APEX: Final = Name([b"apex", b"dns"])
 SERVERS: Final = Name([b"ns", b"dns"])
 MAILBOX: Final = Name([b"hostmaster"])
-"""Relative names for the zone's own addresses, its name servers and its SOA mailbox."""
+"""`APEX`, `SERVERS` and `MAILBOX` are relative to a zone. They name the addresses of the zone apex,
+the zone's name servers and the mailbox in the zone's SOA record, respectively."""
 PROTOCOLS: Final = (b"_tcp", b"_udp")
 REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86400
-"""CoreDNS's SOA timers. Only secondaries use them, and zone transfers are not supported."""
+"""The timers in the SOA record, with the values that CoreDNS uses. They have no effect: only
+secondary name servers read them, and this server does not support zone transfers."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +83,9 @@ class Values:
 class Answers:
     """Resolves queries against a `Directory`.
 
-    `zones` maps each served zone to its negative caching TTL in seconds. Registered services are
-    under `domain`, where they also have RFC 2782 names such as `_web._tcp`.
+    `zones` maps each served zone to its negative caching TTL in seconds. `domain` is the DNS domain
+    that contains the names of registered services. In that domain, a service such as `web` can also
+    be queried by its RFC 2782 name, `_web._tcp`.
     """
 
     def __init__(self, directory: Directory, zones: Mapping[Name, int], domain: Name) -> None:
@@ -89,11 +95,16 @@ class Answers:
 
     @property
     def changes(self) -> int:
-        """A change counter. Cached responses stay valid until it changes."""
+        """The number of updates to the directory so far. A cached response is valid only while this
+        number stays the same."""
         return self._directory.changes
 
     def answer(self, name: Name, kind: RdataType, *, rotation: int, records_max: int) -> Answer:
-        """Resolve one query. No more than `records_max` records can fit into the response."""
+        """Resolve one query.
+
+        `records_max` is the most records that can fit into the response, so no more SRV or MX
+        records than that are built.
+        """
         zone = self._zone_of(name)
         if zone is None:
             pointers = self._exactly(name, PTR) if kind == PTR else []
@@ -149,9 +160,10 @@ class Answers:
         return is_one and self._find(name.parent()) is not None
 
     def _start(self, name: Name, kind: RdataType) -> list[Record]:
-        """Find the records of `name`.
+        """Return the records from which an A, AAAA or TXT query for `name` is resolved.
 
-        For a zone apex, use the records of `apex.dns.ZONE` if there are any, except in a TXT query.
+        These are normally the records that `name` resolves to. For an A or AAAA query at a zone
+        apex, they are the records of `apex.dns.ZONE` instead, if that name exists.
         """
         if kind != TXT and labels_of(name) in self._zones:
             found = self._directory.find(APEX + name)
@@ -159,12 +171,13 @@ class Answers:
                 return found
         return self._find(name) or []
 
-    # -- what is asked for -------------------------------------------------------------------------
+    # -- records by query type ---------------------------------------------------------------------
 
     def _followed(
         self, found: list[Record], name: Name, kind: RdataType, rotation: int
     ) -> list[RRset]:
-        """Return the CNAME chain and the final values for `name`, whose records are `found`."""
+        """Follow the aliases of `name`, and return the CNAME chain followed by the records of type
+        `kind` at its end. The caller passes the records of `name` in `found`."""
         chain: list[RRset] = []
         seen = {labels_of(name)}
         while len(known := _of_kind(found, kind)) == 1 and (host := known[0].host) is not None:
@@ -176,7 +189,7 @@ class Answers:
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
         values = self._values(found, kind, seen).named(name, rotation)
-        if not values:  # choose one external target: a name can have only one CNAME
+        if not values:  # use one alias that leaves the zones: a name can have only one CNAME
             outside = [each for each in known if each.host and self._zone_of(each.host) is None]
             if outside:
                 chosen = outside[rotation % len(outside)]
@@ -185,8 +198,11 @@ class Answers:
         return [*chain, *values] if values else []
 
     def _values(self, found: list[Record], kind: RdataType, seen: set[Labels]) -> Values:
-        """Collect the values of the records in `found`, and of all in-zone names that they point
-        to."""
+        """Collect the values of type `kind` from the records in `found`.
+
+        Aliases that point to a name in a served zone are followed recursively. `seen` holds the
+        names already visited, which are skipped.
+        """
         values, left = Values(), [found]
         while left:
             for record in left.pop():
@@ -254,7 +270,8 @@ class Answers:
 
 
 def _of_kind(records: Iterable[Record], kind: RdataType) -> list[Record]:
-    """Keep aliases, plus TXT values for a TXT query or all addresses for any other query."""
+    """Return the records that can answer a query of type `kind`: aliases and TXT records for a TXT
+    query, or aliases and both IPv4 and IPv6 addresses for any other query."""
     if kind == TXT:
         return [each for each in records if each.value is None or not each.has_address]
     return [each for each in records if each.has_address or each.host is not None]

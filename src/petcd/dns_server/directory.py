@@ -1,12 +1,13 @@
 """Indexes DNS records by name.
 
     a.web.skydns.local   10.0.0.7  ─┐
-    b.web.skydns.local   10.0.0.8  ─┴─  web.skydns.local has both, and so has skydns.local
+    b.web.skydns.local   10.0.0.8  ─┴─  web.skydns.local and skydns.local both resolve to these two
 
-A name resolves to all records under it, at any depth. The name's own record is used only if no
-records exist under the name. `*` matches any label, and names are case-insensitive.
+A name resolves to the records of all its subdomains, at any depth. The name's own records are used
+only if no subdomain has a record. In a query, `*` matches any label. Names are case-insensitive.
 
-Each record is indexed under all of its ancestors, so that a lookup needs no search.
+Each record is also indexed under every parent domain of its name, so that a query needs only a
+dictionary lookup.
 """
 
 from __future__ import annotations
@@ -20,11 +21,12 @@ from dns.name import Name
 from petcd.dns_server.records import Record
 
 RECORDS_MAX: Final = 4000
-"""The maximum number of records, of all types, that one query considers. This many A records fit
-into one response."""
+"""The maximum number of records, of all types together, that are considered for one query. This
+many A records fit into one response over TCP."""
 WILDCARD: Final = b"*"
 ANY: Final = b"any"
-"""SkyDNS's alias for the wildcard. It applies only if the literal name does not exist."""
+"""In SkyDNS, the label `any` means `*`. It is treated as a wildcard only if the queried name does
+not exist with `any` as an ordinary label."""
 
 Labels = tuple[bytes, ...]
 
@@ -35,11 +37,12 @@ def labels_of(name: Name) -> Labels:
 
 
 class Directory:
-    """The records of all keys, indexed by their name and by each ancestor of their name."""
+    """The DNS records derived from all etcd keys, indexed by their name and by each parent domain
+    of that name."""
 
     def __init__(self) -> None:
         self.revision = 0
-        """The highest revision that has been applied."""
+        """The highest etcd revision that has been passed to `change`."""
         self.changes = 0
         """The number of updates so far. Each update invalidates cached responses."""
         self._of_key: dict[str, Sequence[Record]] = {}
@@ -47,7 +50,11 @@ class Directory:
         self._below: dict[Labels, dict[Record, None]] = {}
 
     def change(self, records: Iterable[tuple[str, Sequence[Record]]], revision: int) -> None:
-        """Replace the records of the given keys. A deleted key has no records."""
+        """Replace the DNS records of the given etcd keys.
+
+        `records` pairs each changed key with its new records, which are empty for a deleted key.
+        `revision` is the etcd revision after these changes.
+        """
         for key, new in records:
             for record in self._of_key.pop(key, ()):
                 self._drop(record)
@@ -122,9 +129,9 @@ def _matches(name: Labels, pattern: Labels) -> bool:
 def grouped(records: list[Record]) -> list[Record]:
     """Filter the records by their SkyDNS `group` field.
 
-    The keys with the fewest path segments determine the group. The records of that group are kept,
-    and so are records without a group. If those keys have no group or several groups, all records
-    are kept.
+    Among the records, those whose etcd keys have the fewest path segments select the group. If they
+    name exactly one group, return the records of that group and the records without a group. If
+    they name no group or several groups, return all records.
     """
     if not any(record.group for record in records):
         return records

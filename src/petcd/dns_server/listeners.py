@@ -16,7 +16,8 @@ LENGTH_BYTES: Final = 2
 
 
 class Reply(Protocol):
-    """Maps an encoded query to the encoded response, or to None if none should be sent."""
+    """A function that returns the encoded response to an encoded query, or None if no response
+    should be sent."""
 
     def __call__(self, question: bytes, *, is_udp: bool) -> bytes | None: ...
 
@@ -43,9 +44,9 @@ class Listeners:
             sock = socket(listening.family, SOCK_DGRAM)
             try:
                 sock.setblocking(False)
-                if listening.family == AF_INET6:  # match the TCP socket
+                if listening.family == AF_INET6:  # IPv6 only, like the TCP socket
                     sock.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, 1)
-                sock.bind(listening.getsockname())  # uvloop's own bind hides the reason
+                sock.bind(listening.getsockname())  # uvloop's bind hides the cause of errors
                 transport, _ = await loop.create_datagram_endpoint(
                     lambda: Datagrams(self._reply), sock=sock
                 )

@@ -1,10 +1,10 @@
-"""Watches key prefixes and converts the changed keys to records.
+"""Watches key prefixes and converts the changed keys to DNS records.
 
     cache of a prefix ──changed──> records of the changed keys ──> `on_change`
 
-Each prefix has its own thread. During a cluster outage the last known records stay in use until
-`OutageTracker` considers them stale. After an outage all keys are read again, because the cluster
-may have been restored to an older state.
+Each prefix is watched in its own thread. During a cluster outage, the DNS server keeps serving the
+last known records until the outage exceeds the time limit of `OutageTracker`. After an outage all
+keys are read again, because the cluster may have been restored to an older state.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from petcd.client.results import KeyValue
 from petcd.dns_server.records import Record
 
 CHECK_S: Final = 5.0
-"""How often an idle mirror checks that the cluster still responds."""
+"""How often a `Mirror` that receives no changes checks that the cluster still responds."""
 RETRY_S: Final = 1.0
 
 Changes = Sequence[tuple[str, Sequence[Record]]]
@@ -35,7 +35,10 @@ class Source(NamedTuple):
 
 
 class ChangeTracker:
-    """Tracks the keys of a source between updates. Each invalid value is reported once."""
+    """Determines which keys of a `Source` have changed since the previous update.
+
+    A key whose value cannot be converted to records is passed to `report` only once per value.
+    """
 
     def __init__(self, source: Source, report: Callable[[str], None]) -> None:
         self._source = source
@@ -44,7 +47,8 @@ class ChangeTracker:
         self._bad: dict[str, bytes] = {}
 
     def changes(self, pairs: Iterable[KeyValue[Any]]) -> Changes:
-        """Return the keys that differ from the previous call, each with its new records."""
+        """Return the keys that were created, changed or deleted since the previous call, each with
+        its new records. `pairs` must be all current key-value pairs of the source."""
         known, self._known = self._known, {pair.key: pair for pair in pairs}
         gone = [key for key in known if key not in self._known]
         for key in gone:
@@ -71,7 +75,11 @@ def _is_same(one: KeyValue[Any] | None, other: KeyValue[Any]) -> bool:
 
 
 class OutageTracker:
-    """Tracks cluster outages. Records become stale after `stale_s` seconds (0: never)."""
+    """Tracks how long the cluster has been unreachable.
+
+    The DNS records count as stale once an outage has lasted `stale_s` seconds. If `stale_s` is 0,
+    they never become stale.
+    """
 
     def __init__(
         self,
@@ -133,7 +141,11 @@ class Mirror:
         self._thread.start()
 
     def stop(self) -> None:
-        """Wait for the thread to exit. The caller must close the client first."""
+        """Tell the watching thread to stop, and wait for it to exit.
+
+        The caller must close the client first, because only that interrupts a thread that is
+        waiting for changes.
+        """
         self._stopping.set()
         if self._thread.ident is not None:
             self._thread.join()
@@ -154,9 +166,10 @@ class Mirror:
                 self._stopping.wait(RETRY_S)
 
     def _apply_changes(self) -> None:
-        """Apply changes until the cluster's revision decreases, as it can after a snapshot restore.
+        """Keep passing changed keys to `on_change`. Raises ClientError.
 
-        Raises ClientError.
+        Returns only if the cluster reports a revision below the cache's revision, as it can after a
+        snapshot restore. The caller then reads all keys again.
         """
         while True:
             changes = self._cache.changes

@@ -39,7 +39,8 @@ WEIGHT: Final = 100
 WEIGHT_MAX: Final = 1e9
 TTL_S: Final = 300
 TTL_WITH_LEASE_S: Final = 30
-"""The maximum TTL for a key with a lease, because the lease can expire at any time."""
+"""The maximum DNS TTL for the record of a SkyDNS key that has a lease. It is short because the
+lease can expire at any time."""
 LABEL_BYTES_MAX: Final = 63
 STRING_BYTES_MAX: Final = 255
 """The limit for one string of a TXT record. Longer text is split into several strings."""
@@ -123,10 +124,11 @@ def text_of(*strings: str) -> Rdata:
 
 
 def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> list[Record]:
-    """Convert a registered service to records. Raises BadRecord.
+    """Convert the key-value pair of a registered service to DNS records. Raises BadRecord.
 
-    The records are its address or alias, a PTR record if it has an IP address, and a TXT record
-    with its metadata if that fits.
+    A service with an IP address gets an A or AAAA record and a PTR record. A service with a host
+    name gets an alias for that name. A service with metadata also gets a TXT record, unless the
+    metadata exceeds `TEXT_BYTES_MAX`.
     """
     found = services_of(prefix, "", [pair])
     if not found:
@@ -181,7 +183,8 @@ def _host_and_port(address: str) -> tuple[str, int]:
 
 
 def _weight(metadata: Mapping[str, Any]) -> int:
-    """Return the service's weight (default 1) times 100, to support fractional weights."""
+    """Return the `weight` in a service's metadata (default 1) times 100, so that a fractional
+    weight becomes an integer. Return 1 if the weight is invalid."""
     weight = metadata.get("weight", 1)
     if isinstance(weight, str):  # some clients can only store strings as metadata
         with suppress(ValueError):
@@ -198,7 +201,11 @@ def _shown(value: object) -> str:
 
 
 def of_skydns(prefix: str, pair: KeyValue[Any]) -> list[Record]:
-    """Convert a SkyDNS key: `PREFIX/local/skydns/web` is web.skydns.local. Raises BadRecord."""
+    """Convert a key in the SkyDNS layout to its DNS record. Raises BadRecord.
+
+    The record's name is the key's path in reverse: `PREFIX/local/skydns/web` becomes
+    web.skydns.local.
+    """
     path = [part for part in pair.key.removeprefix(prefix).split("/") if part]
     if not path:
         raise BadRecord("the key has no name after the prefix")
@@ -242,7 +249,8 @@ def _shortened(label: str) -> str:
 
 
 def _fields(value: bytes) -> dict[str, Any]:
-    """Parse a JSON object and lowercase its names, which Go matches case-insensitively."""
+    """Parse a JSON object and lowercase its field names, because Go programs such as CoreDNS match
+    JSON field names case-insensitively."""
     try:
         fields = json.loads(value)
     except (ValueError, RecursionError):
@@ -271,5 +279,6 @@ def _number(fields: dict[str, Any], name: str, most: int, least: int = 0) -> int
 
 
 def _without(name: Name, labels: int) -> Name:
-    """Strip this many leading labels (`targetstrip`), unless no label would remain."""
+    """Remove the first `labels` labels from `name`, as SkyDNS's `targetstrip` field requests.
+    Return `name` unchanged if no label would remain."""
     return Name(name.labels[labels:]) if labels < len(name.labels) - 1 else name

@@ -39,12 +39,13 @@ TCP_BYTES_MAX: Final = 65535
 RECORD_BYTES: Final = 16
 """The size of the shortest record, an A record."""
 ORDERS: Final = 12
-"""How many rotations of a response's records are cached. With 2, 3, 4 or 6 addresses, each address
-comes first equally often."""
+"""How many differently rotated copies of each response are cached. 12 is divisible by 2, 3, 4 and
+6, so with that many addresses each address comes first equally often."""
 CACHE_BYTES_MAX: Final = 8 * 2**20
 """The cache size limit, for queries and responses together. Exceeding it clears the cache."""
 CACHE_ENTRY_BYTES: Final = 500
-"""Python's estimated memory overhead for each cached response."""
+"""The estimated memory that the Python objects of one cache entry use, in addition to the bytes of
+the query and the response."""
 
 
 class CachedResponses:

@@ -1,4 +1,5 @@
-"""Assembles the DNS server from its mirrors, record directory and listeners."""
+"""Assembles the DNS server from its parts: a `Mirror` that watches each key prefix, the `Directory`
+of records, and the UDP and TCP listeners."""
 
 from __future__ import annotations
 
@@ -18,11 +19,12 @@ from petcd.dns_server.replies import Replies
 
 
 class NameServer:
-    """Serves `zones` from the keys of `sources`.
+    """A DNS server for `zones`, whose records come from the etcd keys that `sources` select.
 
-    `zones` maps each zone to its negative caching TTL in seconds. Registered services are under
-    `domain`. After a cluster outage of `stale_s` seconds (0: never), queries get SERVFAIL. `report`
-    receives warnings.
+    `zones` maps each zone to its negative caching TTL in seconds. `domain` is the DNS domain that
+    contains the names of registered services. Once the cluster has been unreachable for `stale_s`
+    seconds, queries get SERVFAIL. If `stale_s` is 0, the last known records are served
+    indefinitely. `report` receives warnings.
     """
 
     def __init__(

@@ -1,8 +1,9 @@
 """Parses the zones that the server is authoritative for: domain names and CIDR networks.
 
-As in CoreDNS, a network denotes its reverse zone: 10.0.0.0/24 is 0.0.10.in-addr.arpa. A reverse
-label covers 8 bits of an IPv4 address or 4 bits of an IPv6 address, so any other prefix length
-needs several zones: 10.0.0.0/23 is 0.0.10.in-addr.arpa and 1.0.10.in-addr.arpa.
+As in CoreDNS, a network denotes its reverse zone: 10.0.0.0/24 is 0.0.10.in-addr.arpa. Each label of
+a reverse name covers 8 bits of an IPv4 address or 4 bits of an IPv6 address. A network whose prefix
+length is not a multiple of that number needs several zones: 10.0.0.0/23 is 0.0.10.in-addr.arpa and
+1.0.10.in-addr.arpa.
 """
 
 from __future__ import annotations
@@ -33,7 +34,8 @@ def zones_of(text: str) -> list[Name]:
 
 
 def domain_of(text: str) -> Name:
-    """Parse a domain name. Raises BadRecord, also for an IP address, a port or a URL."""
+    """Parse a domain name. Raises BadRecord if `text` is not a valid name, for example if it is an
+    IP address or a URL, or includes a port."""
     labels = text.rstrip(".").split(".")
     if ":" in text or " " in text or "/" in labels[-1] or labels[-1].isdecimal():
         raise BadRecord(f"{text!r} is not a domain name such as example.org")

@@ -1,12 +1,13 @@
 """`petcd.Server`: an in-process etcd server, for tests and for tools that bundle their own store.
 
     server         the blocking API, which runs an event loop in a thread
-    async_server   the members on an event loop, with fault injection
+    async_server   the async API, which runs the members on an event loop and injects faults
     member         one member's lifecycle across restarts
-    site           ports, certificate and directories
-    proposals      clears the server and sets up users through the Raft log
-    program        runs an external etcd binary with the same API
+    site           allocates the server's ports, TLS certificate and directories
+    proposals      deletes all data and creates users by proposing Raft entries
+    program        runs an external etcd binary behind the API of `petcd.Server`
 
-Members run the same code as the `etcd` command. Only their host environment differs. The
-`host_process` module implements that environment.
+Embedded members run the same code as petcd's `etcd` command. They differ only in how they use the
+surrounding process: an embedded member leaves signal handlers, resource limits and interpreter
+settings to the application. The `host_process` module implements that difference.
 """

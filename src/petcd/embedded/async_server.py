@@ -1,6 +1,7 @@
 """An embedded server on the running event loop: `async with petcd.Server() as server`.
 
-The blocking `petcd.Server` runs an `AsyncServer` in a thread, and documents its behavior in full.
+The blocking `petcd.Server` runs an `AsyncServer` in a thread. The docstrings of `petcd.Server`
+describe the behavior of both classes in full.
 """
 
 import asyncio
@@ -128,7 +129,8 @@ class AsyncServer:
     async def _set_up_users(self) -> None:
         if self._hashes:
             engine = await self._engine()
-            # If authentication is already enabled, the data directory already has the users.
+            # If authentication is already enabled, an earlier run with the same data directory has
+            # created the users.
             if not engine.member.applier.users.enabled:
                 await proposals.set_up(engine, self._hashes)
 
@@ -217,7 +219,8 @@ class AsyncServer:
         return [member for member in found if member is not None]
 
     def _has_quorum(self, member: Member) -> bool:
-        """Return whether `member` is running or starting, and can reach a running majority."""
+        """Return whether `member` is running or starting, and can reach a majority of the members,
+        counting itself. Stopped and paused members do not count."""
         reached = [
             other
             for other in self._members.values()
@@ -342,4 +345,4 @@ class AsyncServer:
             if loop.time() > until_s:
                 raise ServerError("cannot expire leases after advancing the clock: no quorum")
             await asyncio.sleep(POLL_INTERVAL_S)
-            timers.skip(0.0)  # Each pass expires only a limited number of leases.
+            timers.skip(0.0)  # Run the expiry again: each run expires a limited number of leases.

@@ -1,7 +1,7 @@
 """Storage for embedded members: in memory or in a directory, with an optional sync delay.
 
-A `MemoryDisk` survives a member's restarts, as files would. A `SyncDelay` slows down WAL syncs for
-either kind of storage.
+A `MemoryDisk` keeps its contents when a member restarts, as files would. A `SyncDelay` slows down
+WAL syncs, whether the WAL is in memory or in a directory.
 """
 
 import random
@@ -70,7 +70,8 @@ class DataInMemory:
 
 
 class SameThread:
-    """A `Worker` that runs jobs inline, for state that is not thread-safe."""
+    """A `Worker` that runs each job on the caller's thread, for jobs that use objects that are not
+    thread-safe."""
 
     def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
         """Run `work` immediately and return a completed future."""

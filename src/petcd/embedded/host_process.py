@@ -72,9 +72,10 @@ class PausableLoop(EndingLoop):
 
 
 class EmbeddedHost:
-    """The host environment of an embedded member, from one start until the member stops.
+    """The host environment of an embedded member. Each start of the member gets a new instance.
 
-    `died` is called on a fatal error.
+    If the member hits a fatal error, this class calls `died` with the error instead of exiting the
+    process.
     """
 
     processors = 1.0  # Leave the other CPUs to the application.
@@ -97,7 +98,8 @@ class EmbeddedHost:
         self._died = died
 
     def connections_max(self) -> int:
-        """Return the default connection limit. The open-file limit belongs to the application."""
+        """Return the default connection limit, without reading or raising the process's open-file
+        limit, which the application controls."""
         return TransportLimits().max_connections
 
     def loop(self, loop: Loop) -> EndingLoop:
@@ -106,7 +108,8 @@ class EmbeddedHost:
         return self.member_loop
 
     def backend_worker(self, threads: Worker) -> Worker:
-        """Return the worker for backend jobs. The in-memory backend must stay on one thread."""
+        """Return the worker for backend jobs: `threads` for a backend on disk, or a worker that
+        runs jobs inline for the in-memory backend, which is not thread-safe."""
         return SameThread() if self._in_memory else threads
 
     def network(self, port: PeerPort) -> tuple[Network, PeerCalls]:
@@ -123,7 +126,8 @@ class EmbeddedHost:
         return link, link
 
     def loaded(self) -> None:
-        """Do nothing after loading: an embedded member does not tune the host process."""
+        """Do nothing once the member has loaded its data. Only a standalone member tunes its
+        process at that point."""
 
     def die(self, error: BaseException) -> None:
         """Stop the member's callbacks and report the error, instead of exiting the process."""

@@ -35,7 +35,8 @@ class Links:
         self._partitions.clear()
 
     def silence(self, member_id: int, silent: bool) -> None:
-        """Block or unblock all traffic to and from a member, as for a pause."""
+        """Block all peer traffic to and from a member if `silent` is true, and unblock it
+        otherwise. A paused member is blocked this way."""
         (self._silent.add if silent else self._silent.discard)(member_id)
 
     def connect(self, one: int, other: int) -> bool:
@@ -47,7 +48,8 @@ class Links:
 
 
 class Link:
-    """One member's `Network` and `PeerCalls`, filtered by the current partitions."""
+    """Wraps one member's peer network, and drops its messages and requests to members that it
+    cannot currently reach. Implements `Network` and `PeerCalls`."""
 
     def __init__(
         self, *, links: Links, port: PeerPort, member_id: int, loop: Loop, in_memory: bool

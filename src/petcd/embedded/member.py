@@ -18,7 +18,8 @@ from petcd.server.log import Logger, reason
 from petcd.server.server import Server
 from petcd.server.start.initial_cluster import bootstrap_members, identity_of
 
-# Time for a removed member to send its last messages: a few heartbeat intervals.
+# How long a member keeps running after its removal from the cluster, so that it can send its last
+# messages. This is a few heartbeat intervals.
 LAST_MESSAGES_S = 0.2
 
 
@@ -62,7 +63,8 @@ class Member:
         return None if self._server is None or self.failure else self._server.engine
 
     def begin(self) -> None:
-        """Start the member in the background, unless it is running. `started` waits for it."""
+        """Start the member in the background, unless it has already been started. Await `started`
+        to wait until the member serves clients."""
         if self._start is None:
             self._has_started = False
             self._start = asyncio.get_running_loop().create_task(self._run())
@@ -92,7 +94,11 @@ class Member:
         self.slow_disk(self._delay.sync_s)
 
     async def stop(self) -> None:
-        """Shut down gracefully when the whole cluster stops: finish requests and sync all data."""
+        """Shut down gracefully: finish the running requests and sync all data.
+
+        The member does not transfer leadership, because this method is used only when the whole
+        cluster stops.
+        """
         await self._end(abruptly=False)
 
     async def kill(self) -> None:
@@ -150,7 +156,8 @@ class Member:
             self.engine.runtime.effects.expect_syncs(sync_s)
 
     def skip(self, span_s: float) -> None:
-        """Advance the member's timers by `span_s` seconds, or on resume if the member is paused."""
+        """Advance the member's timers by `span_s` seconds. If the member is paused, its timers
+        advance when it resumes."""
         guest, engine = self._guest, self.engine
         if engine is not None and guest is not None and guest.member_loop is not None:
             if self.paused:
@@ -167,7 +174,11 @@ class Member:
             self._end_itself("was removed from the cluster", LAST_MESSAGES_S)
 
     def _end_itself(self, why: str, grace_s: float) -> None:
-        """Stop the member when a standalone server would exit. Record the reason in `failure`."""
+        """Stop the member after `grace_s` seconds, and record `why` in `failure`.
+
+        This replaces the process exit of a standalone server after a fatal error or a removal from
+        the cluster.
+        """
         server, log = self._server, self._log
         if self._shutdown is None and server is not None and log is not None:
             self.failure = why

@@ -10,12 +10,13 @@ from petcd.server.config.settings import ServerConfig, load_config
 
 Setting = str | int | float | bool | Sequence[str]
 
-# A 200 ms election timeout keeps tests fast. It is safe because the members have no network
-# latency, and share one event loop, so any stall affects all of them equally.
+# A 200 ms election timeout keeps tests fast. Spurious elections are unlikely, because the members
+# have no network latency and share one event loop, so any stall affects all of them equally.
 _CLUSTER = {"heartbeat_interval": 20, "election_timeout": 200}
 # bcrypt's minimum cost. Test passwords need no protection against brute force.
 _ALL = {"bcrypt_cost": 4}
-# Settings that the embedded server controls, each with the argument to use instead.
+# The etcd flags that callers cannot set because the embedded server chooses them. Each flag maps to
+# the `petcd.Server` argument to use instead, or to "" if there is no such argument.
 _CHOSEN = {
     "name": "members",
     "listen_client_urls": "port",

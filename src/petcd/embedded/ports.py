@@ -11,9 +11,10 @@ HOST = "127.0.0.1"
 class Port:
     """A reserved TCP port. The number 0 picks a free port. Raises OSError if the port is in use.
 
-    Linux lets a second socket bind to a port whose first socket is not listening, so the port stays
-    reserved until `close`. On other systems the port is released immediately, relying on the system
-    to hand out free ports in sequence.
+    On Linux, this object keeps a bound socket that does not listen. That socket reserves the port
+    until `close`, and Linux still lets the member bind its own socket to the port. On other systems
+    the port is released immediately. It is unlikely to be reused soon, because those systems hand
+    out free ports in sequence.
     """
 
     def __init__(self, number: int = 0) -> None:

@@ -30,7 +30,8 @@ from petcd.server.config.settings import ServerConfig
 
 START_S = 30.0
 POLL_INTERVAL_S = 0.005
-# `advance` really sleeps, so longer durations are unsupported.
+# The longest duration that `ProgramClock.advance` supports. It is limited because `advance` sleeps
+# for the whole duration.
 WAIT_S_MAX = 10.0
 
 SkipTest = Callable[[str], NoReturn]
@@ -196,7 +197,11 @@ class EtcdProgram:
             process.kill()
 
     def restart(self, *members: str) -> None:
-        """Restart the named members, or all members. Wait for them if a quorum is running."""
+        """Restart the named members, or all members if no name is given.
+
+        If a majority of the members is then running, wait until each restarted member reports a
+        leader.
+        """
         named = self._named(members)
         for process in named:
             process.kill()
@@ -322,6 +327,6 @@ class EtcdProgram:
 
 def _compact(client: Client[str]) -> int:
     revision = client.maintenance.status().revision
-    with contextlib.suppress(ClientError):  # The revision is already compacted.
+    with contextlib.suppress(ClientError):  # Fails if the revision is already compacted.
         client.compact(revision)
     return revision

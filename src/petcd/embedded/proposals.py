@@ -39,7 +39,8 @@ from petcd.wire.kv import CompactionRequest, DeleteRangeRequest
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 
-# Clients of a finished test may still be writing while the server is cleared.
+# How many times `empty` looks for remaining data to delete. Once is not enough, because clients of
+# a finished test may still be writing while the server is cleared.
 _TRIES = 5
 _ALL = b"\0"  # As both key and range end, this selects all keys.
 
@@ -82,7 +83,10 @@ def leftovers(engine: Engine) -> list[Request]:
 
 
 async def set_up(engine: Engine, hashes: Mapping[str, bytes]) -> None:
-    """Create users from password hashes, grant root its role, enable auth. Raises ServerError."""
+    """Create the users, grant the `root` role to the `root` user, and enable authentication.
+
+    `hashes` maps each user name to its password hash. Raises ServerError.
+    """
     requests: list[Request] = [(ROLE_ADD, AuthRoleAddRequest(name="root"))]
     for name, hashed in hashes.items():
         text = base64.b64encode(hashed).decode()

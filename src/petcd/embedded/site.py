@@ -21,13 +21,17 @@ _PORTS = "ports"
 
 
 class Site:
-    """Holds ports and temporary files until `close`. Raises OSError, TlsError or ServerError."""
+    """The ports, temporary files and member configurations of one embedded server.
+
+    The ports and files stay allocated until `close`. The constructor raises OSError, TlsError or
+    ServerError.
+    """
 
     def __init__(self, options: Options, *, for_processes: bool = False) -> None:
         """Allocate the ports and files, and configure each member.
 
-        With `for_processes`, even a single member gets a peer port, because an etcd binary needs
-        one.
+        Set `for_processes` if the members will run as external etcd processes. Even a single member
+        then gets a peer port, because an etcd binary needs a peer port.
         """
         self.ca = ""
         self._options = options

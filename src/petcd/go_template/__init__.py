@@ -7,10 +7,11 @@ source -> lexer (tokens) -> parser (nodes) -> execution (text)
 ```
 
 Template values are Python's str, bool, int, float, list, dict and None, plus `values.Record` for
-Go's structs and other named types. The package does no I/O: the caller passes in any function that
-reads files, the clock or the network.
+Go's structs and other named types. The package does no I/O. Template functions that read files, the
+clock or the network must be supplied by the caller.
 
-Not supported: `call`, complex numbers, and methods other than those that a record provides.
+Not supported: Go's built-in `call` function, complex numbers, and any method that is not listed in
+the `methods` of a `Record`.
 
 Source: the documentation of Go's text/template and fmt packages.
 """

@@ -48,7 +48,11 @@ class Template:
 
 
 class _Run:
-    """The state of one execution. `_variables` is the current template's scope, newest last."""
+    """The state of one execution of a template.
+
+    `_variables` holds the name and value of each variable in scope, with the most recently declared
+    variable last.
+    """
 
     def __init__(self, template: Template, data: Any) -> None:
         self._template = template
@@ -249,7 +253,8 @@ class _Run:
 
 
 def _with_int_constants(function: Function, command: nodes.Command, values: list[Any]) -> list[Any]:
-    """Convert whole float constants such as `1e3` to int if they are passed to int parameters.
+    """Convert float constants without a fractional part, such as `1e3`, to int if they are passed
+    to int parameters.
 
     Go allows such calls because its constants are untyped.
     """

@@ -79,7 +79,10 @@ def tokens(source: Source) -> list[Token]:
 
 
 def _action(source: Source, start: int, found: list[Token]) -> tuple[int, bool]:
-    """Tokenize one action. Return the position after it, and whether it ends with `-}}`."""
+    """Append the tokens of the `{{...}}` action at offset `start` to `found`.
+
+    Return the offset after the action, and whether the action ends with `-}}`.
+    """
     text = source.text
     found.append(Token(OPEN, text="{{", offset=start))
     position = start + 2

@@ -1,4 +1,5 @@
-"""The syntax tree of a template. `offset` is the source position for error messages."""
+"""The syntax tree of a template. A node's `offset` is its position in the template's source text,
+which error messages report."""
 
 from __future__ import annotations
 
@@ -43,7 +44,8 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """An operand and its arguments."""
+    """One stage of a pipeline. The first operand is a function, method or value, and any further
+    operands are its arguments."""
 
     operands: tuple[Operand, ...]
     offset: int
@@ -95,7 +97,7 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class Include:
-    """`{{template "name" pipeline}}`"""
+    """An action that executes another template by name: `{{template "name" pipeline}}`."""
 
     name: str
     pipeline: Pipeline | None

@@ -1,6 +1,7 @@
 """The built-in template functions: comparison, `index`, `len`, `slice`, printing and escaping.
 
-`and` and `or` are listed here, but `execution` evaluates them because they short-circuit.
+`and` and `or` are listed in `BUILT_IN`, but the `execution` module evaluates them, because they
+must not evaluate the arguments after the one that decides the result.
 """
 
 from __future__ import annotations
@@ -24,9 +25,11 @@ def is_true(value: Any) -> bool:
 
 
 def _comparable(name: str, one: Any, other: Any) -> tuple[Any, Any]:
-    """Prepare two values for comparison. Raises Fault if their types differ.
+    """Return two values in a form that Python can compare. Raises Fault if either is a list or a
+    map, or if their types differ and neither is nil.
 
-    A value of a named integer type, such as `time.Month`, is converted to an int or a string.
+    A value of a named integer type, such as `time.Month`, is converted to a string if the other
+    value is a string, and to an int otherwise.
     """
     kind = "string" if isinstance(one, str) or isinstance(other, str) else "int"
     one, other = converted(one, kind), converted(other, kind)

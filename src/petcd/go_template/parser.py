@@ -70,7 +70,8 @@ class Parser:
     # -- statements --------------------------------------------------------------------------------
 
     def _body(self) -> tuple[tuple[nodes.Node, ...], Token]:
-        """Parse nodes up to `end`, `else` or the end of the file. Also return that token."""
+        """Parse nodes up to `end`, `else` or the end of the file. Return the nodes and the token
+        that ended them."""
         self._depth += 1
         found: list[nodes.Node] = []
         while True:
@@ -172,7 +173,11 @@ class Parser:
         return nodes.Pipeline(tuple(commands), first.offset, tuple(names), declares)
 
     def _assigned(self, most: int) -> tuple[list[str], bool]:
-        """Parse `$a, $b :=` or `$a =` before a pipeline. Return the names, and true for `:=`."""
+        """Parse the `$a, $b :=` or `$a =` that may start a pipeline, with at most `most` variables.
+
+        Return the variable names, and whether the operator is `:=`. Return `([], False)` if the
+        pipeline does not start with an assignment.
+        """
         start, names = self._position, list[str]()
         while self._next.kind == lexer.VARIABLE:
             token = self._take()

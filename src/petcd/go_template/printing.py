@@ -1,6 +1,7 @@
 """Formats values as Go does: `%v` for template output, and `printf` with its verbs.
 
-A verb that does not match its value is not an error. It prints as `%!d(string=hi)`.
+A verb that does not suit the type of its argument is not an error. For example, `%d` with the
+string "hi" prints `%!d(string=hi)`.
 
 Source: the documentation of Go's fmt package.
 """
@@ -23,7 +24,8 @@ _VERB: Final = re.compile(
 WIDTH_MAX: Final = 1_000_000
 """The largest width or precision. Go has the same limit."""
 EXPONENT_FROM: Final = 6
-"""Without a precision, `%v` and `%g` use scientific notation from this power of ten."""
+"""Without a precision, `%v` and `%g` use scientific notation for a float whose decimal exponent is
+at least this number."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,7 +237,10 @@ def _float(form: Format, value: float) -> str | None:
 
 
 def _shortest(size: float) -> str:
-    """Format with the fewest digits that round-trip, in scientific notation from 1e+06."""
+    """Format a non-negative float with the fewest digits that parse back to the same value.
+
+    Values of at least 1e+06 and non-zero values below 1e-04 use scientific notation.
+    """
     digits, _, exponent = repr(size).partition("e")
     whole, _, fraction = digits.partition(".")
     fraction = "" if fraction == "0" else fraction

@@ -16,7 +16,8 @@ class TemplateError(Exception):
 
 
 class Fault(Exception):
-    """An error in a template function. Execution adds the position and raises TemplateError."""
+    """An error in a template function. The `execution` module catches it and raises a TemplateError
+    that adds the position in the template."""
 
 
 class Source:
@@ -32,8 +33,9 @@ class Source:
 class Record:
     """A value of a named Go type: its fields in order, and its methods.
 
-    `shown` is the result of the type's `String` method, if it has one. `number` is set for integer
-    types such as `time.Month`, which print as `shown` but compare and format as integers.
+    `shown` is the result of the type's `String` method, if it has one. `number` is set only for
+    integer types such as `time.Month`. Such a value prints as `shown`, but `number` is used in
+    comparisons with integers and for numeric verbs such as `%d`.
     """
 
     __slots__ = ("fields", "kind", "methods", "number", "shown")
@@ -60,8 +62,9 @@ ANY: Final = "any"
 class Function:
     """A function that templates can call.
 
-    `kinds` lists the parameter types, separated by spaces: names from `kind_of`, or `ANY`. The last
-    `optional` parameters may be omitted. `rest` is the type of any variadic arguments.
+    `kinds` lists the parameter types, separated by spaces. Each type is a name that `kind_of`
+    returns, or `ANY`. `optional` is the number of trailing parameters that a call may omit. `rest`
+    is the type of the variadic arguments, or "" if the function is not variadic.
     """
 
     __slots__ = ("call", "kinds", "optional", "rest")

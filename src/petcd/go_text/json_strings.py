@@ -30,7 +30,8 @@ _ONLY_PLAIN: Final = bytes([code if code in _PLAIN else 32 for code in range(256
 def quote_json(raw: bytes) -> bytes:
     """Encode UTF-8 bytes as a quoted JSON string.
 
-    Values can be a megabyte long, so each step is one C-level pass instead of a Python loop.
+    Values can be a megabyte long, so this function uses `translate` and `replace`, which run in C,
+    instead of a Python loop over the bytes.
     """
     if raw.translate(_ONLY_PLAIN) != raw:
         odd = raw.translate(None, _PLAIN)
@@ -64,8 +65,9 @@ def _escape_rare(text: bytes, rare: bytes) -> bytes:
 def _mark_broken(text: bytes) -> bytes:
     r"""Replace each byte of invalid UTF-8 with \ufffd. `text` must have no control characters.
 
-    The codec turns invalid bytes into question marks, so real question marks are temporarily
-    replaced with zero bytes.
+    Python's `replace` error handler turns each invalid byte into a question mark. To tell those
+    apart from the question marks in `text`, the original question marks are temporarily replaced
+    with zero bytes.
     """
     hidden = text.replace(b"?", b"\0").decode("utf-8", "surrogateescape")
     marked = hidden.encode("utf-8", "replace").replace(b"?", b"\\ufffd")
@@ -73,7 +75,8 @@ def _mark_broken(text: bytes) -> bytes:
 
 
 def json_string(text: str) -> str:
-    """Encode `text` as a quoted JSON string. Surrogates become a literal U+FFFD."""
+    """Encode `text` as a quoted JSON string. Each lone surrogate becomes the character U+FFFD
+    itself, not an escape sequence."""
     return quote_json(replace_surrogates(text).encode()).decode()
 
 

@@ -15,7 +15,8 @@ import re
 from petcd.go_text.quoting import quote
 
 _DIGITS = b"0123456789"
-# These runs can be megabytes long, so regular expressions skip them.
+# A run of whitespace, digits or ordinary string characters can be megabytes long, so the parser
+# skips it with a regular expression instead of a Python loop.
 _SPACE_RUN = re.compile(rb"[ \t\r\n]*")
 _DIGIT_RUN = re.compile(rb"[0-9]*")
 _ORDINARY_RUN = re.compile(rb'[^"\\\x00-\x1f]*')
@@ -47,7 +48,8 @@ def _quoted(char: int) -> str:
 
 
 def json_fault(text: bytes) -> str:
-    """Return the error in the first JSON value, or "". Data after that value is ignored."""
+    """Return Go's error message for the first JSON value in `text`, or "" if that value is valid.
+    Data after that value is ignored."""
     try:
         return "unexpected EOF" if _end_of_value(text, 0) is None else ""
     except _Invalid as fault:
@@ -55,8 +57,9 @@ def json_fault(text: bytes) -> str:
 
 
 def whole_json_fault(text: bytes) -> str:
-    """Return the error in a text that must be exactly one JSON value, or ""."""
-    # Go detects the end of the input by feeding its scanner a space.
+    """Return "" if `text` is exactly one valid JSON value, and Go's error message otherwise."""
+    # Go feeds its scanner a space at the end of the input. Appending a space here produces the same
+    # error messages for truncated input.
     text += b" "
     try:
         end = _end_of_value(text, 0)

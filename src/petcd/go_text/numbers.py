@@ -31,7 +31,11 @@ class NumberFault(ValueError):
 
 
 def parse_int(text: str, base: int = 10) -> int:
-    """Parse an int64. With `base` 0, accept Go's prefixes and underscores. Raises NumberFault."""
+    """Parse an int64. Raises NumberFault.
+
+    If `base` is 0, a prefix (`0x`, `0o`, `0b` or `0`) selects the base, and underscores may
+    separate the digits.
+    """
     digits = text[1:] if text[:1] in ("+", "-") else text
     size = _magnitude("ParseInt", text, digits, base)
     number = -size if text[:1] == "-" else size
@@ -41,7 +45,11 @@ def parse_int(text: str, base: int = 10) -> int:
 
 
 def parse_uint(text: str, base: int = 10) -> int:
-    """Parse a uint64, without a sign. `base` is as in `parse_int`. Raises NumberFault."""
+    """Parse a uint64, which must not have a sign. Raises NumberFault.
+
+    If `base` is 0, a prefix (`0x`, `0o`, `0b` or `0`) selects the base, and underscores may
+    separate the digits.
+    """
     return _magnitude("ParseUint", text, text, base)
 
 

@@ -50,7 +50,8 @@ def _decode_slowly(text: bytes) -> bytes:
 
 
 def _check_padding(text: bytes, at: int, digits: int) -> None:
-    """Validate the padding at offset `at`, which follows `digits` digits of a four-digit group."""
+    """Validate the padding that starts at offset `at`. `digits` is the number of base64 characters
+    that precede the padding in the last four-character group."""
     if digits < 2:
         raise _corrupt(at)
     end = _end_of(_SPACE, text, at + 1)

@@ -2,8 +2,8 @@
 
     Authorization: Basic YW5uOnNlY3JldA==    ->    Authorization: TOKEN
 
-Every such request costs a password check. Clients that send many requests should get a token once
-and reuse it.
+The server checks the password again for every request with Basic credentials. Clients that send
+many requests should get a token once and reuse it.
 """
 
 from __future__ import annotations

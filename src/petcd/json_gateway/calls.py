@@ -1,4 +1,5 @@
-"""Presents a JSON request to the handler of a unary gRPC method as a `Call`."""
+"""Wraps a JSON request in an object with the interface of a gRPC call, so that the handler of a
+unary gRPC method can serve the request."""
 
 from __future__ import annotations
 
@@ -27,9 +28,10 @@ each step, so that other requests can run."""
 _METADATA: Final = b"grpc-metadata-"
 _API_VERSION: Final = _METADATA + b"client-api-version"
 _AUTHORIZATION: Final = b"authorization"
-# This metadata key tells the services that the request came through the gateway. They must then not
-# authenticate the user from the connection, for example by its client certificate, because browsers
-# present the certificate for requests from any web page.
+# This metadata key tells the gRPC services that the request came through the JSON gateway. The
+# services must then not derive the user from the connection, for example from its client
+# certificate. A browser presents its certificate on behalf of any web page, so any page could
+# otherwise act as that user.
 _BY_GATEWAY: Final = b"grpcgateway-accept"
 
 
@@ -45,15 +47,17 @@ def metadata_head(request: HttpRequest) -> RequestHeaders:
 
 
 def json_bytes_max(message_bytes_max: int) -> int:
-    """Return the JSON body size limit that corresponds to a protobuf size limit. It is larger
-    because base64 adds a third."""
+    """Return the JSON body size limit that corresponds to a protobuf size limit. The JSON limit is
+    twice as large, to leave room for base64, which makes keys and values a third longer."""
     return 2 * message_bytes_max
 
 
 class GatewayCall:
-    """Base class of unary and streaming gateway calls: the request, metrics and cancellation.
+    """Base class of unary and streaming gateway calls. It holds the HTTP request, records metrics
+    and handles cancellation.
 
-    `started` is the event loop's time in seconds. `context` is reserved for the handler.
+    `started` is the event loop's time when the call began, in seconds. The method's handler may
+    store its own state in `context`.
     """
 
     __slots__ = (
@@ -205,7 +209,7 @@ class JsonCall(GatewayCall):
         self.fail(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """Fail the call on behalf of the server and notify the handler."""
+        """Fail the call from outside its handler, and notify the handler through `on_cancel`."""
         self.fail(code, message)
         self.cancel()
 

@@ -4,8 +4,8 @@
     POST /v3/watch               streaming method: one JSON line per response
     GET /v3/watch, as WebSocket  unary or streaming method
 
-As in etcd 3.5, the same paths are served under /v3beta/ but not under /v3alpha/. petcd's extensions
-are in `plain_mode`, which wraps this module.
+As in etcd 3.5, every /v3/ path is also served under /v3beta/, but not under /v3alpha/. petcd's
+extensions to etcd's gateway are in the `plain_mode` module, which wraps this module.
 """
 
 from __future__ import annotations
@@ -26,7 +26,8 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import UNARY, Router
 
-# Finished streams are pruned only once at least this many streams are tracked.
+# `JsonGateway.track` removes finished streams from its set only when the set has at least this many
+# streams.
 _STREAMS_MIN: Final = 64
 
 

@@ -1,20 +1,24 @@
 """Serves a watch as Server-Sent Events, for browsers and `curl -N`.
 
     GET /v3/keys/app/?prefix&watch      retry: 1000
+
                                         id: 17
+
                                         id: 18
                                         data: {"revision":"18","events":[{"type":"PUT","kv":{...}}]}
 
 Each message holds all events of one revision and uses that revision as its ID. A browser that
 reconnects sends the last ID it received in `Last-Event-ID`, and the watch resumes after that
-revision, so no revision is skipped or split. IDs without data are progress notifications: they let
-a watch resume even after a long idle period.
+revision, so no revision is skipped or split. A message with an ID but no data is a progress
+notification. It advances the browser's last ID while the watched keys do not change, so that the
+watch can still resume after older revisions have been compacted.
 
-    event: reset                        changes were missed: read the keys again; the stream
-    data: {"revision":"90",...}         continues with the changes after this revision
+    event: reset                        the client missed changes and must read the keys again; the
+    data: {"revision":"90",...}         stream continues with the changes after this revision
 
-A reset is sent if the requested history was compacted (up to `compact_revision`), or if the store
-was restored from a snapshot and is older than the client's last revision.
+The server sends a `reset` event in two cases. In the first, the requested revisions have been
+compacted, and the event's `compact_revision` field gives the compaction revision. In the second,
+the store was restored from a snapshot, and its revision is lower than the client's last ID.
 
 Source: the section on server-sent events in the HTML standard.
 """

@@ -20,8 +20,8 @@ from petcd.transport.grpc_status import (
 from petcd.transport.http import Header
 
 TEXT: Final[Header] = (b"content-type", b"text/plain; charset=utf-8")
-# Responses can contain user data, so these headers stop browsers from running a response as a page
-# of this server.
+# Responses can contain user data. These headers stop browsers from treating that data as a web page
+# and running its scripts with this server's origin.
 SAFE: Final[list[Header]] = [
     (b"x-content-type-options", b"nosniff"),
     (b"content-security-policy", b"default-src 'none'; sandbox"),
@@ -62,8 +62,10 @@ _KNOWN_ERRORS: Final[dict[str, tuple[int, str]]] = {
     "too many requests": (429, "too many requests: retry after a short delay"),
 }
 INDETERMINATE: Final = frozenset((CANCELLED, UNKNOWN, DEADLINE_EXCEEDED, INTERNAL, UNAVAILABLE))
-"""Status codes after which a write may have been applied. Interrupted calls also return these."""
-# The "rpc error" prefix appears in the cancel reasons of etcd's watches.
+"""The gRPC status codes after which a failed write may still have been applied. A call that is
+interrupted also fails with one of these codes."""
+# Matches the prefixes to strip from an error message. The "rpc error" prefix appears in the cancel
+# reasons of etcd's watches.
 _PREFIX: Final = re.compile(r"(rpc error: code = \w+ desc = )?(etcdserver: )?")
 _MAYBE_APPLIED: Final = "; the write may have been applied: read the key before you retry"
 
@@ -79,7 +81,7 @@ def describe_error(code: int, text: str, is_write: bool) -> tuple[int, str]:
     known = _KNOWN_ERRORS.get(message)
     if known is not None:
         return known
-    if "larger than max" in message:  # gRPC's message size limit is slightly above etcd's
+    if "larger than max" in message:  # gRPC's size limit, slightly above etcd's, was exceeded
         return _TOO_LONG
     may_be_applied = is_write and code in INDETERMINATE
     return http_status(code), message + _MAYBE_APPLIED if may_be_applied else message

@@ -42,7 +42,11 @@ class KeyRequestError(Exception):
 
 
 class KeyRequest:
-    """A parsed request. `key` is empty if none is given; `names_key` is true if ?key= is used."""
+    """A parsed request to /v3/keys.
+
+    `key` is empty if the request gives no key. `names_key` is true if the key is given in the
+    `?key=` parameter instead of the path.
+    """
 
     __slots__ = ("_options", "headers", "key", "method", "names_key", "value")
 
@@ -88,10 +92,10 @@ class KeyRequest:
         return _TRUTH[text]
 
     def number(self, name: str, least: int = 1) -> int:
-        """Return an integer parameter, or 0 if it is absent.
+        """Return an integer query parameter, or 0 if it is absent.
 
-        The prefix 0x selects hexadecimal. Raises `KeyRequestError` if the value is not a 64-bit
-        integer of at least `least`.
+        A value that starts with 0x is hexadecimal. Raises `KeyRequestError` if the value is not a
+        signed 64-bit integer, or is less than `least`.
         """
         if name not in self._options:
             return 0
@@ -125,10 +129,10 @@ class KeyRequest:
         return int(text)
 
     def has_seen(self, revision: int) -> bool:
-        """Return whether If-None-Match matches this revision.
+        """Return whether the If-None-Match header contains `*` or the ETag for `revision`.
 
-        Weak ETags and lists are accepted: compressing proxies weaken the ETag, and caches send
-        several.
+        A weak ETag (`W/"5"`) also matches, because a proxy that compresses a response makes its
+        ETag weak. The header may be a list, because caches send several ETags.
         """
         text = self.headers.header(b"if-none-match") or b""
         tags = [tag.strip().removeprefix(b"W/").strip(b'"') for tag in text.split(b",")]

@@ -60,7 +60,8 @@ _VARY: Final[Header] = (b"vary", b"accept")  # Accept selects the raw value or J
 
 
 def serve_key(request: KeyRequest) -> Waits:
-    """Serve a /v3/keys request: yield the gRPC calls it needs and return the result."""
+    """Serve a /v3/keys request. This generator yields each gRPC call that the request needs, and
+    returns the HTTP response or the watch to open."""
     steps = {"PUT": _put, "DELETE": _delete}.get(request.method, _get)
     try:
         yield from log_in(request.headers)
@@ -269,7 +270,8 @@ def _put(request: KeyRequest) -> Waits:
 
 
 def _revoke_unused(lease: int) -> Generator[Wait, bytes, None]:
-    """Revoke an unused lease. Errors are ignored because the lease expires anyway."""
+    """Revoke the lease that was granted for a put that then failed. Errors are ignored because the
+    lease expires anyway."""
     try:
         yield REVOKE, LeaseRevokeRequest(ID=lease)
     except MethodError:

@@ -4,10 +4,10 @@
                          <-- response or error --
                generator -> HTTP response or watch
 
-The logic of a request is a generator that yields gRPC calls and does not depend on a member. It
-works with any router of gRPC methods: a member's own router, or a router that forwards calls to a
-cluster. The methods receive the request's credentials, so permissions, limits, the audit log and
-metrics are the same as for gRPC.
+Each request is handled by a generator that yields gRPC calls and never accesses a member's state
+directly. The generator therefore works with any router of gRPC methods: a member's own router, or a
+router that forwards calls to a cluster. The gRPC methods receive the HTTP request's credentials, so
+permissions, limits, the audit log and metrics apply as they do to a gRPC client.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ class _MethodCall(GatewayCall):
         self.fail(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """Fail the call on behalf of the server and notify the handler."""
+        """Fail the call from outside its handler, and notify the handler through `on_cancel`."""
         self.fail(code, message)
         self.cancel()
 
@@ -122,7 +122,8 @@ class CallSequence:
         waits: Waits,
         done: Callable[[HttpResponse | Watch], None],
     ) -> None:
-        """`done` is called with the return value of the generator."""
+        """Store the request's generator, `waits`. When the generator returns, `done` is called with
+        its return value."""
         self._request = request
         self._respond = respond
         self._router = router
