@@ -46,7 +46,7 @@ from petcd.wire.kv import (
     TxnRequest,
 )
 
-# -- The default of --max-txn-ops. -----------------------------------------------------------------
+# The default of --max-txn-ops.
 TXN_OPERATIONS_MAX: Final = 128
 
 

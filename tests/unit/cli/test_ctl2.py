@@ -10,6 +10,7 @@ from saved_files import every_way
 
 from petcd.cli.ctl.table import ROOT as SET_3
 from petcd.cli.ctl2 import go_flags
+from petcd.cli.ctl2.imports import Node
 from petcd.cli.ctl2.table import ROOT as SET_2
 from petcd.cli.etcdctl import ONLY_IN_SET_2
 from petcd.cli.flags import BOOL, INT, STRING, Flag, FlagError, FlagSet
@@ -360,17 +361,28 @@ def test_import_writes_every_key_that_is_not_hidden(
 
 
 @pytest.mark.parametrize(
+    "time", ["08:00:00Z", "00:00:00-08:00", "00:00:00.000000001-08:00", "09:00:00.0+01:00"]
+)
+def test_import_reads_expiry_times_in_any_time_zone(time: str) -> None:
+    now = 1893484800 - 600  # ten minutes before 2030-01-01T08:00:00Z
+    assert Node({"ExpireTime": f"2030-01-01T{time}"}).ttl_s(now) == 600
+
+
+@pytest.mark.parametrize(
     ("words", "code", "complaint"),
     [
         ((), 1, "no snapshot file provided (use --snap)"),
         (("--snap", "/none"), 1, "cannot read snapshot file /none: No such file or directory"),
         (("--snap", "{bad}"), 1, "{bad} is not an etcd 0.4 snapshot"),
+        (("--snap", "{time}"), 1, "{time} is not an etcd 0.4 snapshot"),
         (("--snap", "{good}", "--hidden", "/x"), 4, "Error:  100: Key not found (/x) [0]"),
     ],
 )
 def test_import_needs_a_snapshot(etcdctl, tmp_path, words, code: int, complaint: str) -> None:
     (tmp_path / "bad").write_text('{"Root":[]}')
     places = {"{bad}": str(tmp_path / "bad"), "{good}": str(snapshot(tmp_path / "good"))}
+    (tmp_path / "time").write_text('{"Root":{"Path":"/a","ExpireTime":"soon"}}')
+    places["{time}"] = str(tmp_path / "time")
     filled = [places.get(word, word) for word in words]
     ran = etcdctl("import", *filled)
     for name, path in places.items():

@@ -13,7 +13,7 @@ import math
 import threading
 import time
 from collections.abc import Iterator
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import NamedTuple
 
 from petcd.cli.commands import Command
@@ -40,6 +40,14 @@ class File(NamedTuple):
     ttl_s: int
 
 
+def _timestamp(text: str) -> float:
+    """Convert an RFC 3339 time to Unix time. Go's zero time and "" give 0. Raises ValueError."""
+    if not text or text.startswith("0001-"):
+        return 0.0
+    moment = datetime.fromisoformat(text)
+    return moment.replace(tzinfo=moment.tzinfo or UTC).timestamp()
+
+
 class Node:
     """A key or directory in a snapshot."""
 
@@ -48,20 +56,15 @@ class Node:
             raise ValueError("a node is not a JSON object")
         self.path = str(fields.get("Path", ""))
         self.value = str(fields.get("Value", ""))
-        self.expires = str(fields.get("ExpireTime", ""))
+        self.expires = _timestamp(str(fields.get("ExpireTime", "")))
         children = fields.get("Children")
         self.children = None
         if isinstance(children, dict):
             self.children = {name: Node(child) for name, child in children.items()}
 
     def ttl_s(self, now: float) -> int:
-        """Return the remaining TTL, or 0 if the node never expires. Raises ValueError."""
-        if not self.expires or self.expires.startswith("0001-"):
-            return 0
-        # Drop the fractional seconds, which can have more digits than Python supports.
-        head, _, zone = self.expires.replace("Z", "+00:00").partition("+")
-        ends = datetime.fromisoformat(f"{head.partition('.')[0]}+{zone or '00:00'}").timestamp()
-        return 0 if ends < YEAR_2000 else max(math.ceil(ends - now), 1)
+        """Return the remaining TTL in seconds, or 0 if the node never expires."""
+        return 0 if self.expires < YEAR_2000 else max(math.ceil(self.expires - now), 1)
 
     def find(self, path: str) -> Node:
         """Return the descendant at `path`. Raises KeyError if it does not exist."""
