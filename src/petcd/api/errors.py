@@ -79,7 +79,8 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
         UNAVAILABLE,
         "etcdserver: request timed out, possibly due to connection lost",
     ),
-    # No etcd client retries DATA_LOSS by itself.
+    # The code is DATA_LOSS because no etcd client retries that code automatically. A retry would
+    # apply the write twice.
     member.ResponseLost: (
         DATA_LOSS,
         "petcd: the write was applied, but its response was lost because the member installed a "

@@ -10,13 +10,18 @@ from collections.abc import Callable
 
 from petcd.api.service_host import Export, Maintenance
 
-# The size of each chunk that is read and sent. One chunk occupies the event loop for about 0.3 ms.
+# The size of each chunk that is read and sent. Sending one chunk occupies the event loop for about
+# 0.3 ms.
 SLICE_BYTES = 256 * 1024
 QUEUE_BYTES = 1024 * 1024
 
 
 class ExportReader:
-    """Reads one exported snapshot, and releases its file after the last callback or on `close`."""
+    """Reads one exported snapshot and passes it to `send` in chunks.
+
+    The reader releases the snapshot's file after it has called `finish` or `fail`, or when `close`
+    is called.
+    """
 
     def __init__(
         self,
@@ -28,8 +33,12 @@ class ExportReader:
         finish: Callable[[], None],
         fail: Callable[[Exception], None],
     ) -> None:
-        """`send` receives each chunk with the number of bytes that remain. The last chunk is the
-        file's SHA-256."""
+        """`send` receives each chunk and the number of bytes of the file that remain after that
+        chunk.
+
+        After the file's last chunk, `send` receives the file's SHA-256, and then `finish` is
+        called. `queued_bytes` returns how many bytes are still waiting in the send queue.
+        """
         self._maintenance = maintenance
         self._export: Export | None = export
         self._left_bytes = export.size_bytes

@@ -50,7 +50,8 @@ Verdict = Callable[[str | None], None]
 Query = dict[str, list[str]]
 
 
-# The Host check prevents DNS rebinding, by which another site could reach the store via a browser.
+# The response to a request whose Host header is not in --host-whitelist. Checking that header
+# prevents DNS rebinding, by which a malicious site could reach the store through a user's browser.
 _BAD_HOST = (
     "host {!r} is not allowed: add it to --host-whitelist, or start etcd without that flag\n"
 )
@@ -116,7 +117,8 @@ class HttpEndpoints:
         }
         self.healthy_total = 0
         self.unhealthy_total = 0
-        # Result counters, keyed by (livez or readyz, check name, success or error).
+        # How often each health check had each result. The key is ("livez" or "readyz", check name,
+        # "success" or "error").
         self.checks: dict[tuple[str, str, str], int] = {}
         self.checks_ok: dict[tuple[str, str], bool] = {}
 
@@ -127,7 +129,7 @@ class HttpEndpoints:
         return [*self._routes, *v2, *chain(*others)]
 
     def handle(self, request: HttpRequest, respond: HttpResponder) -> None:
-        """Handle one request on the client port. Unknown paths get Go's 404 response."""
+        """Handle one request on the client port. An unknown path gets "404 page not found"."""
         if not (self._any_host or self._host_is_known(request)):
             send_text(respond, 421, _BAD_HOST.format(_host_of(request)))
             return
@@ -147,8 +149,9 @@ class HttpEndpoints:
     def handle_non_client(self, request: HttpRequest, respond: Responder) -> None:
         """Handle one request on a port that is not a client port.
 
-        These ports also serve /members, but only while authentication is disabled: with
-        authentication, the client port shows the member list only to authenticated users.
+        Such a port serves the health, version and metrics endpoints. It also serves the member list
+        at /members, but only while authentication is disabled. Otherwise /members would expose a
+        list that the client port shows only to authenticated users.
         """
         auth_enabled = self._host.member.applier.users.enabled
         if urlsplit(request.target).path == "/members" and not auth_enabled:
@@ -295,8 +298,9 @@ class Origins:
         else:
             origin = (request.header(b"origin") or b"").decode("latin-1")
             found = cors_headers(origin) if origin in self._origins else []
-        # /v3/keys, a petcd extension, also allows If-Match and If-None-Match. Browsers merge
-        # repeated Access-Control-Allow-Headers headers.
+        # Requests to /v3/keys, a petcd extension, may also send If-Match and If-None-Match. A
+        # second Access-Control-Allow-Headers header can allow them, because browsers merge repeated
+        # headers.
         return [*found, _CONDITIONS] if found and request.target.startswith("/v3/keys") else found
 
 
@@ -316,7 +320,7 @@ def _host_of(request: HttpRequest) -> str:
 
 
 def send_text(respond: Responder, status: int, text: str, *more: tuple[bytes, bytes]) -> None:
-    """Send a plain-text response, as Go's http.Error does."""
+    """Send a plain-text response with the header `nosniff`, as Go's http.Error does."""
     respond.send(status, [_TEXT, _NOSNIFF, *more], text.encode())
 
 

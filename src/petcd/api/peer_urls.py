@@ -16,7 +16,8 @@ class BadPeerUrls(ValueError):
 def read_peer_urls(urls: Iterable[str]) -> list[str]:
     """Validate and normalize peer URLs. Raises BadPeerUrls.
 
-    The result is sorted and has lowercase schemes, because member IDs are derived from the URLs.
+    The result is sorted and has lowercase schemes. A member's ID is derived from its peer URLs, so
+    the order and case that the client used must not affect the result.
     """
     texts = []
     for url in urls:

@@ -6,6 +6,7 @@ proxy's clients.
 
 from typing import Final
 
-# petcd's proxies and many other proxies add one of these headers. etcd's proxies add none, but they
-# refuse to start with a certificate that has a CN.
+# petcd's proxies and many other proxies add one of these headers. etcd's proxies add none. That is
+# safe, because they refuse to start if their client certificate has a common name (CN), so their
+# certificate cannot identify a user.
 BY_PROXIES: Final = frozenset((b"petcd-proxied", b"x-forwarded-for", b"forwarded", b"via"))

@@ -1,8 +1,9 @@
-"""The interfaces that the services need from the server process.
+"""The interfaces that the gRPC and HTTP services need from the server process.
 
-The services only translate requests. The server process (the `Host`) owns the event loop, the Raft
-log and the member. The interfaces use callbacks instead of coroutines because results arrive in
-batches of hundreds, and a plain call per result is much cheaper than resuming a task.
+The services only translate client requests into proposals and reads, and the results into
+responses. The server process (the `Host`) owns the event loop, the Raft log and the member. The
+interfaces use callbacks instead of coroutines because results arrive in batches of hundreds, and a
+plain call per result is much cheaper than resuming a task.
 """
 
 from collections.abc import Callable, Generator, Iterable, Sequence
@@ -14,8 +15,9 @@ from petcd.member import Member
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import RangeRequest
 
-# Called as finish(context, outcome) when the request is applied, rejected or timed out. If the
-# request failed, the outcome is an exception.
+# A callback that the host calls as finish(context, outcome) when a request is applied, is rejected
+# or times out. `context` is the value that the caller passed along with the callback. `outcome` is
+# the request's result, or an exception if the request failed.
 Finish = Callable[[Any, object], None]
 
 
@@ -63,9 +65,10 @@ class Maintenance(Protocol):
         ...
 
     def read_export(self, export: Any, size: int, finish: Finish, context: Any) -> None:
-        """Read the next 1 to `size` bytes off the event loop. The outcome is the bytes.
+        """Read the export's next bytes off the event loop. The outcome is 1 to `size` bytes.
 
-        Only one read may be in progress, and the caller must not read past the end.
+        The caller must wait for one read to finish before starting the next, and must not read past
+        the end of the file.
         """
         ...
 
@@ -81,7 +84,8 @@ class Maintenance(Protocol):
 class MemberChanges(Protocol):
     """Membership changes and leadership transfer.
 
-    Unless stated otherwise, the outcome is the list of MemberInfo after the change, or an
+    Each method reports its outcome by calling `finish(context, outcome)`. Unless the method says
+    otherwise, the outcome is the list of all members (MemberInfo) after the change, or an
     exception.
     """
 
@@ -109,7 +113,7 @@ class MemberChanges(Protocol):
 
 
 class Leases(Protocol):
-    """Lease operations that only the leader can serve. They can be called on any member."""
+    """Lease operations that only the leader can serve. A follower forwards them to the leader."""
 
     def renew(self, lease_id: int, finish: Finish, context: Any) -> None:
         """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
@@ -138,7 +142,11 @@ class PasswordLogin(Protocol):
         ...
 
     def checked(self, rejection: Exception | None, revision: int) -> None:
-        """Receive the result: an error, or None if the password is valid at this auth revision."""
+        """Receive the result of the password check.
+
+        `rejection` is the error if the check failed, and None if the password is valid. `revision`
+        is the auth revision at which the password was valid.
+        """
         ...
 
 
@@ -146,16 +154,27 @@ class Logins(Protocol):
     """Verifies passwords, issues tokens and resolves tokens to users."""
 
     def check(self, login: PasswordLogin) -> None:
-        """Verify a password. The hash runs off the event loop unless the result is cached."""
+        """Verify the password of `login`, and report the result to `login.checked`.
+
+        The password is hashed off the event loop. Hashing is skipped if the result for this
+        password is cached.
+        """
         ...
 
     def batch_proposal(self, propose: Callable[[], None]) -> None:
-        """Call `propose`, which proposes one login's Raft entry, now or with the next batch of
-        logins."""
+        """Call `propose`, which proposes one login's Raft entry.
+
+        `propose` is called immediately, unless a batch of logins was just proposed. In that case it
+        is called with the next batch.
+        """
         ...
 
     def pace_response(self, respond: Callable[[], None]) -> None:
-        """Call `respond` soon. Responses are paced so that a burst does not delay other calls."""
+        """Call `respond`, which sends one login's response, in a later event-loop iteration.
+
+        The responses to a burst of logins are spread over time, so that they do not delay other
+        calls.
+        """
         ...
 
     def random_part(self) -> str:
@@ -172,8 +191,9 @@ class Logins(Protocol):
     def identity(self, token: str) -> Identity:
         """Return the user that a token belongs to. Raises InvalidToken.
 
-        This member recognizes a simple token issued by another member once it has caught up far
-        enough to serve a linearizable read.
+        A simple token that another member issued is unknown here until this member has applied the
+        login's Raft entry. After a linearizable read, this member is sure to have applied that
+        entry.
         """
         ...
 
@@ -191,11 +211,15 @@ class Callers(Protocol):
         ...
 
     def denial(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
-        """Run `check(user, *what)` and return the error that it raises, or None if it passes."""
+        """Run `check(user, *what)` for the call's user. Returns the error raised, or None."""
         ...
 
     def should_retry(self, call: UnaryCall, outcome: object) -> bool:
-        """Return whether to retry a write because users or roles changed before it was applied."""
+        """Return whether a write should be proposed again, given its `outcome`.
+
+        This is the case if the write failed only because authentication was enabled, or users or
+        roles changed, between its proposal and its application.
+        """
         ...
 
     def admit(
@@ -205,9 +229,10 @@ class Callers(Protocol):
         proceed: Callable[[], None],
         reject: Callable[[Exception], None],
     ) -> None:
-        """Call `proceed` if the user passes `check`, and `reject` otherwise.
+        """Call `proceed` if the call's user passes `check`, and `reject` otherwise.
 
-        Before rejecting, a member that has a leader catches up with it and checks again.
+        If `check` fails and there is a leader, this member first waits for a linearizable read and
+        runs `check` again, because its copy of the users and roles may have been stale.
         """
         ...
 
@@ -216,7 +241,11 @@ class OldMembers(Protocol):
     """Finds members whose version is too old to run with authentication enabled."""
 
     def find(self, finish: Finish, context: Any) -> None:
-        """Check all members. The outcome is None, or MemberTooOld for the first old member."""
+        """Check all members' versions.
+
+        The outcome is None if no member is too old, and otherwise a MemberTooOld error for the
+        first such member.
+        """
         ...
 
 
@@ -263,7 +292,7 @@ class Host(Protocol):
         ...
 
     def forget_each(self, first_id: int, count: int) -> None:
-        """Stop waiting for the outcomes of `count` requests, starting at `first_id`."""
+        """Cancel the `finish` callbacks of `count` proposals whose IDs start at `first_id`."""
         ...
 
     def read(self, serve: Callable[[Any, object], None], context: Any) -> None:
@@ -282,13 +311,17 @@ class Host(Protocol):
         ...
 
     def range_ended(self, started_s: float, request: RangeRequest, response_bytes: int) -> None:
-        """Log a warning if a Range request that began at `started_s` (`monotonic_s`) was slow."""
+        """Log a warning if a Range request was slow. `started_s` comes from `monotonic_s`."""
         ...
 
     def raise_nospace(self) -> None:
-        """Propose the NOSPACE alarm for this member, unless a proposal is already in progress."""
+        """Propose the NOSPACE alarm for this member, unless it is already being proposed."""
         ...
 
     def drive(self, steps: Generator[object, None, Any], done: Finish, context: Any) -> None:
-        """Run a generator on the event loop in time slices, and pass its result to `done`."""
+        """Run the generator `steps` on the event loop, letting other work run where it yields.
+
+        When the generator ends, `done(context, outcome)` receives its return value or its
+        exception.
+        """
         ...

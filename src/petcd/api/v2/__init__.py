@@ -1,1 +1,5 @@
-"""etcd's v2 API over HTTP. This package only translates; `petcd.member.v2` has the key tree."""
+"""etcd's v2 API over HTTP.
+
+This package only parses requests and formats responses. `petcd.member.v2` implements the tree of v2
+keys and directories.
+"""

@@ -102,10 +102,11 @@ class AuthHandler:
 
     @staticmethod
     def _enable(exchange: Exchange, context: None, old_member: object) -> None:
-        """Enable authentication with v2 semantics.
+        """Enable authentication, unless `old_member` is an error about a member that is too old.
 
-        The root user gets the root role. Clients without credentials keep full access until an
-        administrator changes the guest role.
+        To match v2 semantics, this first grants the root role to the root user, and creates a guest
+        role with full access if there is no guest role. Clients without credentials have the guest
+        role's permissions, so they keep full access until an administrator changes that role.
         """
         if isinstance(old_member, Exception):
             exchange.fail(Failure(409, str(old_member)))

@@ -1,8 +1,8 @@
 """One /v2/auth request: parses its JSON body, proposes its changes and sends its response.
 
-Changes are proposed one at a time as v3 auth entries, because etcd members and snapshots support
-only v3 auth data. A request is not atomic: if one entry is rejected, the earlier entries stay
-applied.
+One request can make several changes, such as creating a user and granting roles. Each change is
+proposed as a separate v3 auth entry, because etcd members and snapshots support only v3 auth data.
+A request is therefore not atomic: if one entry is rejected, the earlier entries stay applied.
 """
 
 import json

@@ -1,4 +1,8 @@
-"""/v2/auth/roles: the v3 roles, whose key ranges the `patterns` module shows as path patterns."""
+"""/v2/auth/roles: the v2 interface to the v3 roles.
+
+A v3 role has permissions on key ranges. The `patterns` module converts these ranges to and from v2
+path patterns such as `/foo/*`.
+"""
 
 from collections.abc import Callable
 

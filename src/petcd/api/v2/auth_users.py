@@ -158,7 +158,7 @@ def _check_roles(users: AuthStore, roles: Iterable[str]) -> None:
 
 
 def grant(user: str, role: str) -> Change:
-    """Return the entry that grants a role to a user."""
+    """Return the Raft entry that grants a role to a user."""
     return log_fields.USER_GRANT_ROLE, a.AuthUserGrantRoleRequest(user=user, role=role)
 
 

@@ -5,12 +5,14 @@
     no header, with --client-cert-auth  the user named by the CN of the client's certificate
     no header                           anonymous, with the `guest` role's permissions, if any
 
-A certificate authenticates only the direct peer of the connection. It is ignored if a proxy marks
-the request as forwarded. It is also ignored on cross-origin browser requests, because browsers
-present certificates automatically.
+A client certificate identifies only the process that opened the connection. The certificate is
+therefore ignored if a header shows that a proxy forwarded the request. It is also ignored on
+cross-origin browser requests, because a browser presents the user's certificate automatically, even
+for a request made by a malicious page.
 
 A lagging member may not know the latest users and permissions. Before denying a request, the member
-therefore waits for a linearizable read and checks again, unless there is no leader.
+therefore waits for a linearizable read and checks again. If there is no leader, the member denies
+the request immediately.
 """
 
 import binascii
@@ -32,7 +34,11 @@ Check = Callable[[Identity], None]
 
 
 class V2Callers:
-    """Authenticates and authorizes v2 requests. `with_certificates` is --client-cert-auth."""
+    """Authenticates and authorizes v2 requests.
+
+    `with_certificates` is the value of --client-cert-auth: if true, the CN of a client certificate
+    identifies the user.
+    """
 
     def __init__(self, host: Host, with_certificates: bool) -> None:
         self.host = host
@@ -47,10 +53,10 @@ class V2Callers:
         proceed: Callable[[Identity], None],
         reject: Callable[[Exception], None],
     ) -> None:
-        """Call `proceed` if the user passes `check`, and `reject` otherwise, immediately or later.
+        """Call `proceed` if the request's user passes `check`, and `reject` otherwise.
 
-        While authentication is disabled, nothing is checked, and `proceed` receives the empty
-        identity `NOBODY`.
+        The callback may run before or after this method returns. While authentication is disabled,
+        nothing is checked, and `proceed` receives the empty identity `NOBODY`.
         """
         if self.users.enabled:
             access_check = _AccessCheck(
@@ -165,7 +171,11 @@ class _AccessCheck:
             self._proceed(who)
 
     def _reject_or_recheck(self, rejection: Exception) -> None:
-        """Reject the request, or first catch up if this member's auth state may be stale."""
+        """Reject the request, unless this member's users and roles may be stale.
+
+        In that case, wait for a linearizable read, at most once per request, and then call
+        `recheck`.
+        """
         host = self._callers.host
         if self._has_caught_up or not host.member.leader_id or not isinstance(rejection, AuthError):
             self._reject(rejection)
@@ -196,12 +206,15 @@ def _recheck(access_check: Any, failure: object) -> None:
 
 
 def basic_credentials(given: bytes) -> tuple[str, str] | None:
-    """Parse a Basic Authorization header as Go does. Returns (name, password), or None."""
+    """Parse a Basic Authorization header. Returns (name, password), or None if it is malformed.
+
+    As in Go, the word "Basic" is case-insensitive and the base64 text must be padded.
+    """
     if given[:6].lower() != b"basic " or len(given) % 4 != 2:
         return None
     try:
         name, colon, password = binascii.a2b_base64(given[6:], strict_mode=True).partition(b":")
     except binascii.Error:
         return None
-    # A name that is not valid UTF-8 matches no user.
+    # Invalid UTF-8 is not an error here: a name with invalid bytes simply matches no user.
     return (name.decode("utf-8", "replace"), password.decode("utf-8", "replace")) if colon else None

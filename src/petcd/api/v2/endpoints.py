@@ -6,12 +6,13 @@
     /v2/stats/NAME                stats
     /v2/auth/...                  auth
 
-Paths are decoded as in Go. A path with empty or dot segments is redirected to its cleaned form, as
-Go's router does before etcd sees the request.
+Paths are percent-decoded as in Go: `+` stays literal, and an invalid escape is rejected with 400. A
+path with empty, `.` or `..` segments gets a 301 redirect to the equivalent path without them. In
+etcd, Go's HTTP router sends this redirect.
 
-While authentication is enabled, the `keys` module checks permissions for each key request. Users,
-roles and membership changes require the root role. As in etcd, the member list and the statistics
-are public.
+While authentication is enabled, the `keys` module checks permissions for each key request. Requests
+about users and roles, and requests that change the membership, require the root role. As in etcd,
+anyone may read the member list and the statistics.
 """
 
 from collections.abc import Callable, Sequence
@@ -60,9 +61,9 @@ class V2Endpoints:
         """Create the handlers.
 
         The caller must notify `watchers` and `listings` of every change to the store. `clock_ns`
-        returns Unix time. `appends` provides Raft append statistics, and is None if there are no
-        peers. `with_certificates` is --client-cert-auth: the CN of a client certificate identifies
-        the user.
+        returns Unix time in nanoseconds. `appends` provides statistics on Raft append messages, and
+        is None if this member has no peers. `with_certificates` is the value of --client-cert-auth:
+        if true, the CN of a client certificate identifies the user.
         """
         self._callers = V2Callers(host, with_certificates)
         self._keys = KeysHandler(

@@ -95,13 +95,17 @@ class KeysError(Exception):
 
 
 def keys_error(rejection: Exception) -> KeysError:
-    """Convert an exception to a v2 error. The default is code 300 with the exception's message."""
+    """Convert an exception to a v2 error.
+
+    An exception without a v2 error code of its own gets code 300 (Raft Internal Error), with the
+    exception's message as the cause.
+    """
     if isinstance(rejection, KeysError):
         return rejection
     if isinstance(rejection, v2.V2Rejected):
         return KeysError(_NUMBERS[type(rejection)], rejection.cause, rejection.index)
     if isinstance(rejection, AuthError):
         return KeysError(UNAUTHORIZED, NO_CREDENTIALS)
-    if isinstance(rejection, V2NotWritable):  # etcd's clients would read a 500 as "no leader"
+    if isinstance(rejection, V2NotWritable):  # not 500, which clients read as "no leader"
         return KeysError(ROOT_READ_ONLY, status_of(rejection)[1])
     return KeysError(RAFT_INTERNAL, status_of(rejection)[1])

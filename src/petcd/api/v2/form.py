@@ -5,8 +5,8 @@
     urlencoded body (PUT, POST) -----'
     any other body                     is ignored, but its Content-Type must be well-formed
 
-A semicolon is an ordinary character. etcd 3.5.1 treats it as a separator and silently truncates
-values.
+petcd treats a semicolon as an ordinary character. etcd 3.5.1 treats it as a separator like `&`, and
+so silently truncates a value that contains a semicolon.
 """
 
 import re
@@ -17,13 +17,14 @@ from petcd.go_text.quoting import quote
 from petcd.transport.http import HttpRequest
 
 URLENCODED: Final = b"application/x-www-form-urlencoded"
-# A form with more name=value pairs than this is not split up front; each name is searched for on
-# demand. The API has only 14 parameters, so only a malicious client sends this many. Go parses all
-# pairs (since 1.25.6, up to 10,000).
+# A form with more name=value pairs than this is not split into a dictionary. Instead, `Form.get`
+# searches the form's text for the requested name. The v2 API has only 14 parameters, so only a
+# malicious client sends this many pairs. Go, by contrast, parses all pairs (since Go 1.25.6, up to
+# 10,000).
 PAIRS_MAX: Final = 100
-# `_ZEROS` maps every hexadecimal digit to 0, so that every valid escape becomes %00.
 _PERCENT: Final = 0x25
 _PLUS: Final = 0x2B
+# `_ZEROS` maps every hexadecimal digit to 0, so that every valid escape becomes %00.
 _ZEROS: Final = bytes.maketrans(b"123456789abcdefABCDEF", b"0" * 21)
 _QUOTED_PRINTABLE: Final = bytes.maketrans(b"%", b"=")
 _TOKEN: Final = rb"[!#$%&'*+.^_`|~0-9A-Za-z-]++"
@@ -48,7 +49,7 @@ class Form:
 
     def __init__(self, encoded: bytes) -> None:
         self._fields: dict[bytes, bytes] = {}
-        self._unsplit = b""  # used above PAIRS_MAX: all pairs, each enclosed in ampersands
+        self._unsplit = b""  # all pairs as `&a=1&b=2&`, if there are more than PAIRS_MAX
         encoded = encoded.replace(b"+", b" ")
         self.error = _fault_of(encoded)
         if self.error is not None:
@@ -98,10 +99,10 @@ def _broken_at(text: bytes) -> int:
 
 
 def _decoded(text: bytes) -> bytes:
-    """Decode valid percent escapes.
+    """Decode the percent escapes in `text`. The caller must have checked that all are valid.
 
-    Quoted-printable is the same encoding with `=` as the escape character, and Python implements it
-    in C.
+    For speed, this converts the text to quoted-printable, which Python decodes in C.
+    Quoted-printable has the same escapes, but with `=` instead of `%`.
     """
     if text.find(b"%") < 0:
         return text
@@ -111,7 +112,7 @@ def _decoded(text: bytes) -> bytes:
 def _decoded_names(pairs: bytes) -> bytes:
     """Decode all escapes except those for %, & and =, which would be mistaken for syntax.
 
-    The remaining escapes are decoded when a value is looked up.
+    `Form.get` decodes these three escapes when it returns a value.
     """
     for kept in (b"%25", b"%26", b"%3D", b"%3d"):
         pairs = pairs.replace(kept, b"%25" + kept[1:])
@@ -124,7 +125,7 @@ def _fault_of(pairs: bytes) -> str | None:
     if at < 0:
         return None
     shown = pairs[at : at + 3].partition(b"&")[0]
-    if pairs.rfind(b"=", 0, at) <= pairs.rfind(b"&", 0, at):  # in a name, which ends at the next =
+    if pairs.rfind(b"=", 0, at) <= pairs.rfind(b"&", 0, at):  # the escape is in a name
         shown = shown.partition(b"=")[0]
     return str(BadEscape(shown))
 

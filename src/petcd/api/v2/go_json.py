@@ -78,7 +78,7 @@ def _tail(node: Node) -> bytes:
 
 
 def event_json(event: Event, now_ns: int, with_nodes: bool = True) -> bytes:
-    """Encode an event with a trailing newline. Without `with_nodes`, it has only the action."""
+    """Encode an event with a trailing newline. If `with_nodes` is false, encode only its action."""
     action = b'{"action":"%b"' % event.action.encode()
     if not with_nodes:
         return action + b"}\n"

@@ -4,12 +4,14 @@
     GET wait=true         sends headers immediately, then one event (all events with stream=true)
     PUT, POST, DELETE     proposes one Raft entry
 
-The two most common requests have a fast path: a plain GET of a file, and a PUT with only a value.
-The `keys_request` module parses all other requests.
+The two most common requests have a fast path: a GET of a file (a v2 key that is not a directory)
+without parameters, and a PUT whose only parameter is `value`. The `keys_request` module parses all
+other requests.
 
-While authentication is enabled, permissions (`petcd.member.v2.access`) are checked immediately
-before data is returned or an operation starts, and again when a write is applied. The handler
-retries a write that fails on apply because users or roles changed in the meantime.
+While authentication is enabled, the handler checks permissions (`petcd.member.v2.access`)
+immediately before it returns data, starts a watch or proposes a write. The member checks a write
+again when it applies the Raft entry. If the write fails then because users or roles changed after
+the first check, the handler retries the write.
 """
 
 import re
@@ -46,24 +48,24 @@ PREFIX: Final = "/v2/keys"
 _METHODS: Final = ("HEAD", "GET", "PUT", "POST", "DELETE")
 # Matches a request URL that has no query and whose path needs neither decoding nor cleaning.
 _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
-# A path up to this length cannot exceed the limit on path segments.
+# A path of at most this many bytes cannot have more than `paths.PARTS_MAX` segments.
 PLAIN_PATH_BYTES_MAX: Final = 2 * paths.PARTS_MAX
-# v2 clients poll the same files repeatedly, so response bodies are cached until the next write.
 AMPERSAND: Final = 0x26
+# v2 clients poll the same files repeatedly, so response bodies are cached until the next write.
 BODIES_MAX: Final = 256
 CACHED_BODY_BYTES_MAX: Final = 4096
 _DONE: Final = (nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP)
 
 
 class Signed(NamedTuple):
-    """The user of an authenticated write, and a callback `again` that retries the write."""
+    """The user of an authenticated write (`who`), and a callback that retries it (`again`)."""
 
     who: Identity
     again: Callable[[], None]
 
 
-# The context of a write: the responder, extra headers, whether to omit the nodes from the response,
-# and the user (None while authentication is disabled).
+# What is needed to respond to a proposed write: the responder, extra response headers, whether to
+# omit the nodes from the response, and the user (None while authentication is disabled).
 Context = tuple[HttpResponder, Sequence[Header], bool, Signed | None]
 
 
@@ -254,9 +256,12 @@ class KeysHandler:
         self._propose_now(request_id, body, context)
 
     def _propose_if_allowed(self, write: tuple[int, bytes, Context], rejection: object) -> None:
-        """Propose a v2 write if the cluster allows v2 writes now that this member has caught up.
+        """After a linearizable read, propose a v2 write, or fail it if v2 writes are not allowed.
 
-        By now, this member has applied every committed entry that identifies a member as petcd.
+        v2 writes are rejected while the cluster may contain etcd members. Each petcd member
+        identifies itself as petcd in a Raft entry. The linearizable read ensures that this member
+        has applied all such committed entries, so that it does not reject the write because of
+        stale information.
         """
         request_id, body, context = write
         is_refused = self._host.member.membership.v2_writes == REFUSED
@@ -340,7 +345,11 @@ class KeysHandler:
             self._show(reading)
 
     def _show(self, reading: Any, listing: Listing | None = None) -> None:
-        """Respond with the node at the path. For a directory, first obtain its `listing`."""
+        """Respond with the node at the requested path.
+
+        For a directory, the first call only requests the listing. The listing cache then calls this
+        method again with the finished `listing`.
+        """
         parsed, _, respond, more, who = reading
         if listing is not None and self._users.enabled:
             try:  # permissions may have changed while the listing was built

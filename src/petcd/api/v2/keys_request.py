@@ -1,6 +1,9 @@
-"""Parses the parameters of /v2/keys. They are validated in etcd's order, up to the first error.
+"""Parses the parameters of /v2/keys.
 
     HttpRequest + path -> KeysRequest -> etcdserverpb.Request for the Raft log
+
+The parameters are validated in the same order as in etcd, and only the first error is reported. A
+request with several invalid parameters therefore gets the same error as from etcd.
 
 Source: the behavior of etcd 3.5's v2 API.
 """
@@ -31,8 +34,9 @@ _NS_PER_S: Final = 1_000_000_000
 class KeysRequest:
     """A parsed request. The constructor raises KeysError if a parameter is invalid.
 
-    `path` is the cleaned path, and `peer` identifies the connection. `ttl_s`, `prev_exist` and
-    `refresh` are None if the request omits them.
+    `path` is the key's path without empty, `.` or `..` segments. `peer` is the client's address,
+    which identifies its connection. `ttl_s`, `prev_exist` and `refresh` are None if the request
+    omits them.
     """
 
     __slots__ = (
@@ -91,7 +95,7 @@ class KeysRequest:
         if self.ttl_s is not None:
             expiration_ns = now_ns + self.ttl_s * _NS_PER_S
             if expiration_ns > INT64_MAX:
-                expiration_ns = 0  # too large for the format, so never expire
+                expiration_ns = 0  # does not fit in an int64, so the key never expires
         return Request(
             ID=request_id,
             Method=method,

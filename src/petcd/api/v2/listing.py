@@ -1,19 +1,23 @@
 """The cached listing of one v2 directory, updated incrementally from the store.
 
-    walk       reads every key under the directory once, in time slices, at its current value
-    changes    marks each changed key as "due", which means that it must be read again
+`Listing.step` does three kinds of work, in time slices of a millisecond or two:
+
+    walk       reads the current value of every key under the directory, once, in key order
+    changes    reads each "due" key again; a key becomes due when it is written or deleted
     join       rebuilds the JSON of each chunk of the listing whose contents changed
 
 When no work remains, the listing matches the store's current revision, even if keys were written
-during the work. Neither the first listing of a huge directory nor a listing after many changes
-blocks the event loop for long, and a listing after a few changes is cheap.
+during the work. Because the work is sliced, it never blocks the event loop for long, even for a
+huge directory or after many changes. Updating a listing after a few changes is cheap.
 
-The listing omits names that start with an underscore, keys that are not valid paths, and keys under
-a path that is a file. Source: the behavior of etcd's v2 store.
+The listing omits names that start with an underscore and keys that are not valid paths. It also
+omits keys under a path that is a file: if the key /a exists, /a/b is not listed. Source: the
+behavior of etcd's v2 store.
 
-Invariant: when a key is read, every smaller key that the walk has already visited is up to date.
-Due keys are therefore processed in key order and before the walk continues, so that a file is seen
-before the keys under its path, which the listing must omit.
+Invariant: whenever the listing reads a key, its entries for all smaller keys that the walk has
+already visited are up to date. To maintain this, `step` processes the due keys in key order, and
+before it continues the walk. The listing thus learns of a file /a before it reads /a/b, which it
+must then omit.
 """
 
 from __future__ import annotations
@@ -30,21 +34,23 @@ from petcd.member.v2.nodes import Node
 from petcd.member.v2.view import V2View
 from petcd.slices import SLICE_BYTES
 
-# Keys processed per time slice, at 4 to 8 us each.
+# The number of keys that one call of `Listing.step` processes. Each key takes 4 to 8 microseconds.
 SLICE_KEYS: Final = 250
-# Each time slice also processes as many keys as were changed since the previous one, up to this
-# limit, so that the backlog cannot grow. The limit equals the maximum number of puts in one
-# event-loop iteration.
+# In addition to SLICE_KEYS, each call of `Listing.step` processes as many keys as have changed
+# since the previous call, so that the backlog of changed keys cannot grow. This constant limits
+# that extra number. It equals the maximum number of puts in one event-loop iteration.
 ARRIVED_KEYS_MAX: Final = 1_000
-# The work budget for rebuilding the chunks' JSON in one time slice: about half a millisecond.
+# The budget for rebuilding the chunks' JSON in one call of `Listing.step`, in the cost units that
+# `Chunk.join` returns. It corresponds to about half a millisecond.
 JOIN_COST_MAX: Final = 5_000
 # Rebuilding a listing is cheaper than updating it once the number of changed keys exceeds both this
-# number and half the number of its JSON fragments.
+# constant and half the number of JSON fragments in the listing.
 DUE_KEYS_MIN: Final = 1_000
-# A key shorter than this cannot exceed the limit on path segments.
+# A key with fewer bytes than this cannot have more than `paths.PARTS_MAX` path segments.
 PLAIN_KEY_BYTES_MAX: Final = 2 * paths.PARTS_MAX
 _UNDERSCORE: Final = 0x5F
-# Matches a name that is not hidden, needs no escaping, and can serve as its own sort key.
+# Matches a file name that is not hidden (hidden names start with an underscore), and that
+# `order_of` would return unchanged, so that the name can serve as its own sort key.
 _plain_name: Final = re.compile(rb"[0-9A-Za-z][!-.0-~]*").fullmatch
 
 Done = Callable[[Any, "Listing"], None]
@@ -86,7 +92,8 @@ class Listing:
     def restart(self) -> None:
         """Discard the contents and restart the walk."""
         self._fragments = Fragments()
-        self._cursor: bytes | None = self.prefix  # where the walk resumes
+        # the next key to walk, or None when the walk is done
+        self._cursor: bytes | None = self.prefix
         self._due: list[bytes] = []  # a heap of the changed keys that must be read again
         self._due_keys: set[bytes] = set()
         self._arrived = 0
@@ -99,7 +106,7 @@ class Listing:
 
     @property
     def is_far_behind(self) -> bool:
-        """Whether rebuilding the listing is cheaper than catching up."""
+        """Whether so many keys changed that rebuilding the listing is cheaper than updating it."""
         due = len(self._due)
         return due > DUE_KEYS_MIN and due > len(self._fragments) // 2
 
@@ -120,7 +127,7 @@ class Listing:
         self._fragments.forget_times()
 
     def step(self) -> bool:
-        """Work for a millisecond or two. Returns False once the listing is up to date."""
+        """Update the listing for a millisecond or two. Returns False once it is up to date."""
         budget = SLICE_KEYS + min(self._arrived, ARRIVED_KEYS_MAX)
         self._arrived = 0
         self._full_at_bytes = self._fragments.memory_bytes + SLICE_BYTES
@@ -139,7 +146,10 @@ class Listing:
         return self._fragments.join(self._now_ns, JOIN_COST_MAX)
 
     def parts(self, directory: Node) -> list[bytes]:
-        """Return the directory's JSON in parts. Call this only after `step` returned False."""
+        """Return the directory's JSON as a list of byte strings to be sent in order.
+
+        Call this only after `step` has returned False.
+        """
         opening = text_at(opening_of(directory), self._now_ns)
         return self._fragments.parts(opening, closing_of(directory))
 
@@ -160,12 +170,18 @@ class Listing:
         raise NotImplementedError
 
     def _walk(self, cursor: bytes, count: int) -> bytes | None:
-        """Process up to `count` keys. Returns the next cursor, or None at the end."""
+        """Add up to `count` keys, starting at the key `cursor`, to the listing.
+
+        Returns the key at which to resume, or None if the directory has no more keys.
+        """
         raise NotImplementedError
 
 
 class LevelListing(Listing):
-    """Lists a directory's direct children. Changes are tracked by the path of the child."""
+    """Lists a directory's direct children.
+
+    When any key under a child changes, the listing reads that child again.
+    """
 
     def note(self, key: bytes) -> None:
         """Mark the direct child that contains a changed key as needing to be read again."""
@@ -196,7 +212,7 @@ class LevelListing(Listing):
 
 
 class TreeListing(Listing):
-    """Lists a directory recursively. Changes are tracked by store key."""
+    """Lists a directory recursively. When a key changes, the listing reads that key again."""
 
     __slots__ = ("_open", "_open_order")
 
@@ -206,7 +222,11 @@ class TreeListing(Listing):
         self._enter(self.prefix[:-1])
 
     def _enter(self, path: bytes) -> None:
-        """Remember a listed directory and its sort key, since the next key is likely inside it."""
+        """Remember the directory `path` and its sort key in `_open` and `_open_order`.
+
+        The next key is likely to be in the same directory, and can then take a fast path. The
+        directory must already be in the listing.
+        """
         inside = len(path) > self._start
         self._open = path if inside else self.prefix[:-1]
         self._open_order = self._order_of(path) + b"\0" if inside else b""
@@ -237,14 +257,19 @@ class TreeListing(Listing):
             self._put_file(self._order_of(path), node)
 
     def _is_plain(self, key: bytes) -> bool:
-        """Return whether a key is the common case: a plainly named file in the cached directory."""
+        """Return whether a key qualifies for the fast path of `_update`.
+
+        The key must be directly inside the most recently used directory (`_open`), must be shorter
+        than PLAIN_KEY_BYTES_MAX, and must have a name that matches `_plain_name`.
+        """
         slash = key.rfind(b"/")
         if key[:slash] != self._open or len(key) >= PLAIN_KEY_BYTES_MAX:
             return False
         return _plain_name(key, slash + 1) is not None
 
     def _put_file(self, order: bytes, node: Node) -> None:
-        # A v3 write can create a file at the path of a directory.
+        # A v3 write can create a file at the path of a directory. The file then replaces the
+        # directory and all its contents in the listing.
         if self._fragments.put(order, LEAF, leaf_of(node)) == OPEN:
             self._fragments.discard_range(order + b"\0", order + b"\1")
 
@@ -257,9 +282,10 @@ class TreeListing(Listing):
             self._drop_if_empty(paths.parent_of(path))
 
     def _show_marker(self, path: bytes, node: Node | None) -> None:
-        """Update a directory after its marker (the key `path` + "/") was written or deleted.
+        """Update the listing after the key `path` + "/" was written or deleted.
 
-        `node` is None if the marker was deleted.
+        That key is the marker of an explicitly created directory. `node` is the directory, or None
+        if the marker was deleted.
         """
         if node is not None:
             if not self._view.store.has(path) and self._is_open(paths.parent_of(path)):
@@ -277,9 +303,9 @@ class TreeListing(Listing):
         self._fragments.put(close_order(order), CLOSE, closing_of(node))
 
     def _is_open(self, path: bytes) -> bool:
-        """Add a directory and its ancestors to the listing.
+        """Ensure that the directory `path` and its ancestors are in the listing, and return True.
 
-        Returns False, and adds nothing, if any of these paths is a file.
+        Returns False, and adds nothing, if `path` or one of its ancestors is a file.
         """
         if path == self._open:
             return True

@@ -1,19 +1,24 @@
-r"""The JSON of a directory listing, stored as sorted fragments in pre-joined chunks.
+r"""The JSON of a directory listing, stored as sorted fragments that are grouped into chunks.
+
+A fragment is the JSON of one file, or the start or end of the JSON of one directory. Each fragment
+has a kind and a sort key, which the code calls its "order":
 
     kind     order (sort key)    content
-    OPEN     a\\0b                the fields of directory a/b that precede "nodes"
-    LEAF     a\\0b\\0name          a file, or a directory that is shown without its children
-    CLOSE    a\\0b\\0\\xff          the fields of directory a/b that follow "nodes"
+    OPEN     a\0b                the fields of directory a/b that precede "nodes"
+    LEAF     a\0b\0name          a file, or a directory that is shown without its children
+    CLOSE    a\0b\0\xff          the fields of directory a/b that follow "nodes"
 
-Sorting the fragments by order sorts the listing by name at every level. The kinds of two adjacent
-fragments determine their separator (a comma or a bracket). Changing a fragment only requires
-rejoining its chunk, and a response has one part per chunk, regardless of the number of fragments.
+Sorting the fragments by their sort keys sorts the listing by name at every level. The kinds of two
+adjacent fragments determine the separator between them (a comma or a bracket). Each chunk caches
+the concatenation of its fragments. When a fragment changes, only its chunk must be concatenated
+again, and a response is assembled from one byte string per chunk instead of one per fragment.
 
-Invariants: no chunk is empty unless it is the only chunk. `firsts[i]` is at most the first order of
-chunk i, and greater than the last order of chunk i - 1. `joined` is either None or the chunk's
-fragments joined with their separators.
+Invariants: no chunk is empty unless it is the only chunk. `Fragments._firsts[i]` is less than or
+equal to the first sort key in chunk i, and greater than the last sort key in chunk i - 1.
+`Chunk.joined` is either None or the concatenation of the chunk's fragments and their separators.
 
-This module knows nothing about nodes and keys; `listing` maps them to fragments.
+This module knows nothing about v2 nodes and store keys. The `listing` module converts them to
+fragments.
 """
 
 from __future__ import annotations
@@ -27,7 +32,8 @@ NONE: Final = -1
 # A chunk with several fragments is split in two when it exceeds either limit.
 CHUNK_FRAGMENTS_MAX: Final = 512
 CHUNK_BYTES_MAX: Final = 256 << 10
-# A fragment's memory overhead, in addition to its sort key and two copies of its bytes.
+# The memory that a fragment uses in addition to its sort key and its JSON. The JSON is stored
+# twice: in the fragment, and in the chunk's concatenated bytes.
 _FRAGMENT_OVERHEAD_BYTES: Final = 80
 # The estimated cost of joining a chunk is one unit per fragment, plus one per this many bytes.
 _BYTES_PER_COST: Final = 1024
@@ -57,7 +63,7 @@ class Timed:
         return len(self.before) + len(self.after)
 
     def at(self, now_ns: int) -> bytes:
-        """Return the bytes with the TTL remaining at `now_ns` (Unix time), rounded up."""
+        """Return the JSON with the TTL remaining at Unix time `now_ns`, rounded up to seconds."""
         ttl_s = -((now_ns - self.expiration_ns) // 1_000_000_000)
         if ttl_s > 0:
             return b'%b,"ttl":%d%b' % (self.before, ttl_s, self.after)
@@ -75,7 +81,10 @@ def order_of(path: bytes) -> bytes:
 
 
 def close_order(order: bytes) -> bytes:
-    """Return the sort key of a directory's CLOSE fragment. UTF-8 names never contain byte 255."""
+    """Return the sort key of the CLOSE fragment of the directory whose sort key is `order`.
+
+    The result sorts after everything in the directory, because UTF-8 names never contain byte 255.
+    """
     return order + b"\0\xff"
 
 
@@ -194,7 +203,11 @@ class Fragments:
         firsts[0] = b""
 
     def shed(self, chunks: int) -> bool:
-        """Free some chunks of a dropped listing. Returns whether any chunks remain."""
+        """Free the last `chunks` chunks, and return whether any chunks remain.
+
+        Call this only on a listing that is no longer used. Freeing a large listing in several calls
+        avoids blocking the event loop.
+        """
         del self._chunks[-chunks:]
         return bool(self._chunks)
 
@@ -223,15 +236,16 @@ class Fragments:
         return total
 
     def forget_times(self) -> None:
-        """Mark the chunks that contain TTLs for rejoining, because time has advanced."""
+        """Discard the cached JSON of each chunk that contains a TTL, since TTLs count down."""
         for chunk in self._chunks:
             if chunk.timed:
                 chunk.joined = None
 
     def join(self, now_ns: int, cost_max: int) -> bool:
-        """Join changed chunks until about `cost_max` is spent. Returns whether work remains.
+        """Rebuild the cached JSON of the changed chunks, and return whether work remains.
 
-        Remaining TTLs are computed from `now_ns`.
+        The method stops once the costs that `Chunk.join` returns add up to `cost_max`. Remaining
+        TTLs are computed from the Unix time `now_ns`.
         """
         for chunk in self._chunks:
             if chunk.joined is None:
@@ -241,7 +255,10 @@ class Fragments:
         return False
 
     def parts(self, opening: bytes, closing: bytes) -> list[bytes]:
-        """Return the directory's JSON in parts. All chunks must already be joined."""
+        """Return the directory's JSON as byte strings, from `opening` to `closing`.
+
+        Call this only after `join` has returned False.
+        """
         parts = [opening]
         last = OPEN
         for chunk in self._chunks:

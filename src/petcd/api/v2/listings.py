@@ -1,13 +1,15 @@
-"""A cache of recently requested v2 listings, updated incrementally from the store.
+"""A cache of recently requested v2 directory listings, updated incrementally from the store.
 
-    request --- the listing is up to date, at most one time slice later ---> immediate response
-       '------- otherwise wait with other requests for the same listing ---> response from `step`
+If a requested listing is up to date, or a millisecond or two of work brings it up to date, the
+request gets its response immediately. Otherwise the request waits, with any other requests for the
+same listing, until later calls of `Listings.step` have finished the listing.
 
 Clients that poll a tree request the same listing repeatedly. After a write, only the changed keys
-are encoded again. A listing is dropped when it is evicted, when it is no longer requested, or when
-so many of its keys changed that rebuilding it is cheaper.
+are encoded again. The cache drops a listing when the cache exceeds its count or memory limit, when
+clients no longer request the listing, or when so many of its keys changed that rebuilding it is
+cheaper than updating it.
 
-Invariant: every response shows the store's current revision.
+Invariant: every response shows the directory as of the store's current revision.
 """
 
 from __future__ import annotations
@@ -20,13 +22,16 @@ from petcd.api.v2.listing_chunks import Fragments
 from petcd.member.v2.view import V2View
 from petcd.mvcc.revision import Change
 
-# The limit is low because every change is compared with every listing.
+# The maximum number of cached listings. It is low because each changed key is compared with the
+# prefix of every cached listing.
 LISTINGS_MAX: Final = 16
-# The memory limit for all listings together. 100,000 files with short values use a third of it.
+# The memory limit for all listings together. A listing of 100,000 files with short values uses a
+# third of this limit.
 MEMORY_BYTES_MAX: Final = 96 << 20
 # A sweep runs at this interval and drops each listing that was not requested since the last one.
 SWEEP_INTERVAL_S: Final = 60.0
-# Chunks of a dropped listing freed per time slice: about 10,000 fragments, or half a millisecond.
+# The number of chunks of a dropped listing that one call of `Listings.step` frees. They hold about
+# 10,000 JSON fragments, and freeing them takes half a millisecond.
 FREED_CHUNKS: Final = 24
 # The maximum number of waiting requests that receive a finished listing in one time slice.
 RESPONSES_MAX: Final = 8
@@ -45,7 +50,7 @@ class Listings:
         self._sweep_later = sweep_later
         self._sweep_is_due = False
         self._listings: dict[tuple[bytes, bool], Listing] = {}
-        self._revision = view.store.revision  # the last revision whose changes were reported
+        self._revision = view.store.revision  # the last revision that `forget` was told about
         self._dropped: list[Fragments] = []
 
     def __len__(self) -> int:
@@ -73,7 +78,8 @@ class Listings:
         listing.asked = True
         if not listing.waiters:
             listing.begin(now_ns)
-            # After the store applies changes, the cache is stale until `forget` is called.
+            # If the revisions differ, the store has applied changes that `forget` has not received
+            # yet. The listing may then be stale, so the request must wait.
             if self._revision == self._view.store.revision and not listing.step():
                 done(context, listing)
                 self._keep_bounds()
@@ -82,13 +88,16 @@ class Listings:
         self._wake()
 
     def step(self) -> bool:
-        """Work for a millisecond or two. Returns False if there is nothing to do."""
+        """Do a millisecond or two of pending work. Returns False if there is nothing to do.
+
+        The work is to free dropped listings, and to update listings that requests are waiting for.
+        """
         while self._dropped:
             if self._dropped[-1].shed(FREED_CHUNKS):
                 return True
             self._dropped.pop()
         if self._revision != self._view.store.revision:
-            return False  # `forget` will call `wake`
+            return False  # `forget` will report the new changes and call `wake`
         busy = [listing for listing in self._listings.values() if listing.waiters]
         if not busy:
             return False
@@ -106,7 +115,10 @@ class Listings:
     # -- changes ------------------------------------------------------------------------------
 
     def forget(self, changes: Sequence[Change]) -> None:
-        """Invalidate the changed keys. `changes` must end at the store's current revision."""
+        """Mark the changed keys for rereading in every listing that contains them.
+
+        The last of `changes` must have the store's current revision.
+        """
         self._revision = changes[-1].revision
         if not self._listings:
             return
@@ -121,7 +133,7 @@ class Listings:
                 self._drop(known)
 
     def forget_all(self, revision: int) -> None:
-        """Invalidate all listings when the store is at `revision` and its changes are unknown."""
+        """Invalidate all listings, because the store reached `revision` through unknown changes."""
         self._revision = revision
         for known, listing in list(self._listings.items()):
             if listing.waiters:

@@ -1,6 +1,7 @@
 """/v2/members and /v2/machines: list members and change the membership.
 
-Changes use the same proposals as the v3 API, but return v2 statuses and messages.
+A membership change proposes the same Raft entry as in the v3 API, but the response has the HTTP
+status and message of the v2 API.
 """
 
 import json

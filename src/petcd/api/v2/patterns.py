@@ -2,17 +2,20 @@
 
     /foo        the key /foo
     /foo/*      all keys with the prefix /foo/
-    *           all paths, like /*. It has its own range (without the key /, which is not a path),
-                so that clients read back the pattern that they wrote.
+    *           all paths, like /*
 
-The v3 API can grant ranges that no pattern expresses. They are shown in the notation below so that
-administrators do not overlook them. This notation can revoke a permission but cannot grant one:
+`*` and `/*` are stored as different key ranges, so that a client reads back the pattern that it
+wrote. The range of `*` differs only in that it excludes the key /, which is not a v2 path.
+
+The v3 API can grant ranges that no pattern expresses. The v2 API shows these ranges in the bracket
+notation below, so that administrators do not overlook them. A v2 client can use this notation to
+revoke a permission, but not to grant a permission on a new range:
 
     [/a, /c)    a range that is not a prefix; [/a, ) has no end, and [, ) is all keys
     [/a*]       a single key that looks like a pattern
 
-A v3 role has one permission per range, of type read, write or both. In the v2 API, a pattern can
-appear in both the read list and the write list.
+A v3 role has one permission per range, of type read, write or both. The v2 API shows a permission
+of the third type by putting its pattern in both the read list and the write list.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -41,7 +44,8 @@ _NOTHING: frozenset[str] = frozenset()
 
 # The key and range end of a permission.
 Keys = tuple[bytes, bytes]
-# A Raft entry to propose: its field number and its request.
+# A Raft entry to propose: the number of its field in InternalRaftRequest, and the request that goes
+# into that field.
 Change = tuple[int, Message]
 # Maps READ and WRITE to lists of patterns. A list is None if it is null in the request's JSON.
 Patterns = Mapping[str, Sequence[str] | None]
@@ -78,7 +82,10 @@ class RoleAccess(NamedTuple):
         return RoleAccess(after)
 
     def revoked(self, patterns: Patterns) -> "RoleAccess":
-        """Return a copy without `patterns`, ignoring any not granted. Raises BadPattern."""
+        """Return a copy with `patterns` revoked. Raises BadPattern.
+
+        A pattern that the role does not have is ignored.
+        """
         after = dict(self.of)
         for kind, pattern in _each(patterns):
             keys = self._keys_of(pattern)
@@ -104,9 +111,11 @@ def access_of(permissions: Iterable[Permission]) -> RoleAccess:
 def changes(role: str, held: Sequence[Permission], after: RoleAccess) -> list[Change]:
     """Return the Raft entries that change a role's permissions from `held` to `after`.
 
-    A grant replaces the role's existing permission for the granted range only if no earlier
-    permission in the role's list starts with the same key (`AuthStore.grant_permission`). Otherwise
-    the old permission would remain, so it is revoked first whenever access is reduced.
+    A grant normally replaces the role's existing permission on the same range. However,
+    `AuthStore.grant_permission` considers only the role's first permission with the same start key.
+    If several permissions share that start key, the old permission could remain next to the new
+    one. In that case, a change that reduces access revokes the old permission before it grants the
+    new one.
     """
     before = access_of(held).of
     found: list[Change] = []

@@ -17,19 +17,24 @@ from petcd.transport.http import Header, HttpResponder
 JSON: Header = (b"content-type", b"application/json")
 TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 NOSNIFF: Header = (b"x-content-type-options", b"nosniff")
-# Larger bodies are not joined in memory. They are streamed in portions as the client reads them.
+# A body larger than this is not concatenated in memory. It is streamed in portions of about
+# PORTION_BYTES as the client reads it.
 WHOLE_BYTES_MAX: Final = 2 << 20
 PORTION_BYTES: Final = 256 << 10
 
 
 class Responses:
-    """Writes responses. `more` always holds extra per-request headers, such as CORS headers."""
+    """Writes /v2/keys responses.
+
+    In every method, `more` holds extra headers for this response, such as CORS headers.
+    """
 
     __slots__ = ("_applied", "_fixed", "_member", "_of_raft", "_term")
 
     def __init__(self, host: Host) -> None:
         self._member = host.member
-        # Reuse the objects of unchanged headers, because the HTTP engine caches them by identity.
+        # Keep the same header tuples for as long as their values do not change, because the HTTP
+        # engine caches headers by object identity.
         self._fixed: list[Any] = [JSON, cluster_header(host)]
         self._applied = self._term = -1
         self._of_raft: list[Any] = []

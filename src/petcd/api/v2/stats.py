@@ -1,4 +1,4 @@
-"""/v2/stats: self, leader and store."""
+"""Serves /v2/stats/self, /v2/stats/leader and /v2/stats/store."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -25,7 +25,7 @@ class AppendStats(Protocol):
 
 
 class StatsHandler:
-    """Handles /v2/stats/*. Its creation time is reported as the member's start time."""
+    """Handles /v2/stats/*. It reports the time of its own creation as the member's start time."""
 
     def __init__(
         self, host: Host, clock_ns: Callable[[], int], appends: AppendStats | None = None

@@ -1,19 +1,20 @@
 """Long-poll and streaming watches of /v2/keys.
 
-The response headers are sent immediately, with the index at which the watch began. The first event
-completes the response. With stream=true, events are sent one per line until either side closes the
-connection. A slow client's stream is closed once QUEUED_BYTES_MAX are queued (etcd's limit is 100
-events), and the client resumes with waitIndex. When the member stops, the response ends without an
-event and the client retries.
+The server sends the response headers immediately, with the index at which the watch began. In a
+long poll, the first event completes the response. With stream=true, the server sends one event per
+line until either side closes the connection. The server ends a slow client's stream once more than
+QUEUED_BYTES_MAX bytes are queued for it (etcd's limit is 100 events). The client can then resume
+with waitIndex. When the member stops, the response ends without an event and the client retries.
 
-A v3 transaction can produce several events with the same index, but a long poll returns only one
-event. If the client requests the next index on the same connection, it first receives the remaining
-events. On a new connection, the server cannot tell whether the client has seen them all, so the
-remaining events are skipped.
+A v3 transaction can produce several events with the same index N, but a long poll returns only one
+event. If the client then polls with waitIndex=N+1 on the same connection, the server first returns
+the remaining events of index N, one per poll. If that poll arrives on a new connection, the server
+cannot tell which events of index N the client has seen, so it skips the remaining ones.
 
-Many watchers may wait for one event with a large value, so they share its encoded bytes.
+Many watchers may wait for one event with a large value, so the server encodes an event once for all
+of them.
 
-While authentication is enabled, a waiting watch is closed if its user loses permission.
+While authentication is enabled, the server closes a waiting watch if its user loses permission.
 """
 
 from collections.abc import Callable, Generator, Sequence
@@ -31,10 +32,12 @@ from petcd.mvcc.store import Store
 from petcd.transport.http import Header, HttpResponder
 
 QUEUED_BYTES_MAX = 1024 * 1024
-# The maximum number of connections for which the server remembers that an index has undelivered
-# events. Most clients poll again promptly.
+# After a long poll returns one of several events with the same index, the server remembers how many
+# of them that connection has received. This is the maximum number of such records. The oldest is
+# dropped first, which rarely matters because most clients poll again promptly.
 LEFT_MAX = 1_000
-# Watches checked per time slice after users or roles have changed.
+# After users or roles change, the open watches are rechecked. The check yields to the event loop
+# after this many watches.
 WATCHES_PER_SLICE = 250
 
 
@@ -91,9 +94,10 @@ class Watching:
         respond.start(200, self._responses.headers(self._store.revision, more))
 
     def recheck_permissions(self) -> Generator[None, None, None]:
-        """Close the watches that are no longer permitted.
+        """Close each watch whose user no longer has permission to watch its path.
 
-        A watch that started before authentication was enabled is treated as anonymous.
+        A watch that started before authentication was enabled is checked as a request without
+        credentials.
         """
         for count, watch in enumerate(self._watchers.open(), 1):
             if not self._access.may_watch_now(watch.who, watch.path, watch.recursive):
@@ -116,7 +120,11 @@ class Watching:
                 del self._left[next(iter(self._left))]
 
     def _json(self, event: Event) -> bytes:
-        """Return an event's JSON. It is encoded once, TTLs included, and shared by all watchers."""
+        """Return an event's JSON.
+
+        The JSON of the most recent event is cached, so all its watchers get the same bytes,
+        including the same remaining TTL.
+        """
         if event is not self._encoded:
             self._encoded_json = event_json(event, self._clock_ns())
             self._encoded = event

@@ -1,14 +1,15 @@
 """Defines who may call each method while authentication is enabled.
 
     OPEN      any client, without credentials
-    BY_KEY    users with permission for the keys; checked by the handler and again on apply
-    USER      any authenticated user; key permissions are checked as for BY_KEY
+    BY_KEY    users with permission for the request's keys; the handler checks this, and the member
+              checks a write again when it applies the Raft entry
+    USER      any authenticated user; if the call touches keys, the checks of BY_KEY also apply
     ROOT      users with the root role
     BY_ALARM  any user may list alarms, but only root may change them
-    IN_CALL   a stream, whose handler checks each request
+    IN_CALL   a streaming method, whose handler checks each request on the stream itself
 
-Methods that are not in the table are denied. The table matches etcd 3.5.33, with one stricter rule:
-etcd lets unauthenticated clients run transactions that touch no key, and petcd does not.
+Calls of methods that are not in TABLE are denied. TABLE matches etcd 3.5.33, with one stricter
+rule: etcd lets unauthenticated clients run transactions that touch no key, and petcd does not.
 """
 
 from collections.abc import Callable

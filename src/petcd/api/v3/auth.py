@@ -140,7 +140,11 @@ class AuthService:
     # -- changing -----------------------------------------------------------------------------
 
     def enable(self, call: Call, body: bytes) -> None:
-        """Handle AuthEnable. Fails if any member is too old to check permissions on apply."""
+        """Handle AuthEnable.
+
+        The call fails if any member runs a version that is too old to check permissions when it
+        applies Raft entries.
+        """
 
         def checked(context: None, rejection: object) -> None:
             if isinstance(rejection, Exception):
@@ -221,8 +225,11 @@ class AuthService:
 def _ready_hash(request: a.AuthUserAddRequest | a.AuthUserChangePasswordRequest) -> bytes | None:
     """Return the hash to propose, or None if the request's password must be hashed first.
 
-    As in etcd, UserAdd hashes an empty password and UserChangePassword does not. Unlike etcd, which
-    would create an account with an empty password, UserAdd also honors `hashedPassword`.
+    If the password is empty, UserAdd hashes the empty password, whereas UserChangePassword uses the
+    request's `hashedPassword` field. Both match etcd, with one exception: if a UserAdd request has
+    `hashedPassword` and no password, petcd uses that hash. etcd would ignore the hash and create an
+    account with an empty password.
+
     Raises InvalidPasswordHash.
     """
     if isinstance(request, a.AuthUserAddRequest):

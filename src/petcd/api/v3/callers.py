@@ -1,11 +1,13 @@
 """Identifies the user of each call and checks permissions while authentication is enabled.
 
-A handler checks permissions after all waiting, immediately before it returns data or acts. The
-permissions are therefore as current as the data in the response. The user's identity is cached on
-the call, and is resolved again if users or roles have changed.
+A handler checks permissions immediately before it returns data or acts, after any wait such as for
+a linearizable read. The permissions that it checks are therefore as current as the data in the
+response. The user's identity is cached on the call, and is looked up again if users or roles have
+changed.
 
 A lagging member may not know the latest users and permissions. Before denying a request, the member
-therefore waits for a linearizable read and checks again, unless there is no leader.
+therefore waits for a linearizable read and checks again. If there is no leader, the member denies
+the request immediately.
 """
 
 from collections.abc import Callable
@@ -45,7 +47,7 @@ class Callers:
         return known
 
     def denial(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
-        """Run `check(user, *what)` and return the error that it raises, or None if it passes."""
+        """Run `check(user, *what)` for the call's user. Returns the AuthError raised, or None."""
         try:
             check(self.who(call), *what)
         except AuthError as rejection:
@@ -70,8 +72,10 @@ class Callers:
         proceed: Callable[[], None],
         reject: Callable[[Exception], None],
     ) -> None:
-        """Call `proceed` if `check` passes. Otherwise catch up, check again and call `reject` if it
-        still fails.
+        """Call `proceed` if the call's user passes `check`, and `reject` otherwise.
+
+        If `check` fails and there is a leader, this member first waits for a linearizable read and
+        runs `check` again, because its copy of the users and roles may have been stale.
         """
         rejection = self.denial(call, check)
         if rejection is None:

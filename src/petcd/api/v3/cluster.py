@@ -55,7 +55,7 @@ class ClusterService:
             router.add(Method(_SERVICE + name, UNARY, handler))
 
     def member_list(self, call: Call, body: bytes) -> None:
-        """Handle MemberList. The read is linearizable if the request says so."""
+        """Handle MemberList. The read is linearizable only if the request sets `linearizable`."""
         try:
             request = MemberListRequest.decode(body)
         except DecodeError as error:
@@ -71,7 +71,7 @@ class ClusterService:
         self._respond((call, MemberListResponse), outcome)
 
     def member_add(self, call: Call, body: bytes) -> None:
-        """Handle MemberAdd. The response has the new, unstarted member and the full list."""
+        """Handle MemberAdd. The response has the new, unstarted member and all members."""
         try:
             request = MemberAddRequest.decode(body)
             urls = read_peer_urls(request.peerURLs)
@@ -108,8 +108,8 @@ class ClusterService:
     def member_update(self, call: Call, body: bytes) -> None:
         """Handle MemberUpdate, which changes a member's peer URLs.
 
-        Unlike etcd, petcd validates the URLs here, because other members exit when they apply
-        invalid URLs.
+        petcd validates the URLs before it proposes the change. etcd does not, and the other members
+        of an etcd cluster then exit when they apply a change with invalid URLs.
         """
         try:
             request = MemberUpdateRequest.decode(body)
@@ -133,7 +133,11 @@ class ClusterService:
         self._host.member_changes.promote(request.ID, self._respond, context)
 
     def _respond(self, context: tuple[Call, type[MemberListResponse]], outcome: object) -> None:
-        """Send the member list. All responses except MemberAdd's have the same two fields."""
+        """Send a response of the given type with the member list, or fail the call.
+
+        This serves every Cluster method except MemberAdd, because their responses all have just the
+        fields `header` and `members`.
+        """
         call, kind = context
         if isinstance(outcome, Exception):
             call.fail(*status_of(outcome))

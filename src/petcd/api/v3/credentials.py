@@ -3,9 +3,10 @@
     1. the metadata `token` or `authorization`, with or without the prefix `Bearer `
     2. with --client-cert-auth, the CN of the client's certificate
 
-A certificate authenticates only the direct peer of the connection. A request forwarded by a gateway
-or proxy arrives with the proxy's certificate, so the certificate is ignored. Tokens are always
-accepted, whether they belong to the proxy or to its client.
+A client certificate identifies only the process that opened the connection. A request forwarded by
+a gateway or proxy arrives with the proxy's certificate, so the certificate is ignored for such a
+request. A token in a forwarded request is still used, whether it belongs to the proxy or to the
+proxy's client.
 """
 
 from typing import Final

@@ -42,7 +42,7 @@ class ElectionService:
         router.add(Method(_SERVICE + b"Observe", SERVER_STREAM, self._observations.begin))
 
     def _campaign(self, call: CancellableCall, request: e.CampaignRequest) -> Waits:
-        """Handle Campaign. Responds once the caller is the leader."""
+        """Handle Campaign. Responds once the caller has won the election."""
         waiter = Waiter(self._queues, call, request.name, request.lease)
         yield from waiter.take(request.value, _NOT_LEADER)
         leader = e.LeaderKey(
@@ -51,7 +51,11 @@ class ElectionService:
         return e.CampaignResponse(header=waiter.joined, leader=leader)
 
     def _proclaim(self, call: CancellableCall, request: e.ProclaimRequest) -> Waits:
-        """Set the leader's value. As in etcd, a new lease is granted if the request has none."""
+        """Handle Proclaim, which sets the value of the election leader's key.
+
+        As in etcd, if the request names no lease, the server grants a new lease and attaches the
+        key to it.
+        """
         leader = _given(request.leader)
         lease_id = yield from self._queues.lease_or_new(call, leader.lease)
         put = PutRequest(key=leader.key, value=request.value, lease=lease_id)

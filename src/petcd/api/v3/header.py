@@ -5,7 +5,10 @@ from petcd.wire.header import ResponseHeader
 
 
 def header_message(host: Host, revision: int) -> ResponseHeader:
-    """Return the response header as a message object. The hot paths encode it directly instead."""
+    """Return the response header as a message object.
+
+    Performance-critical handlers do not call this function; they encode the header directly.
+    """
     member = host.member
     return ResponseHeader(
         cluster_id=member.membership.cluster_id,

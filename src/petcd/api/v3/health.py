@@ -11,7 +11,11 @@ _SERVICE = b"/grpc.health.v1.Health/"
 
 
 class HealthService:
-    """Handlers of the health service. Only the server as a whole (name "") has a status."""
+    """Handlers of the health service.
+
+    Only the server as a whole, which has the service name "", has a status. Individual gRPC
+    services have none.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -34,7 +38,7 @@ class HealthService:
             call.reply(HealthCheckResponse(status=ServingStatus.SERVING).encode())
 
     def watch(self, call: Call) -> None:
-        """Handle Watch. Sends the status once, since it is constant while the listener is open."""
+        """Handle Watch. Sends the status only once, because it never changes while serving."""
 
         def on_message(body: bytes) -> None:
             try:

@@ -1,10 +1,11 @@
-"""Support for services that are implemented by calling the KV and Lease handlers.
+"""Support for the Lock and Election services, which work by calling the KV and Lease handlers.
 
     call -> steps -> request -> handler -> response -> steps -> ... -> response to the call
 
-Such a service implements each call as a generator (`steps`) that yields each operation to wait for.
-The generator resumes with the operation's result, or the operation's error is raised inside it. The
-KV and Lease handlers see the caller's credentials, so they check permissions as usual. The
+These services implement each client call as a generator (`steps`). Whenever the generator needs the
+result of an operation, such as a KV request, it yields that operation. It is resumed with the
+operation's result, or the operation's error is raised at the `yield`. The KV and Lease handlers see
+the client's credentials, so they check permissions as if the client had called them directly. The
 generator keeps running after the client disconnects, because it may need to clean up.
 """
 
@@ -19,14 +20,19 @@ from petcd.wire.codec import DecodeError, Message
 
 MessageT = TypeVar("MessageT", bound=Message)
 Resume = Callable[[object], None]
-# Starts an operation and calls `resume` exactly once with the result, immediately or later.
+# An operation that a generator yields. Calling it with a `resume` callback starts the operation,
+# which calls `resume` exactly once with its result, immediately or later.
 Wait = Callable[[Resume], None]
 Waits = Generator[Wait, Any, Any]
-"""A generator of the operations that one call waits for. Unlike time-sliced work, it does not
-advance until the current operation completes."""
+"""A generator of the operations that one call waits for.
 
-# etcd's Lock and Election services report errors from KV and Lease requests with the code Unknown.
-# petcd preserves these codes, because clients act on them.
+It is resumed only when the operation that it yielded completes. A generator that `Host.drive` runs,
+by contrast, yields only to let other work run.
+"""
+
+# etcd's Lock and Election services replace the code of any error from a KV or Lease request with
+# Unknown. petcd does the same, except for the codes in this set, which it passes on because clients
+# act on them.
 _CODES_KEPT: Final = frozenset((UNAVAILABLE, PERMISSION_DENIED, UNAUTHENTICATED))
 
 
@@ -40,7 +46,10 @@ class CallError(Exception):
 
 
 class InnerCall:
-    """A request made on behalf of another call. Implements `transport.http2.call.UnaryCall`."""
+    """A KV or Lease request that the server makes while serving a client's call (the outer call).
+
+    Implements `transport.http2.call.UnaryCall`.
+    """
 
     __slots__ = ("_call", "_resume")
 
@@ -74,7 +83,10 @@ class InnerCall:
 
 
 def inner_call(call: CancellableCall, handler: Callable[..., Any], request: Message) -> Wait:
-    """Return an operation that calls another service's handler and yields the encoded response."""
+    """Return an operation that calls `handler` with `request` on behalf of `call`.
+
+    The operation's result is the encoded response.
+    """
     return lambda resume: handler(InnerCall(call, resume), request.encode())
 
 
@@ -127,6 +139,9 @@ def handler_of(
 
 
 def error_status(error: Exception) -> tuple[int, str]:
-    """Return the gRPC code and message for an error, as etcd's Lock and Election services do."""
+    """Return the gRPC code and message that a Lock or Election call reports for an error.
+
+    As in etcd, the code is Unknown, except that the codes in _CODES_KEPT are passed on.
+    """
     code, text = (error.code, error.text) if isinstance(error, CallError) else status_of(error)
     return code if code in _CODES_KEPT else UNKNOWN, text

@@ -1,8 +1,8 @@
 """LeaseKeepAlive: renews leases and responds in request order.
 
-The renewals of a stream run concurrently, so that the leader can confirm a batch of them with one
-quorum round trip. Once `PENDING_MAX` renewals are pending, the server stops reading from the stream
-until half of them have completed.
+The renewals of a stream run concurrently, so that the leader can confirm its leadership for a whole
+batch of renewals with one quorum round trip. Once `PENDING_MAX` renewals are pending, the server
+stops reading from the stream until half of them have completed.
 """
 
 from __future__ import annotations
@@ -49,8 +49,8 @@ class Renewals:
         except DecodeError as error:
             self._call.finish(*status_of(error))
             return
-        # Build the header before renewing. If the lease expires at this moment, the header's
-        # revision is then never higher than the revision of the revocation.
+        # Build the header before renewing. The lease may be revoked right after the renewal, and a
+        # header built later could report a successful renewal at a revision after the revocation.
         renewal = _Renewal(request.ID, header_message(host, host.member.store.revision))
         self._pending.append(renewal)
         if len(self._pending) == PENDING_MAX:
@@ -61,7 +61,7 @@ class Renewals:
             host.leases.renew(request.ID, self._renewed, renewal)
 
     def _renew_if_allowed(self, renewal: _Renewal) -> None:
-        """Renew the lease if the user has write permission for all of its keys."""
+        """Renew the lease if the user has write permission for every key attached to it."""
         host, lease_id = self._host, renewal.lease_id
         self._call.identity = None  # revalidate the token, which also extends its TTL
         host.callers.admit(

@@ -1,7 +1,7 @@
 """Internal watches, for services that wait for key changes on behalf of a client.
 
-Events are delivered only after the watch hub has served its other streams, so the callback can
-safely create and cancel watches.
+The callback is not called while the watch hub is distributing events to its streams. The events are
+queued and delivered afterwards, so the callback can safely create and cancel watches.
 """
 
 from __future__ import annotations
@@ -13,12 +13,16 @@ from petcd.api.service_host import Host
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
 
-# The limit on undelivered responses. Later events are read from the store's history afterwards.
+# When this many responses await delivery, the watch hub pauses the stream. After their delivery,
+# the hub reads the events that the stream missed from the store's history.
 _WAITING_MAX: Final = 100
 
 
 class KeyChanges:
-    """An internal watch stream. `changed` receives responses with events or a cancellation."""
+    """An internal watch stream.
+
+    The callback `changed` receives only the responses that carry events or cancel a watch.
+    """
 
     def __init__(
         self, hub: WatchHub, host: Host, changed: Callable[[list[WatchResponse]], None]

@@ -2,10 +2,11 @@
 
 RangeStream is in the `range_stream` module.
 
-Three kinds of request have a fast path. A Put body is validated and then proposed unchanged. A
-plain single-key read is served from the index and the backend without building a request object. A
-transaction of plain puts is also proposed without building a request object. All other requests are
-fully decoded.
+Three kinds of request have a fast path. The encoded body of a Put is validated and then proposed
+unchanged. A read of one key at the current revision, with no option except `serializable`, is
+served from the index and the backend without building a request object. A transaction that consists
+only of puts without options is also proposed without building a request object. All other requests
+are fully decoded.
 """
 
 from collections.abc import Callable
@@ -58,18 +59,19 @@ from petcd.wire.kv import (
 )
 
 _SERVICE: Final = b"/etcdserverpb.KV/"
-SLASH: Final = 0x2F  # hidden keys end with a slash
+SLASH: Final = 0x2F  # only a key that ends with a slash can be hidden from v3 clients
 # The maximum size of the tag and length that precede a key accepted by `parse_range_key`.
 KEY_HEAD_BYTES_MAX: Final = 3
 # A Range result is a list of buffers of encoded key-value pairs. Up to this many buffers are
 # concatenated before sending. A longer list is sent without concatenating.
 RUNS_JOINED: Final = 4
-# A transaction response may consist of many small buffers, so its limit for concatenating is a
-# total size instead of a count.
+# A transaction response of up to this many bytes is concatenated before sending. The limit is a
+# size rather than a number of buffers, because such a response may consist of many small buffers.
 JOINED_BYTES_MAX: Final = 256 << 10
-# The encodings of an explicitly empty `range_end`: first in a range or delete, then in a
-# comparison. etcd members read such a field as "all keys from `key` onwards" in a Raft entry, but
-# as absent in a client request. The field must therefore never reach the Raft log.
+# The two encodings of a `range_end` field that is present but empty: the first occurs in a range or
+# delete request, the second in a comparison. etcd treats such a field as absent in a client
+# request, but as "all keys from `key` onwards" in a Raft entry. The field must therefore never
+# reach the Raft log, so `KvService.txn` re-encodes a transaction that may contain it.
 EMPTY_RANGE_ENDS: Final = (b"\x12\0", b"\x82\x04\0")
 
 
@@ -116,7 +118,11 @@ class KvService:
     # -- range --------------------------------------------------------------------------------
 
     def range(self, call: UnaryCall, body: bytes) -> None:
-        """Handle Range. A single-key read is served immediately if it needs no read barrier."""
+        """Handle Range.
+
+        A single-key read is served immediately if it is serializable, or if this member is the only
+        voter and has applied all committed entries.
+        """
         try:
             key = parse_range_key(body)
             if key is None:
@@ -125,7 +131,7 @@ class KvService:
         except (DecodeError, MvccError) as error:
             call.fail(*status_of(error))
             return
-        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # the only optional field
+        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # no other option is possible
         if is_serializable or self._member.read_is_confirmed():
             self._respond_key(call, key)
         else:
@@ -149,7 +155,10 @@ class KvService:
             call.reply(key_response(self._header_now(), kv))
 
     def _may_read_key(self, call: UnaryCall, key: bytes) -> bool:
-        """Check read permission for a key. The separate method keeps a closure off the hot path."""
+        """Return whether the caller may read a key now. `_authorize` handles a denial.
+
+        This is a separate method so that `_respond_key`, a hot path, contains no closure.
+        """
         return self._authorize(
             call, lambda: self._respond_key(call, key), self._rules.check_range, key
         )
@@ -199,7 +208,10 @@ class KvService:
         RangeStreamSender(self._host, call)
 
     def _read_denial(self, call: UnaryCall, request: RangeRequest | TxnRequest) -> object:
-        """Recheck permission after a long read, during which it may have been revoked."""
+        """Recheck read permission, which may have been revoked during a long read.
+
+        Returns the error if the user no longer has permission, and None otherwise.
+        """
         if not self._users.enabled:
             return None
         return self._host.callers.denial(call, self._check_read, request)
@@ -213,10 +225,12 @@ class KvService:
     def _authorize(
         self, call: UnaryCall, again: Callable[[], None], check: Callable[..., None], *what: object
     ) -> bool:
-        """Return whether the caller has permission, so that denied writes are never proposed.
+        """Return whether the caller passes `check(user, *what)` now.
 
-        If the result is False, the member catches up and checks again. It then either rejects the
-        call or retries it by calling `again`.
+        Writes are checked here too, so that a denied write is never proposed. If the result is
+        False, this method has taken over the call, and the handler must return. The member waits
+        for a linearizable read, in case its users and roles are stale, and checks again. It then
+        either fails the call or calls `again` to rerun the handler.
         """
         callers = self._host.callers
         if callers.denial(call, check, *what) is None:
@@ -341,7 +355,7 @@ class KvService:
             call, lambda: self.txn(call, body), self._rules.check_txn, request
         ):
             return
-        if any(end in body for end in EMPTY_RANGE_ENDS):  # false positives are harmless
+        if any(end in body for end in EMPTY_RANGE_ENDS):  # a false match only re-encodes
             body = request.encode()
         propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
 
@@ -369,7 +383,11 @@ class KvService:
         self._respond_parts(call, self._read_denial(call, request) or outcome)
 
     def _respond_applied(self, call: UnaryCall, outcome: object) -> None:
-        """Respond to an applied write. An error must not make the client retry the write."""
+        """Respond to an applied write whose response had to be read from the store afterwards.
+
+        If a snapshot replaced the store during that read, the call fails with ResponseLost. The
+        usual error, StoreReplaced, would make the client retry a write that was already applied.
+        """
         self._respond_parts(call, ResponseLost() if isinstance(outcome, StoreReplaced) else outcome)
 
     def _respond_parts(self, call: UnaryCall, outcome: object) -> None:
@@ -399,7 +417,11 @@ class KvService:
     # -- compact ------------------------------------------------------------------------------
 
     def compact(self, call: UnaryCall, body: bytes) -> None:
-        """Handle Compact. With `physical`, respond only after the rows are deleted on disk."""
+        """Handle Compact.
+
+        If the request sets `physical`, respond only after the compacted revisions are deleted on
+        disk.
+        """
         try:
             request = CompactionRequest.decode(body)
         except DecodeError as error:

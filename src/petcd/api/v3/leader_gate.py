@@ -4,10 +4,12 @@
     no leader    calls with the metadata `hasleader: true` are rejected, except during a leadership
                  transfer; open streams with that metadata are closed after three election timeouts
 
-Unary calls that pass then go through the permission checks of the `access_gate` module.
+A unary call that is not rejected here then goes through the permission checks of the `access_gate`
+module.
 
-The checks add no cost to unary calls in the normal state, because the gate installs its wrappers
-around the handlers only while they are needed. Only new streams are always checked.
+On a voter that has a leader, the learner and leader checks cost unary calls nothing, because the
+gate wraps the unary handlers only while the member is a learner or has no leader. Streaming
+handlers are always wrapped, so every new stream is checked.
 
 Source: etcd 3.5's interceptors.
 """
@@ -24,12 +26,14 @@ from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import RangeRequest
 
-# Open streams are closed after this many election timeouts without a leader.
+# Open streams with the metadata `hasleader: true` are closed after this many election timeouts
+# without a leader.
 ELECTIONS_WITHOUT_LEADER = 3
 _STATUS = "Status"
 _RANGE = "Range"
 _SNAPSHOT = "Snapshot"
-# Closed streams are pruned from the tracked set once it has at least this many entries.
+# The gate tracks the streams that require a leader in a set. It removes closed streams from the set
+# only when the set has at least this many entries.
 _STREAMS_MIN = 64
 
 
@@ -54,7 +58,10 @@ class Gate:
         self.refresh()
 
     def refresh(self) -> None:
-        """Install or remove the guards to match the member's current state."""
+        """Add or remove the checks around the unary handlers to match the member's state.
+
+        Also close the streams that require a leader if there has been no leader for too long.
+        """
         member = self._host.member
         is_leaderless = not member.leader_id
         is_restricted = is_leaderless or member.node.raft.is_learner

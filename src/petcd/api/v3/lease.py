@@ -1,4 +1,8 @@
-"""etcdserverpb.Lease: grants and revocations are proposed; renewals and TTLs go to the leader."""
+"""etcdserverpb.Lease: grants, revokes, renews and lists leases.
+
+Grants and revocations go through the Raft log. Renewals and TimeToLive requests are served by the
+leader.
+"""
 
 from collections.abc import Generator, Iterable
 
@@ -29,7 +33,8 @@ from petcd.wire.lease import (
 
 _SERVICE = b"/etcdserverpb.Lease/"
 _POSITIVE_IDS = (1 << 63) - 1
-# Leases and keys checked per time slice when the caller's permissions must be verified.
+# LeaseLeases checks the caller's permission for every key of every lease. The check yields to the
+# event loop after this many leases and keys.
 KEYS_PER_SLICE = 500
 
 
@@ -114,7 +119,7 @@ class LeaseService:
         call.reply(LeaseRevokeResponse(header=header).encode())
 
     def keep_alive(self, call: Call) -> None:
-        """Handle LeaseKeepAlive. Each request gets one response; TTL 0 means not found."""
+        """Handle LeaseKeepAlive. Each request gets one response, with TTL 0 for unknown leases."""
         Renewals(self._host, call)
 
     def time_to_live(self, call: Call, body: bytes) -> None:
@@ -141,7 +146,7 @@ class LeaseService:
         else:
             assert isinstance(outcome, tuple), outcome
             (response.TTL, response.grantedTTL), response.keys = outcome
-        if response.keys:  # the keys came from the leader; catch up before checking permissions
+        if response.keys:  # listed by the leader; catch up with it before checking permissions
             self._host.read(self._respond_with_keys, (call, response))
         else:
             call.reply(response.encode())
@@ -180,7 +185,7 @@ class LeaseService:
         self._host.drive(self._list_steps(call), self._respond_leases, call)
 
     def _list_steps(self, call: Call) -> Generator[None, None, list[int]]:
-        """Return all lease IDs. Raises unless the caller may read every key of every lease."""
+        """Return all lease IDs. Raises AuthError unless the caller may read every leased key."""
         ids = self._lessor.leases()
         if not self._users.enabled or self._users.is_root(self._host.callers.who(call).user):
             return ids

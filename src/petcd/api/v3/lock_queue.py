@@ -4,16 +4,19 @@
 
     lease -> put the key -> wait until no older key is left -> confirm that the key still exists
 
-The algorithm and the keys match etcd's, so client-side locks and server-side locks share one queue.
-Each waiter watches only its predecessor, so deleting a key wakes one client.
+The algorithm and the key names match etcd's. Clients that implement the lock themselves, as etcd's
+Go client does, therefore share one queue with clients that call the Lock service. Each waiter
+watches only the next older key and its own key, so releasing the lock wakes only one waiter.
 
 Invariants
-* The server grants the lock to a client only if a linearizable read found the client's key
-  unchanged after all older keys were deleted.
-* A key that may already hold the lock is not deleted when its client disconnects, because the
-  client may retry on another member with the same lease and be granted the lock. The key expires
-  with its lease. If the request had no lease, the server revokes the lease that it created for the
-  call, because no client knows that lease.
+
+* The server grants the lock to a waiting client only if, after all older keys were deleted, a
+  linearizable read finds the client's key with its original create revision.
+* When a client disconnects, the server does not delete the client's key if that key may already be
+  the oldest. The client may have retried on another member with the same lease and been granted the
+  lock there. The key is deleted when its lease expires. The exception is a request that had no
+  lease: the server then revokes the lease that it created for the call, because no client knows
+  that lease.
 
 This module does not keep leases alive.
 
@@ -58,7 +61,7 @@ from petcd.wire.lock_queue import (
 )
 from petcd.wire.watch import FilterType, WatchCreateRequest
 
-# The TTL of the lease that is granted for a request without a lease.
+# If a Lock or Election request names no lease, the server grants a lease with this TTL.
 LEASE_TTL_S: Final = 60
 
 
@@ -156,7 +159,11 @@ class Waiter:
             resume(None)
 
     def _join(self, value: bytes | None, lost: str) -> Waits:
-        """Create the waiter key, unless this lease already has one. Returns the predecessor."""
+        """Create the waiter key, unless the queue already has a key for this lease.
+
+        Returns the next older waiter in the format of `_predecessor`, or None if this waiter is
+        first.
+        """
         self.key = waiter_key(self._name, self.lease_id)
         put = PutRequest(key=self.key, value=value or b"", lease=self.lease_id)
         joined: TxnResponse = yield from self._queues.txn(self._call, join_request(put))
@@ -183,10 +190,14 @@ class Waiter:
             self._queues.waiting.discard(self)
 
     def _predecessor(self, lost: str) -> Waits:
-        """Return the next older waiter's (key, create revision, store revision), or None.
+        """Return the next older waiter, or None if this waiter is first.
 
-        A local read is sufficient: the local store has this waiter's key, so any older key that the
-        store lacks has been deleted.
+        The result is (that waiter's key, its create revision, the store revision of this read).
+        Raises CallError with the message `lost` if this waiter's own key is gone.
+
+        The read need not be linearizable. The local store has applied the creation of this waiter's
+        key, and so of all older keys. Any older key that the store lacks has therefore been
+        deleted.
         """
         if self._end is not None:
             raise self._end
@@ -222,7 +233,10 @@ class Waiter:
             raise self._end
 
     def _confirm(self, lost: str) -> Waits:
-        """Confirm the key with a linearizable read, in case its lease expired unnoticed."""
+        """Check with a linearizable read that this waiter's key still exists.
+
+        The key's lease may have expired without this member having applied the revocation yet.
+        """
         response: bytes = yield inner_call(
             self._call, self._queues.kv.range, RangeRequest(key=self.key)
         )
@@ -259,11 +273,15 @@ class Waiter:
                 )
             elif isinstance(self._end, _ClientLeft) and self.revision:
                 yield from self._delete_while_waiting()
-        except Exception:  # the key is deleted when its lease expires
+        except Exception:  # if cleanup fails, the key is deleted when its lease expires
             return
 
     def _delete_while_waiting(self) -> Generator[Any, Any, None]:
-        """Delete this waiter's key, but only while an older key exists."""
+        """Delete this waiter's key, but only while an older key exists.
+
+        Without an older key, this key holds the lock, which another member may have granted to the
+        client in the meantime.
+        """
         self._end = None
         while (older := (yield from self._predecessor(""))) is not None:
             delete = DeleteRangeRequest(key=self.key)

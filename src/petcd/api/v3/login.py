@@ -2,12 +2,13 @@
 
     linearizable read -> password check (`Logins.check`) -> Raft entry -> token
 
-The entry contains the user name and the random part of the token, never the password. Users can
-change while a password is being checked. As in etcd, the password is checked again if the auth
-revision at apply time differs from the revision of the check.
+The Raft entry contains the user name and the random part of the token, never the password. A user
+may be deleted or get a new password while the password is being checked. As in etcd, the server
+therefore checks the password again if the auth revision changed between the check and the
+application of the entry.
 
 Clients configured with a name and password always log in first. If authentication is disabled, they
-receive NotEnabled and continue without a token.
+receive the error "authentication is not enabled" and continue without a token.
 """
 
 from typing import Any, Final
@@ -92,11 +93,14 @@ class _Attempt:
 
     def _propose(self, entry: bytes) -> None:
         if not self.has_ended:
-            context = self._call, self  # the slow-request warning expects the call first
+            context = self._call, self  # the slow-request log reads the call from index 0
             propose_body(self._host, self._call, AUTHENTICATE, entry, _applied, context)
 
     def applied(self, outcome: object) -> None:
-        """Respond once the entry is applied, or start again if the auth revision changed."""
+        """Respond with a token now that the login's Raft entry is applied.
+
+        If the auth revision changed after the password check, check the password again instead.
+        """
         if not isinstance(outcome, Login):
             assert isinstance(outcome, Exception), outcome
             self.reject(outcome)

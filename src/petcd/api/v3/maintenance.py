@@ -1,7 +1,7 @@
 """etcdserverpb.Maintenance: Status, Alarm, Hash, HashKV, Defragment, Snapshot, Downgrade.
 
-petcd implements no version older than 3.5, so there is nothing to downgrade to. Downgrade rejects
-every version, with the errors that etcd's clients know.
+petcd implements no etcd version older than 3.5, so there is nothing to downgrade to. Downgrade
+rejects every target version, using etcd's own error messages so that clients recognize them.
 """
 
 import re
@@ -45,7 +45,10 @@ _ALARMS = (AlarmType.NONE, AlarmType.NOSPACE, AlarmType.CORRUPT)
 
 
 def alarm_text(alarm: AlarmMember) -> str:
-    """Format an alarm as Go prints the message. Status responses and etcdctl show this text."""
+    """Format an alarm as Go prints an AlarmMember, such as `memberID:1 alarm:NOSPACE `.
+
+    Status responses and etcdctl show this text.
+    """
     kind = {AlarmType.NOSPACE: "NOSPACE", AlarmType.CORRUPT: "CORRUPT"}.get(alarm.alarm, "NONE")
     return f"memberID:{alarm.memberID} alarm:{kind} "
 
@@ -133,10 +136,10 @@ class MaintenanceService:
         call.fail(*status_of(rejection))
 
     def alarm(self, call: Call, body: bytes) -> None:
-        """Handle Alarm. As in etcd, all three actions go through the Raft log.
+        """Handle Alarm. As in etcd, GET, ACTIVATE and DEACTIVATE all go through the Raft log.
 
-        An unknown action or alarm type is not proposed, because etcd members crash when they apply
-        it.
+        A request with an unknown action or alarm type gets an empty response and is not proposed,
+        because etcd members crash when they apply such an entry.
         """
         try:
             request = AlarmRequest.decode(body)
@@ -160,7 +163,7 @@ class MaintenanceService:
         return AlarmResponse(header=header, alarms=alarms).encode()
 
     def hash(self, call: Call, body: bytes) -> None:
-        """Handle Hash, which covers all buckets. As in etcd, it is intended only for tests."""
+        """Handle Hash, which hashes all backend buckets. As in etcd, it is only meant for tests."""
         try:
             HashRequest.decode(body)
         except DecodeError as error:
@@ -204,7 +207,7 @@ class MaintenanceService:
             call.fail(*status_of(outcome))
 
     def defragment(self, call: Call, body: bytes) -> None:
-        """Handle Defragment. The member keeps serving requests while it rewrites its file."""
+        """Handle Defragment. The member keeps serving requests while it rewrites its database."""
         try:
             DefragmentRequest.decode(body)
         except DecodeError as error:

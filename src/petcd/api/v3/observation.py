@@ -5,7 +5,7 @@
             '------------------------ deleted
 
 A slow client misses intermediate values but always receives the latest value. As with watches, the
-stream ends with an error if the user loses read permission for the keys.
+stream ends with an error if the user loses read permission for the election's keys.
 """
 
 from __future__ import annotations
@@ -34,7 +34,10 @@ class Observations:
         self.permissions = WatchPermissions(queues.host)
 
     def refresh(self) -> None:
-        """Recheck permissions if users or roles changed. Call this after every Raft cycle."""
+        """Recheck the streams' permissions if users or roles changed.
+
+        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        """
         self.permissions.refresh()
 
     def begin(self, call: Call) -> None:
@@ -68,7 +71,7 @@ class _Observation:
         self._read_leader()
 
     def _read_leader(self) -> None:
-        """Read the current leader."""
+        """Read the oldest key of the election, which belongs to its leader, and call `_found`."""
         self._stop_watching()
         asked = InnerCall(self._call, self._found)
         self._all.queues.kv.range(asked, first_waiter(self._name).encode())
@@ -123,7 +126,11 @@ class _Observation:
                     return
 
     def _canceled(self, response: WatchResponse) -> None:
-        """Reread the leader after a compaction, or end the stream if permission was revoked."""
+        """Handle the cancellation of the internal watch.
+
+        If a compaction canceled the watch, read the election's leader again. Otherwise the user has
+        lost permission, so end the stream.
+        """
         if response.compact_revision:
             self._read_leader()
         else:
@@ -133,7 +140,7 @@ class _Observation:
     def _send_leader(self, header: ResponseHeader, kv: KeyValue) -> None:
         encoded = LeaderResponse(header=header, kv=kv).encode()
         if self._call.queued_bytes < STREAM_QUEUE_BYTES:
-            self._unsent = b""  # superseded by this response
+            self._unsent = b""  # drop any unsent older response
             self._call.send(encoded)
         else:
             self._unsent = encoded

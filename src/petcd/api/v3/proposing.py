@@ -23,7 +23,8 @@ def propose_body(
     """Propose an encoded request as the field `field_number` of an InternalRaftRequest.
 
     `finish(context, outcome)` receives the outcome. If the request is too large, the call fails
-    immediately instead. For a transaction, `decoded` may give the already decoded form of `body`.
+    immediately and `finish` is not called. For a transaction, the caller may pass the decoded form
+    of `body` as `decoded`, so that this member need not decode the entry again to apply it.
     """
     request_id = host.next_request_id()
     data = internal_request(request_id, field_number, body, *(call.identity or NOBODY))

@@ -1,8 +1,9 @@
-"""Proposes and responds to plain puts in batches, one batch per socket read.
+"""Proposes and responds to puts without options in batches, one batch per socket read.
 
 Each put remains its own request and its own Raft entry. The responses are sent together only if the
-whole batch is applied contiguously. A batch is accepted only if `KvService.put` would propose each
-of its puts unchanged.
+batch's entries are applied together, with no other entry between them. Otherwise each put gets its
+response separately. Puts are batched only if they could not fail any check in `KvService.put`, such
+as for permission, size or quota.
 """
 
 from itertools import repeat
@@ -15,7 +16,8 @@ from petcd.transport.http2.call import Call
 from petcd.wire.hot_puts import internal_puts, parse_plain_puts
 from petcd.wire.hot_responses import HeaderFields
 
-# An upper bound on an entry's size without the value: a short key, tags, lengths and the ID.
+# An upper bound on the size of a batched put's Raft entry without the value. It covers a key of
+# less than 128 bytes, the protobuf tags and lengths, and the request ID.
 ENTRY_OVERHEAD_BYTES: Final = 160
 
 
@@ -30,7 +32,10 @@ class PutBatches:
         self._header_fields = HeaderFields(host.header_prefix)
 
     def take(self, calls: list[Call], bodies: list[bytes]) -> bool:
-        """Propose the puts as a batch, or return False to decline (`Method.take_many`)."""
+        """Propose the puts as one batch and return True. Implements `Method.take_many`.
+
+        Returns False, and proposes nothing, if the puts must be handled one at a time.
+        """
         host = self._host
         if self._applier.users.enabled:
             return False
@@ -48,8 +53,8 @@ class PutBatches:
     def _finish(self, context: tuple[Any, ...], outcome: object) -> None:
         """Respond to one put, or to a whole batch.
 
-        If the batch was applied contiguously, the outcome of its first put has the revisions of all
-        its puts.
+        If the batch's entries were applied together, this method is called only for the first put,
+        and `outcome` is a `Revisions` object that covers all puts of the batch.
         """
         if not isinstance(outcome, Revisions):
             self._finish_one(context[:2], outcome)

@@ -139,7 +139,7 @@ class RangeStreamSender:
             yield
 
     def _count_rest(self) -> Generator[None, None, int]:
-        """Count the keys in the range that the limit excluded."""
+        """Count the keys in the range that were not sent because of the request's `limit`."""
         request = self._request
         assert request is not None
         if not self._last_key:
@@ -155,7 +155,7 @@ class RangeStreamSender:
     def _send_last(self, kvs: bytes, revision: int, more: bool, count: int) -> None:
         host = self._host
         header = header_bytes(host.header_prefix, revision, host.member.node.raft.term)
-        response = range_response(header, [], more, count) + kvs  # fields may be in any order
+        response = range_response(header, [], more, count) + kvs  # field order is irrelevant
         self._is_open = False
         self._call.send(_RANGE_RESPONSE + uvarint(len(response)) + response)
         self._call.finish()

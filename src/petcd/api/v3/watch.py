@@ -1,9 +1,9 @@
 """etcdserverpb.Watch: a stream that carries many watches.
 
-The store's `WatchHub` routes the events. This module writes them to the call and reports
-backpressure to the hub. A stream buffers at most STREAM_QUEUE_BYTES that the client has not
-accepted. Beyond that, the hub pauses the stream's watchers, which catch up from history once the
-buffer has drained.
+The store's `WatchHub` routes the events. This module writes them to the gRPC call and tells the hub
+when the client is not keeping up. Once STREAM_QUEUE_BYTES bytes are queued for a client, the hub
+pauses that stream's watches. When the queue has drained, the watches read the events that they
+missed from the store's history.
 
 While authentication is enabled, a watch requires read permission for its range. The
 `watch_permissions` module cancels the watch when the user loses that permission.
@@ -59,7 +59,10 @@ class WatchService:
         router.add(Method(b"/etcdserverpb.Watch/Watch", BIDI, self.watch))
 
     def refresh(self) -> None:
-        """Recheck permissions if users or roles changed. Call this after every Raft cycle."""
+        """Recheck the watches' permissions if users or roles changed.
+
+        Call this after every Raft cycle (one batch of messages, proposals and reads).
+        """
         self._permissions.refresh()
 
     def watch(self, call: Call) -> None:
@@ -124,7 +127,9 @@ class _Requests:
         assert request.create_request is not None
         keys = range_to_watch(request.create_request)
         check_range = self._host.member.applier.access.check_range
-        # Revalidate the token. If it has expired, the stream's existing watches continue.
+        # Clear the cached identity, so that the token is validated again for the new watch. If the
+        # token has expired, only the new watch is rejected: `checked` restores the old identity, so
+        # the stream's existing watches continue.
         call = self._call
         call.context, call.identity = call.identity, None
 
