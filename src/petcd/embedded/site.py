@@ -88,6 +88,8 @@ class Site:
 
     def _former_ports(self) -> list[int]:
         """Return the peer ports saved by an earlier run, or an empty list."""
+        if not self._options.data_dir:
+            return []
         try:
             with open(os.path.join(self._options.data_dir, _PORTS), encoding="ascii") as file:
                 found = [int(line) for line in file]

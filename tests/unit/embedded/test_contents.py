@@ -127,3 +127,10 @@ def test_two_hundred_tests_wait_less_than_a_second_for_their_keyspaces(server, c
         server.clear()
         took_s += time.process_time() - began_s
     assert took_s < 1
+
+
+def test_an_in_memory_cluster_ignores_a_file_named_ports(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "ports").write_text("the application's own file")
+    with petcd.Server(members=3) as server, server.client() as client:
+        assert len(client.members.list()) == 3
