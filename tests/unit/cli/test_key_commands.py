@@ -288,3 +288,10 @@ def test_a_dump_is_compared_as_it_comes_from_a_pipe(command: Run, client, tmp_pa
         found = command("diff", f"/dev/fd/{reading}", str(dump))
         os.close(reading)
         assert (found[0], told in found[2]) == (code, True), found
+
+
+def test_a_diff_of_v2_dumps_shows_the_values_as_stored(command: Run, tmp_path: Path) -> None:
+    (tmp_path / "left").write_bytes(dump_of_nodes('{"key":"/a","value":"here"}'))
+    (tmp_path / "right").write_bytes(dump_of_nodes('{"key":"/a","dir":true}'))
+    out = command("diff", "--values", str(tmp_path / "left"), str(tmp_path / "right"))[1]
+    assert out.splitlines()[2:5] == ["! /a", "    - here", "    + (directory)"]

@@ -13,7 +13,7 @@ from petcd.cli.flags import BOOL, STRING, Flag
 from petcd.cli.keys.bar import Bar
 from petcd.cli.keys.file import InvalidDump
 from petcd.cli.keys.names import shown, shown_value
-from petcd.cli.keys.sources import Difference, Side, differences, open_side
+from petcd.cli.keys.sources import Difference, Side, differences, open_side, v2_value
 from petcd.client.errors import ClientError
 from petcd.storage.bbolt_page import BoltCorrupt
 from petcd.wire.codec import DecodeError
@@ -55,20 +55,22 @@ def _compare(session: Session, left: Side, right: Side) -> bool:
             console.line(f"+++ {right.name}  revision {right.revision}")
         counts[0 if each.right is None else 1 if each.left is None else 2] += 1
         if not flags.boolean("quiet"):
-            _show(session, each, flags.boolean("values"))
+            _show(session, each, flags.boolean("values"), left.api)
     bar.finish()
     if any(counts) and not flags.boolean("quiet"):
         console.line(f"{counts[0]} only left, {counts[1]} only right, {counts[2]} changed")
     return any(counts)
 
 
-def _show(session: Session, found: Difference, values: bool) -> None:
+def _show(session: Session, found: Difference, values: bool, api: int) -> None:
     sign = "-" if found.right is None else "+" if found.left is None else "!"
     session.console.line(f"{sign} {shown(found.key)}")
     if values:
         for side, value in (("-", found.left), ("+", found.right)):
             if value is not None:
-                session.console.line(f"    {side} {shown_value(value)}")
+                stored = v2_value(value) if api == 2 else value
+                text = "(directory)" if stored is None else shown_value(stored)
+                session.console.line(f"    {side} {text}")
 
 
 DIFF = Command(

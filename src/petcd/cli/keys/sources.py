@@ -86,6 +86,14 @@ def _as_pair(entry: Pair | Node) -> Pair:
     return Pair(entry.key.encode(), value)
 
 
+def v2_value(tagged: bytes) -> bytes | None:
+    """Return the value of a v2 key as the user wrote it, or None for a directory.
+
+    `tagged` comes from a `Side` of the v2 API, where a first byte tells keys from directories.
+    """
+    return None if tagged == _DIRECTORY else tagged.removeprefix(_FILE)
+
+
 class Difference(NamedTuple):
     """A key whose values differ. The value is None on a side that does not have the key."""
 
