@@ -9,8 +9,8 @@ class PeerEvents(Protocol):
     """Receives network events. All methods are called on the event loop's thread."""
 
     def received(self, message: Message) -> None:
-        """A Raft message arrived. The member handles it in the next Raft cycle (one batch of
-        messages, proposals and reads)."""
+        """A Raft message arrived. The member does not handle the message immediately, but together
+        with its next batch of messages, proposals and reads."""
         ...
 
     def unreachable(self, member_id: int) -> None:

@@ -1,4 +1,8 @@
-"""Error responses in the format of Go's http.Error. Peers compare the body text."""
+"""Error responses in the format of Go's http.Error: one line of plain text.
+
+Peers recognize some errors by comparing the response body with a known text, so the format must
+match etcd's.
+"""
 
 from __future__ import annotations
 

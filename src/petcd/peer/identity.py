@@ -60,7 +60,9 @@ class Identity:
         return headers
 
     def check(self, other: Headers) -> None:
-        """Raise `IncompatibleVersion` or `ClusterIdMismatch` if the sender is incompatible."""
+        """Check the headers `other` of a peer's request. Raise `IncompatibleVersion` if either
+        member is too old for the other, and `ClusterIdMismatch` if the cluster ID is missing or is
+        not this cluster's."""
         theirs = _major_minor(other.header(b"x-server-version"))
         their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
         ours = _major_minor(self.version.encode())
@@ -71,7 +73,8 @@ class Identity:
 
 
 def names_other_cluster(headers: Headers, cluster_id: int) -> bool:
-    """Return whether the headers carry a different cluster ID. A missing ID is not a mismatch."""
+    """Return whether the headers carry a cluster ID other than `cluster_id`. A missing ID is not a
+    mismatch."""
     return headers.header(CLUSTER_ID) not in (None, format_id(cluster_id).encode())
 
 
@@ -94,8 +97,8 @@ def parse_member_id(text: str) -> int | None:
 def _major_minor(version: bytes | None) -> tuple[int, int]:
     """Return the major and minor version.
 
-    A missing version means 2.0, because etcd before 2.1 did not send one. An unparsable version is
-    also treated as too old.
+    A missing version means 2.0, because etcd before 2.1 did not send a version. An unparsable
+    version yields (0, 0). Both results are below `MIN_CLUSTER_VERSION`.
     """
     match = _VERSION.fullmatch(version or _DEFAULT_VERSION)
     return (int(match[1]), int(match[2])) if match is not None else (0, 0)

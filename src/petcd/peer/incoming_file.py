@@ -1,11 +1,14 @@
 """Writes a received snapshot file atomically and durably.
 
-    tmp<random>.snap.db in the directory -> fsync -> rename to its name -> fsync of the directory
+The data is written to `tmp<random>.snap.db` in the snapshot directory. That file is then fsynced
+and renamed to its final name, and the directory is fsynced.
 
-Writing fails before the disk is full, because the member exits if the WAL runs out of space. A
-temporary file left by a crash has the suffix `.snap.db`, so the next start finds and removes it.
-Every method may block and runs on a worker thread. `discard` may be called while another method is
-running.
+Writing deliberately fails while the disk still has some free space, because a full disk would leave
+no space for the WAL, which makes the member exit. A temporary file left by a crash has the suffix
+`.snap.db`, so the member finds and removes it at its next start.
+
+Every method may block, so callers run the methods on a worker thread. `discard` may be called while
+another method is running.
 """
 
 from __future__ import annotations
@@ -21,8 +24,9 @@ from petcd.storage.disk_space import DiskSpace
 
 PREFIX, SUFFIX = "tmp", ".snap.db"
 COPIES_ON_DISK = 2
-"""How many times the snapshot's size must be free on the disk: once for the received file, and once
-for the database that is built from it alongside the current database."""
+"""The free disk space that receiving a snapshot requires, as a multiple of the snapshot's size. One
+copy is the received file. The other is the database that is built from that file while the current
+database still exists."""
 
 
 class IncomingFile:

@@ -1,18 +1,21 @@
 """Converts between `petcd.raft.types.Message` and the encoded raftpb.Message of etcd 3.5.
 
+The fields in wire order, each with its protobuf tag byte in hexadecimal:
+
 ```
   08 type  10 to  18 from  20 term  28 log term  30 index  [3a entry]*  40 commit
   4a snapshot  50 reject  58 reject hint  [62 context]
 ```
 
-Every numeric field is written even if it is zero, and an absent snapshot is written as an empty one
-(twelve bytes). The encoder joins precomputed byte strings. The decoder has a fast path for the
-field order that all members use, and falls back to the general codec for any other input.
+Every numeric field is written even if it is zero, and an absent snapshot is written as an empty
+snapshot (twelve bytes). The encoder joins precomputed byte strings. The decoder has a fast path for
+the field order above, which etcd and petcd members both use, and falls back to the general protobuf
+codec in `wire.raftpb` for any other input.
 
-Invariants: the output equals that of `wire.raftpb`, and any input either decodes or raises
-`MalformedPeerData`. Local message types, which could control a member's storage, are rejected from
-the network. The `vote` and `responses` fields are local to a member and are neither encoded nor
-decoded.
+Invariants: the encoder produces the same bytes as `wire.raftpb`, and any input either decodes or
+raises `MalformedPeerData`. The decoder rejects the message types that Raft uses only within one
+member, because a peer could use them to control this member's storage. The `vote` and `responses`
+fields are also used only within one member, and are neither encoded nor decoded.
 
 Validating a message's content is left to Raft. The module avoids dynamic features so that mypyc can
 compile it. Source: raft.proto of etcd 3.5.
@@ -60,7 +63,8 @@ _EMPTY_SNAPSHOT: Final = raftpb.Snapshot().encode()
 _NO_SNAPSHOT: Final = b"\x4a" + uvarint(len(_EMPTY_SNAPSHOT)) + _EMPTY_SNAPSHOT
 _NO_SNAPSHOT_SIZE: Final = len(_NO_SNAPSHOT)
 _SNAPSHOT: Final = MessageType.SNAP
-# Limit of the cache of encoded (to, from) pairs. A member of a seven-member cluster uses twelve.
+# The maximum number of encoded (to, from) ID pairs that `_routes` caches. A member of a
+# seven-member cluster needs twelve: one pair per direction for each of its six peers.
 _ROUTES_MAX: Final = 256
 _routes: dict[tuple[int, int], bytes] = {}
 
@@ -165,7 +169,9 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
 
 
 def _decode_usual(data: bytes, route: Route) -> Message | None:
-    """Decode on the fast path. Return None, or raise, if the data has an unusual layout."""
+    """Decode on the fast path. If the data does not have the usual field order and the IDs of
+    `route`, or is a MsgSnap, return None or raise IndexError or `DecodeError`. The caller then uses
+    the general codec."""
     if data[0] != 0x08 or data[1] > 127 or not data.startswith(route.prefix, 2):
         return None
     pos = route.end

@@ -83,7 +83,8 @@ class PeerNetwork:
         self.client = HttpClient(dial_timeout_s, tls)
         self.counters = NetworkCounters(identity.member_id)
         self.flush_writes: Callable[[], None] | None = None
-        """Called at the end of `send` to flush the listener's writes."""
+        """Called at the end of `send` to make the peer listener write its buffered stream data to
+        the sockets immediately."""
         self.on_removed: Callable[[], None] = lambda: None
         """Called, possibly many times, when a peer reports that this member was removed."""
         self.context = Context(
@@ -183,12 +184,14 @@ class PeerNetwork:
         return self._peers.get(member_id)
 
     def active_since_s(self, member_id: int) -> float | None:
-        """Return the loop time at which the peer became active, or None if it is inactive."""
+        """Return the event loop time since which this member has had a working connection to the
+        peer, or None if the peer is unknown or currently unreachable."""
         peer = self._peers.get(member_id)
         return None if peer is None else peer.status.since
 
     def is_streaming_from(self, member_id: int, url: str) -> bool:
-        """Return whether this member is reading a stream from the peer, dialed at `url`."""
+        """Return whether this member is reading a Raft message stream from the peer over a
+        connection that this member opened to `url`."""
         peer = self._peers.get(member_id)
         return peer is not None and peer.is_streaming_from(url)
 

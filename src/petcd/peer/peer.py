@@ -6,8 +6,10 @@
              neither is open -> pipeline
 ```
 
-Two StreamReaders dial the peer's streams. Each peer also has a SnapshotUploader and a Prober. As in
-etcd, a MsgApp uses the message stream if the append stream is not open.
+The peer opens the two streams on which this member sends. For the opposite direction, two
+StreamReaders connect to the peer and read its messages. The pipeline sends each message as a
+separate POST request. Each peer also has a SnapshotUploader and a Prober. As in etcd, a MsgApp uses
+the message stream if the append stream is not open.
 """
 
 from __future__ import annotations
@@ -87,7 +89,8 @@ class Peer:
         self.picker.update(urls)
 
     def attach(self, kind: StreamKind, respond: HttpResponder) -> None:
-        """Attach the response of a stream that the peer has opened to this member."""
+        """Start sending Raft messages through `respond`, the HTTP response to a stream request that
+        the peer has made to this member."""
         (self._appends if kind is APPEND else self._messages).attach(respond)
 
     @property
@@ -96,7 +99,8 @@ class Peer:
         return self._appends.working and self._messages.working
 
     def is_streaming_from(self, url: str) -> bool:
-        """Return whether this member is reading a stream from the peer, dialed at `url`."""
+        """Return whether this member is reading a Raft message stream from the peer over a
+        connection that this member opened to `url`."""
         return any(reader.reading and reader.url == url.rstrip("/") for reader in self._readers)
 
     @property

@@ -8,12 +8,13 @@
     others                            `routes`
 
 A member that opens a stream or posts a message must belong to this cluster and have a compatible
-version (otherwise 412). It must not have been removed (410 for a stream, 403 for a message). A
-member that opens a stream must also be a known peer (404) and address this member (412). The status
-codes, the messages and the order of the checks match etcd.
+version (otherwise 412). The sender must not have been removed (otherwise 410 for a stream, 403 for
+a message). A member that opens a stream must also be a known peer (otherwise 404) and put this
+member's ID in the X-Raft-To header (otherwise 412). The status codes, the error texts and the order
+of the checks match etcd.
 
 All other requests may omit the cluster ID, as etcd members and older petcd members do. A request
-with a different cluster ID is rejected with 412.
+with another cluster's ID is rejected with 412.
 
 Other packages register their paths (members, leases, hashes) in `routes`, which maps a path to its
 handler. A path that ends with `/` matches everything under it. Source: etcd's rafthttp/http.go and
@@ -223,8 +224,9 @@ class PortHandler:
 
 
 def _is_raft_path(path: str) -> bool:
-    """Return whether this path's handler checks the cluster ID itself. Those handlers run their
-    checks in the same order as etcd."""
+    """Return whether the handler of `path` checks the cluster ID itself. The Raft message, snapshot
+    and stream handlers do, so that a request with several faults gets the same error as from etcd.
+    """
     return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
 
 

@@ -4,16 +4,16 @@ These requests do not need a running `PeerNetwork`. A joining member uses them, 
 leader when it decides the cluster version. A member's URLs are tried in order until one responds.
 Source: etcd's cluster_util.go.
 
-A different cluster may be listening at a member's URL: an old cluster that still runs, or a new one
-on the same hosts. Each request therefore carries this cluster's ID, and a response with another ID
-is discarded. etcd members and older petcd members ignore the ID in these requests, and include
-their own ID only in some responses:
+A different cluster may be listening at a member's URL: an old cluster that still runs, or a new
+cluster on the same hosts. `ClusterMembers` therefore sends this cluster's ID with each request, and
+discards a response that has another cluster's ID. etcd members and older petcd members ignore the
+cluster ID in these requests, and include their own cluster ID only in some responses:
 
-| request | cluster ID in their response | handling |
+| request | do those members send the cluster ID? | a response without the ID is |
 | --- | --- | --- |
-| hash | yes | a response without the ID is discarded |
-| lease, promotion | only in etcd's promotions | see `server.peer_port` |
-| version, time | no | accepted, because it cannot damage data |
+| hash | yes | discarded |
+| lease, promotion | only etcd, and only for a promotion | handled in `server.peer_port` |
+| version, time | no | accepted, because it cannot corrupt data |
 """
 
 from __future__ import annotations
@@ -35,9 +35,10 @@ from petcd.transport.http1.connection import TlsFailed
 from petcd.transport.http1.response import ExchangeFailed
 
 MEMBERS_TIMEOUT_S = 10.0
-"""The timeout per URL, as in etcd."""
+"""The timeout for fetching the member list from one URL. etcd uses the same value."""
 VERSION_TIMEOUT_S = 5.0
-"""The timeout per URL. etcd has no separate timeout for this request."""
+"""The timeout for fetching a member's version from one URL. etcd has no separate timeout for this
+request."""
 
 _Result = TypeVar("_Result")
 
@@ -143,13 +144,14 @@ class ClusterMembers:
     async def comparable_hashes(
         self, members: Iterable[MemberInfo], own: PeerHash, timeout_s: float
     ) -> dict[int, PeerHash | None]:
-        """Query all members' HashKV at the revision of this member's hash `own`, preferring results
-        that have the same compact revision as `own`.
+        """Query all members' HashKV at the revision of this member's hash `own`. Two hashes are
+        comparable only if they have the same compact revision.
 
-        If a member compacted at exactly this revision, it returns the hash that it stored during
-        that compaction. That hash starts at the previous compaction, so it is not comparable. If
-        nothing has been written since, this method uses that member's hash at its current revision
-        instead.
+        A member that compacted at exactly `own.revision` returns the hash that it stored during
+        that compaction. The stored hash covers the history since the previous compaction, so it is
+        not comparable with `own`. Each member that reports a different compact revision is
+        therefore queried again, for the hash at its current revision. The second result replaces
+        the first if that member's current revision is still `own.revision`.
         """
         by_id = {member.id: member for member in members}
         results = await self.hashes(by_id.values(), own.revision, timeout_s)

@@ -1,14 +1,15 @@
 """Receives a database snapshot from a peer. The request body is the Raft message, then the file.
 
 ```
-  head ------> saving --------------> committed: events.snapshot_received(message, path), 204
-  (message)    (incoming_file)
+  decode the message --> save the file --> events.snapshot_received(message, path), respond 204
+                         (incoming_file)
 ```
 
 The body is written to the file in chunks on the executor. The amount of buffered data is bounded,
-and backpressure slows the sender. An incomplete snapshot leaves no file. A snapshot that does not
-fit on the disk is rejected before it is transferred. etcd members do not announce the size, so
-their snapshots are rejected when free space runs low. The responses match etcd's.
+and backpressure slows the sender. An incomplete snapshot leaves no file. If the Content-Length
+shows that a snapshot does not fit on the disk, the snapshot is rejected before it is transferred.
+etcd members send no Content-Length, so their snapshots are rejected only during the transfer, when
+free space runs low. The HTTP responses match etcd's.
 """
 
 from __future__ import annotations
@@ -192,7 +193,8 @@ class SnapshotSink:
                 self.more_wanted()
             name = f"{index:016x}.snap.db"
             path = await loop.run_in_executor(self._executor, file.commit, name)
-        except BaseException:  # also handles cancellation by a disconnect during the fsync
+        # Includes the cancellation that occurs if the sender disconnects, even during the fsync.
+        except BaseException:
             self._executor.submit(file.discard)
             raise
         self._context.counters.snapshot_syncs.observe(file.sync_s)

@@ -24,7 +24,8 @@ CHUNK_BYTES = 256 << 10
 STALL_MAX_S = 30.0
 """The upload fails if the peer accepts no data for this long."""
 RESPONSE_TIMEOUT_S = 300.0
-"""The response timeout, which allows the peer to fsync the whole file. etcd has no timeout."""
+"""How long to wait for the response after the upload, in seconds. The value is large because the
+peer fsyncs the whole file before it responds. etcd has no timeout."""
 _OCTETS: Header = (b"content-type", b"application/octet-stream")
 
 
@@ -84,7 +85,8 @@ class SnapshotUploader:
         counters.in_flight += 1
         try:
             await self._post(url, frame(message), body, size_bytes)
-        # Report every kind of failure: until then, Raft pauses replication to this peer.
+        # Catch every exception, because Raft pauses replication to this peer until the result of
+        # the upload is reported.
         except Exception as error:
             self._failed(url, message, size_bytes, error)
         else:

@@ -115,7 +115,8 @@ class StreamReader:
     def end(self) -> None:
         """Handle the end of the response.
 
-        The end of an open stream does not mark the peer inactive; the next dial decides that.
+        If the stream was open, the peer is not marked inactive unless the next attempt to connect
+        fails.
         """
         if self._is_open:
             self._log("lost TCP streaming connection with remote peer")

@@ -20,7 +20,8 @@ STREAM_BYTES_MAX = 16 << 20
 
 
 class StreamWriter:
-    """One stream to one peer. It can send only while a connection is attached."""
+    """Sends one stream of Raft messages to one peer. It can send only while the peer has an open
+    stream request, whose response was passed to `attach`."""
 
     def __init__(
         self, context: Context, peer_id: int, kind: StreamKind, status: PeerStatus
@@ -39,7 +40,7 @@ class StreamWriter:
 
     @property
     def working(self) -> bool:
-        """Whether a connection is attached."""
+        """Whether the peer has this stream open, so that `send` may be called."""
         return self._respond is not None
 
     @property
@@ -49,8 +50,8 @@ class StreamWriter:
         return waiting + self._pending_bytes
 
     def attach(self, respond: HttpResponder) -> None:
-        """Attach the response of the peer's new stream request, and end the previous response, if
-        any."""
+        """Start writing to `respond`, the HTTP response to the peer's new stream request. End the
+        response to the peer's previous request, if any."""
         self.detach()
         self._respond = respond
         self._encoder = self._kind.writer()

@@ -8,10 +8,13 @@
             2  message: 8 bytes length, message
 ```
 
-All lengths are big endian. The append stream (msgapp v2 in etcd) omits what both ends already know:
-during steady replication, each message continues where the previous one ended, in the same term.
-Both ends track that (term, index). Kind 2 sets it, and each entry of kind 1 advances the index. On
-the message stream, the link heartbeat is a MsgHeartbeat whose sender and receiver are 0.
+All lengths are big endian. During steady replication, each MsgApp continues at the log index where
+the previous MsgApp ended, in the same term. The append stream (msgapp v2 in etcd) then omits the
+term and index, which the sender and the receiver both track. A full message (kind 2) sets the
+tracked term and index, and each entry of an entries-only message (kind 1) increments the index.
+
+A link heartbeat only keeps the connection alive and is not passed to Raft. On the message stream,
+it is a MsgHeartbeat whose sender and receiver are 0.
 
 The readers accept chunks of any size and return complete messages. They raise `MalformedPeerData`
 for invalid data, including non-consecutive entries, and cannot be used after that. A length above
@@ -156,8 +159,8 @@ class AppendReader:
 
     `_term` and `_index` are the Raft log position at which the previous message ended. While an
     entries-only message (kind 1) is being decoded, `_entries` holds the entries so far, `_left`
-    counts the remaining entries, and `_bytes_left` is their size limit in bytes. Otherwise
-    `_entries` is None.
+    counts the remaining entries, and `_bytes_left` is how many bytes the remaining entries may take
+    in total. Between messages, `_entries` is None.
     """
 
     __slots__ = (
@@ -206,8 +209,9 @@ class AppendReader:
     ) -> tuple[int, int]:
         """Decode the start of a message.
 
-        Like the other `_take` methods, return the new position and the number of bytes needed from
-        there to continue, which is 0 if the item was complete.
+        Like the other `_take` methods, return (new position, bytes needed). If the item is
+        incomplete, the second value is how many bytes must be available from that position before
+        decoding can continue. Otherwise the second value is 0.
         """
         kind = data[pos]
         if kind == _HEARTBEAT:

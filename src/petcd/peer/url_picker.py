@@ -21,6 +21,7 @@ class UrlPicker:
         return self._urls[self._picked]
 
     def unreachable(self, url: str) -> None:
-        """Move to the next URL if `url` is current. Repeated failure reports are ignored."""
+        """Report that `url` failed, and move to the next URL. A report about any URL other than the
+        current URL is ignored, so several connections that fail on one URL cause only one move."""
         if url == self._urls[self._picked]:
             self._picked = (self._picked + 1) % len(self._urls)

@@ -1,14 +1,15 @@
 """Certificate authorities (CAs), and the certificates that they issue.
 
-Each is stored in one PEM file, so that it is replaced atomically and its parts always match:
+Each CA and each issued (leaf) certificate is stored with its private key in one PEM file, so that
+the file can be replaced atomically and the key always matches the certificate:
 
     CA      key and certificate; during a rotation also the cross-signed and old CA certificates
     leaf    key and certificate; during a rotation also the cross-signed CA certificate
 
 The cross-signed certificate is the new CA's certificate, signed by the old CA. It is sent as an
-intermediate, so a peer that trusts only the old CA accepts certificates from the new CA. A peer
-with the new trust bundle trusts both CAs. Members and clients can therefore receive their new files
-in any order.
+intermediate certificate in the TLS handshake, so a peer that trusts only the old CA accepts
+certificates from the new CA. A peer with the new trust bundle trusts both CAs. During a CA
+rotation, members and clients can therefore receive their new files in any order.
 
 This module does no I/O and reads no clock: the caller passes `now`.
 """
@@ -111,7 +112,8 @@ class Authority:
 
     @staticmethod
     def make(name: str, now: datetime.datetime) -> "Authority":
-        """Create a self-signed CA. Its name gets the date and eight random hex digits."""
+        """Create a self-signed CA. Its common name is `name`, followed by the date and eight random
+        hex digits."""
         key, serial = ec.generate_private_key(ec.SECP256R1()), x509.random_serial_number()
         subject = _subject(f"{name} {now:%Y-%m-%d} {f'{serial:040x}'[:8]}")
         end = now + AUTHORITY_LIFETIME
@@ -120,7 +122,8 @@ class Authority:
         return Authority(Identity(key, builder.sign(key, hashes.SHA256())))
 
     def successor(self, name: str, now: datetime.datetime) -> "Authority":
-        """Create the CA that replaces this CA. It is cross-signed unless this CA has expired."""
+        """Create the CA that replaces this CA. This CA cross-signs the new CA's certificate, unless
+        this CA has expired."""
         new, own = Authority.make(name, now), self.identity.certificate
         if own.not_valid_after_utc <= now:
             return new

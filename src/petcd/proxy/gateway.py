@@ -4,11 +4,12 @@
   client --- _Side <--partner--> _Side --- endpoint
 ```
 
-When one side's write buffer is full, its partner stops reading, so a slow reader uses at most two
-socket buffers. A half-close is forwarded, and the other direction stays open until it also ends. An
-error closes both sides.
+When one socket's write buffer is full, the gateway stops reading from the other socket, so a slow
+reader ties up at most two socket buffers of memory. A half-close is forwarded, and the other
+direction stays open until it also ends. An error closes both sockets.
 
-Both sides use TCP keepalive, because an idle watch would otherwise not detect a lost host.
+Both sockets use TCP keepalive. Without it, a connection that carries only an idle watch would stay
+open after the remote host has disappeared.
 
 An endpoint that cannot be reached is deactivated until a connection attempt, made every
 `retry_delay_s`, succeeds. If no endpoint is active, the client's connection is closed. The gateway

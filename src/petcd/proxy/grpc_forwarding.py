@@ -188,8 +188,8 @@ class _ForwardedCall:
             return
         if self._sent_bytes > REPLAY_BYTES_MAX:
             self._kept = None
-            # The call still waits for a stream, because of the member's limit on concurrent
-            # streams.
+            # `sid` is 0 while the member's limit on concurrent streams prevents the call from
+            # starting. Fail the call instead of buffering more of its messages.
             if not upstream.sid:
                 self._over = True
                 upstream.cancel()
@@ -254,8 +254,9 @@ def metadata_of(fields: Iterable[Field]) -> list[Field]:
     """Convert a request's metadata for `Http2ClientEngine.open`, and add the `PROXIED` metadata
     field.
 
-    `open` expects decoded `-bin` values, and one field may hold several comma-separated values. The
-    transport has already validated the names and values.
+    The values of fields whose names end in `-bin` are base64-decoded, because `open` expects raw
+    bytes. Such a field may hold several comma-separated values, and each value becomes a separate
+    field. The transport has already validated the names and values.
     """
     found = [PROXIED]
     for name, value in plain_fields(fields):

@@ -37,8 +37,8 @@ from petcd.transport.options import TransportLimits
 from petcd.transport.router import BIDI, UNARY, Method, Router
 
 FAILURE_WAIT_S = 1.0
-"""How long the proxy skips a failed member. The time is short because a member can restart within
-it."""
+"""How long, in seconds, the proxy skips a member after failing to connect to it. The time is short
+so that a member that restarts quickly is soon used again."""
 DIAL_TIMEOUT_S = 5.0
 DIALLING = DialSettings(DIAL_TIMEOUT_S)
 
@@ -101,8 +101,9 @@ class GrpcServices:
         self._syncing: asyncio.Task[None] | None = None
 
     def _client(self) -> AsyncClient[bytes]:
-        """Create a client for the keys that the proxy itself writes (registration and leasing). It
-        uses the namespace that applies to the proxy's clients."""
+        """Create a client for the keys that the proxy itself writes (registration and leasing). The
+        client prefixes its keys with `--namespace`, as the proxy does for the requests that it
+        forwards."""
         given = self._settings
         client = AsyncClient(given.urls, codec=BYTES, tls=given.files, namespace=given.namespace)
         self._clients.append(client)
@@ -129,13 +130,15 @@ class GrpcServices:
         return router
 
     def _keep_alive(self, call: Call) -> None:
-        """Route a LeaseKeepAlive call. A client with an auth token gets a dedicated stream, because
-        a member ends the whole stream when it denies a renewal."""
+        """Route a LeaseKeepAlive call. Clients without an auth token share a stream to a member. A
+        client with a token gets a dedicated stream, because a member that denies one renewal for
+        lack of permission ends the whole stream."""
         handle = self._forwarding.handle if credentials_of(call) else self._renewals.keep_alive
         handle(call)
 
     async def prepare(self) -> None:
-        """Fetch the state that the proxy needs before it serves clients."""
+        """With `--experimental-serializable-ordering`, read the cluster's current revision. Call
+        this method before serving clients."""
         if self._settings.serializable_ordering:
             await self._kv.recover_order(self._log)
 

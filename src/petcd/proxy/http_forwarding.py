@@ -5,15 +5,16 @@
          <--respond--           <--head, body*, end--
 ```
 
-If a member cannot be reached, or closes the connection before it responds, the proxy marks it
-unavailable for a while and tries the next member. However, a request that may have changed data is
-never sent twice: the client gets a 502 response. (etcd resends the request, so a POST can create
-two keys.)
+If a member cannot be reached, or closes the connection before it responds, the proxy marks that
+member unavailable for a while and tries the next member. However, a request that may have changed
+data is never sent twice: the client gets a 502 response instead. (etcd resends the request, so a
+POST can create two keys.)
 
 A short response is buffered and sent with its length. A long or unbounded response, such as a
 watch, is streamed in chunks with backpressure. If the client disconnects, the proxy closes its
-request to the member. If the member is lost during a response, a watch ends normally, and any other
-response is aborted so that the client can see that it is incomplete.
+request to the member. If the connection to the member is lost during a response, the proxy ends a
+v2 watch response normally, and aborts any other response so that the client can see that the
+response is incomplete.
 """
 
 from __future__ import annotations
@@ -50,7 +51,8 @@ class Timeouts:
 
     `write_s` limits writing a request to the member's socket. `read_s` limits the time between two
     chunks of a response. `response_s` limits the wait for the response to a v2 request other than a
-    watch, which a member sends within a bounded time unless it hangs.
+    watch. A member responds to such a request within a bounded time, so a longer wait means that
+    the member hangs.
     """
 
     __slots__ = ("read_s", "response_s", "write_s")
@@ -175,7 +177,7 @@ class _Exchange:
             self._began = forwarding.loop.create_future()
             try:
                 connection, kept = await forwarding.client.begin(url, data, self, method == "HEAD")
-            except (ExchangeFailed, OSError, UnicodeError) as error:  # Unicode: invalid host.
+            except (ExchangeFailed, OSError, UnicodeError) as error:  # UnicodeError: bad host.
                 self._note_failure(url, error)
                 return True
             self._connection = connection
@@ -225,7 +227,7 @@ class _Exchange:
     def head(self, head: ResponseHeaders) -> None:
         """Receive the response headers, and either start buffering or start streaming."""
         forwarding = self._forwarding
-        if self._began.done():  # The proxy has already timed out.
+        if self._began.done():  # The wait for these headers has already timed out.
             return
         self._began.set_result(None)
         self._head = head

@@ -8,8 +8,8 @@
 | all of these, with `--experimental-leasing-prefix` | see `leasing` |
 
 With `--experimental-serializable-ordering`, no Range or Txn returns a revision older than one that
-any client of the proxy has seen. If a member lags behind, the serializable read is retried as a
-linearizable read. RangeStream is forwarded unchanged.
+any client of the proxy has seen. If a member answers a serializable read with an older revision,
+the proxy retries the read as a linearizable read. RangeStream is forwarded unchanged.
 """
 
 from __future__ import annotations
@@ -80,8 +80,9 @@ class KvCalls:
         self.cache.saw(client, revision)
 
     async def recover_order(self, log: Log) -> None:
-        """Read the cluster's current revision at startup. No client can have seen a higher revision
-        before this proxy started."""
+        """Read the cluster's current revision at startup, and use it as the minimum revision of
+        later reads. This keeps reads monotonic across a proxy restart, because no client can have
+        seen a higher revision before the proxy started."""
         log.info("waiting for linearized read from cluster to recover ordering")
         request = RangeRequest(key=b"_", keys_only=True).encode()
         members = self._forwarding
@@ -159,10 +160,12 @@ class KvCalls:
         self.ask(call, b"Range", body, on_response, lagging)
 
     def _read_txn(self, call: Call, request: TxnRequest, lagging: str = "") -> None:
-        """Forward a read-only transaction and enforce ordering.
+        """Forward a read-only transaction without returning a revision older than `self.revision`.
 
         A member serves the transaction from its local state, which may be stale, if all of its
-        ranges are serializable.
+        ranges are serializable. If the response is too old, the transaction is retried once as a
+        linearizable read. In that retry, `lagging` is the URL of the member that sent the old
+        response.
         """
         floor = self.revision
 
@@ -232,8 +235,8 @@ class KvCalls:
         lagging: str = "",
         on_no_response: Callable[[], bool] | None = None,
     ) -> None:
-        """Send a client's request to a member, applying the namespace. `UnaryForwarder` describes
-        the callbacks."""
+        """Send a client's request to the KV method `name` of a member, applying the namespace. The
+        member with the URL `lagging` is tried last. `UnaryForwarder` describes the callbacks."""
         path = KV + name
         rewriting = self._rewritings.get(path, _AS_IT_IS)
 
@@ -284,8 +287,8 @@ def credentials_of(call: Call) -> bytes:
 def revision_of(response: bytes) -> int:
     """Return the revision in an encoded response's header, or 0 if there is none.
 
-    Each RangeStream chunk wraps a range response, and only the last one has a header. The others
-    start with key-value pairs, whose arbitrary bytes must not be mistaken for a header.
+    Each RangeStream chunk wraps a range response, and only the last chunk has a header. The earlier
+    chunks start with key-value pairs, whose arbitrary bytes must not be mistaken for a header.
     """
     try:
         if response[0] != _HEADER:

@@ -56,8 +56,9 @@ class LeasedWrite:
         self._writes = list(dict.fromkeys(writes))
         self._on_response = on_response
         self._known: dict[Write, int] = {}
-        """For each written range, a revision such that this proxy holds all of the range's
-        ownership keys that were created up to that revision."""
+        """For each written range, the revision at which this proxy last saw that no other proxy
+        owned a key in the range. The write's comparison fails only for ownership keys created after
+        that revision."""
         self._touched: list[tuple[bytes, Owned]] = []
         self._wait_s = WAIT_S_MIN
         self._try()
@@ -91,7 +92,8 @@ class LeasedWrite:
         )
 
     def _guard(self, write: Write) -> Compare:
-        """Build a comparison that fails if a key in `write` has an owner unknown to this proxy."""
+        """Build a comparison that fails if a key in `write` has an ownership key that this proxy
+        does not know it holds. Usually that means that another proxy has cached the key."""
         key, range_end = write
         owned = None if range_end else self._leasing.owned.get(key)
         known = self._known.get(write, 0) if owned is None else owned.since
@@ -126,8 +128,9 @@ class LeasedWrite:
             self._try()
 
     def _unknown(self) -> bool:
-        """Handle a write with an unknown outcome by releasing the affected keys. The write may
-        still be applied, which would make their cached values stale."""
+        """Handle a write that got no response, by giving up ownership of the written keys. The
+        write may still be applied, which would make their cached values stale. Returns False, so
+        that the client receives the error."""
         for key, owned in self._touched:
             if self._leasing.owned.get(key) is owned:
                 self._leasing.release(key, owned.since)
@@ -148,7 +151,8 @@ class LeasedWrite:
         return others
 
     def _revoke(self, owners: list[KeyValue]) -> None:
-        """Ask each owner in turn to release its key, then retry the write after a backoff."""
+        """Ask the proxies that hold the ownership keys `owners` to release them, by setting each
+        key's value to `REVOKE`. Then retry the write after a backoff."""
         if not owners:
             asyncio.get_running_loop().call_later(self._wait_s, self._try)
             self._wait_s = min(2 * self._wait_s, WAIT_S_MAX)

@@ -4,18 +4,22 @@ that it can serve linearizable reads of them without contacting a member.
     PREFIX + key     the ownership key: exists, with the owner's lease, while a proxy owns `key`
     ... = REVOKE     a writer is waiting: the owner evicts `key` and deletes the ownership key
 
-A single-key read acquires ownership in the same transaction. `leased_writes` handles writes. All
-proxies of a cluster, including etcd's, must use the same prefix, and all writers must go through
-these proxies: the cache does not see a write that bypasses them.
+When a client reads a single key, the proxy reads the key and creates its ownership key in one
+transaction. `leased_writes` handles writes. All proxies of a cluster, including etcd's, must use
+the same prefix, and all writers must go through these proxies: the cache does not see a write that
+bypasses them.
 
 Invariants:
 
-* A key is served from the cache only while the lease is certainly alive, no write to the key is in
-  flight through this proxy, and the value was read from a member after the last write.
-* A write with an unknown outcome ends the ownership. If the write is applied later, its guard
-  refers to the old ownership, so it has no effect if the key has a new owner.
-* The proxy does not own keys that have a lease, because they can disappear without a write. It does
-  not own missing keys either, because Lock and Campaign create keys without checking ownership.
+* A key is served from the cache only while the proxy's lease has certainly not expired, no write to
+  the key is in flight through this proxy, and the value was read from a member after the last
+  write.
+* If a write gets no response, the proxy gives up ownership of the written keys. Each write is
+  conditional on no newer ownership key existing, so a delayed write has no effect once the key has
+  been acquired again.
+* The proxy does not own keys that have a lease, because lease expiry deletes such keys without a
+  write through a proxy. The proxy does not own nonexistent keys either, because the Lock and
+  Campaign RPCs create keys without checking ownership.
 * Reads with credentials always go to a member, which checks their permissions.
 
 Source: the `leasing` package of etcd's Go client.
@@ -55,7 +59,8 @@ from petcd.wire.kv import (
 
 REVOKE = b"REVOKE"
 TTL_S = 60
-"""The lease TTL, as in etcd. Writers wait up to this long for the keys of a proxy that crashed."""
+"""The TTL of the lease to which a proxy attaches its ownership keys. etcd uses the same value. If a
+proxy crashes, writes to the keys that it owned wait up to this long."""
 LEASE_MARGIN_S = 1.0
 """The proxy stops serving owned keys this long before its lease can expire, because the leader's
 clock may run faster than the proxy's."""
@@ -65,10 +70,13 @@ REVOKED_S = 2.0
 acquire. The wait limits load, because every attempt is a write to the cluster."""
 RESPONSE_S_MAX = 10.0
 """If the response to an acquisition takes longer than this, the proxy releases the key immediately.
-The ownership may have been revoked in the meantime, and the proxy may no longer remember that."""
+The ownership may have been revoked in the meantime, and the record of that revocation may already
+have been evicted from `_lost`.
+"""
 OWNED_MAX = 10_000
 LOST_MAX = 100_000
-"""The maximum number of keys for which a loss or a failed acquisition is remembered."""
+"""The maximum number of keys for which the proxy remembers losing ownership. The same limit applies
+to the keys that the proxy failed to acquire."""
 
 OnResponse = Callable[[bytes, str], None]
 
@@ -121,16 +129,17 @@ class Leasing:
         self._time = asyncio.get_running_loop().time
         self._lease: AsyncLease | None = None
         self._lost: OrderedDict[bytes, tuple[int, float]] = OrderedDict()
-        """For each key that the proxy lost: a revision, and the time of the loss. Any ownership
-        acquired at or before that revision has ended."""
+        """For each key whose ownership ended: a revision, and the time at which the proxy noticed.
+        Any ownership of the key acquired at or before that revision has ended."""
         self._refused: OrderedDict[bytes, float] = OrderedDict()
-        """For each key, the time of the last failed acquisition. Entries expire, because clients
-        can read any number of keys."""
+        """For each key, the time at which this proxy last failed to acquire it. Entries are dropped
+        after `REVOKED_S`, because clients can read an unlimited number of distinct keys."""
         self._forgot_at = -inf
         self._releases: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
         self._end: Callable[[], None] = _nothing
-        """Ends the current lease."""
+        """Cancels the watch on the ownership keys, which makes `_own` drop all owned keys and
+        revoke the lease."""
 
     # -- the lease -------------------------------------------------------------------------------
 
@@ -181,7 +190,11 @@ class Leasing:
             self._lost.popitem(last=False)
 
     def release(self, key: bytes, since: int, revision: int = 0) -> None:
-        """Evict a key from the cache, then delete its ownership key in the background."""
+        """Evict a key from the cache, then delete its ownership key in the background.
+
+        `since` is the create revision of the ownership key; a newer ownership key is not deleted.
+        `revision` is the revision at which a writer asked for the release, if any.
+        """
         self._lose(key, max(revision, since))
         task = asyncio.get_running_loop().create_task(self._delete_ownership(key, since))
         self._releases.add(task)
@@ -196,13 +209,14 @@ class Leasing:
             self._end()  # End the lease, so that writers do not wait for the key forever.
 
     def has(self, ownership: KeyValue) -> bool:
-        """Return whether this proxy currently owns a key through exactly this ownership key, as
-        identified by its create revision."""
+        """Return whether this proxy currently holds the ownership key `ownership`. The create
+        revision must match, because the same key may have been acquired more than once."""
         owned = self.owned.get(ownership.key[len(self.prefix) :])
         return owned is not None and owned.since == ownership.create_revision
 
     def owned_in(self, key: bytes, range_end: bytes) -> list[tuple[bytes, Owned]]:
-        """Return the owned keys that are in a range, or whose ownership keys are in it."""
+        """Return the owned keys that a write to the given key or range affects: those for which the
+        key itself or its ownership key is in the range."""
         if not range_end:
             names = {key, key.removeprefix(self.prefix)}
             return [(name, self.owned[name]) for name in names if name in self.owned]
@@ -270,7 +284,9 @@ class Leasing:
             owned.response, owned.header = response.kvs, response.header
 
     def _acquire(self, call: Call, request: RangeRequest, lease: AsyncLease) -> bool:
-        """Read a key and try to acquire it. Returns False if the proxy may not try now."""
+        """Read a key for a client and try to acquire it in the same transaction. Returns False,
+        without reading, if the proxy already owns `OWNED_MAX` keys, or lost or failed to acquire
+        this key within the last `REVOKED_S`."""
         key, asked_at = request.key, self._time()
         lost = self._lost.get(key)
         left_at = max(lost[1] if lost else -inf, self._refused.get(key, -inf))
@@ -311,8 +327,8 @@ class Leasing:
             self._refused.popitem(last=False)
 
     def _release_leftover(self, found: RangeResponse | None, lease: AsyncLease) -> None:
-        """Release an ownership key that has this proxy's lease but is unknown to the proxy. This
-        happens when the response to an acquisition is lost."""
+        """Release an ownership key that is attached to this proxy's lease but is not recorded in
+        `owned`. Such a key is left over when the response to an acquisition is lost."""
         for ownership in () if found is None else found.kvs:
             if ownership.lease == lease.id and not self.has(ownership):
                 self.release(ownership.key[len(self.prefix) :], ownership.create_revision)

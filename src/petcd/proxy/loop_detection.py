@@ -2,7 +2,8 @@
 
 A proxy that forwards to itself would open connections endlessly for a single request. A target is
 the process itself if the process listens on the target's port, and the target's host resolves to
-the listen address. With a wildcard listen address, any local address matches.
+the listen address. If the process listens on a wildcard address such as 0.0.0.0, every IP address
+of this machine counts as the listen address.
 """
 
 from __future__ import annotations
@@ -26,7 +27,8 @@ def addresses_of(host: str) -> set[str]:
 
 
 def own_address(target: Address, listening: Iterable[Address]) -> str | None:
-    """Return the IP address through which `target` reaches a listening socket, or None.
+    """Return the IP address of `target` if connecting to `target` would reach one of this process's
+    `listening` addresses, and otherwise None.
 
     Blocks during name resolution. Raises OSError if the target cannot be resolved.
     """

@@ -1,6 +1,7 @@
 """The gRPC proxy's MemberList, which lists proxies instead of members.
 
-Otherwise, clients that synchronize their endpoints would bypass the proxy and its namespace.
+If it listed the members, clients that refresh their endpoints from MemberList would bypass the
+proxy and its namespace.
 """
 
 from __future__ import annotations

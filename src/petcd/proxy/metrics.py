@@ -9,7 +9,8 @@ from petcd.prometheus import Family, Histogram, text_of
 
 _BOUNDS_S = [0.0005 * 2**power for power in range(13)]
 _METHODS = frozenset(("GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS", "PATCH"))
-"""Other methods share one label value, so that clients cannot create unlimited time series."""
+"""The HTTP methods that get their own metric label value. All other methods are labelled `OTHER`,
+so that clients cannot create unlimited time series."""
 
 ZERO_ENDPOINTS = "zero_endpoints"
 FAILED_SENDING = "failed_sending_request"

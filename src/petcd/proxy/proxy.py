@@ -6,9 +6,10 @@
                                     refresh -----^    (fetched from a member periodically)
 ```
 
-The proxy serves `/metrics` and `/v2/config/local/proxy` itself, and stores only the cluster file. A
-read-only proxy responds with 501 to every HTTP request except GET, and with UNIMPLEMENTED to gRPC
-calls that write. URLs that point to the proxy itself are ignored.
+The proxy serves `/metrics` and `/v2/config/local/proxy` itself, and stores nothing on disk except
+the members' last known peer URLs. A read-only proxy responds with 501 to every HTTP request except
+GET, and with UNIMPLEMENTED to gRPC calls that write. Member URLs that point to the proxy itself are
+ignored.
 """
 
 from __future__ import annotations

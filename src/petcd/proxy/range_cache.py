@@ -1,13 +1,13 @@
 """The gRPC proxy's cache of Range responses, which serves serializable reads.
 
 An entry is served for at most `AGE_S`, and is evicted earlier if a write to its keys passes through
-the proxy. A client never gets an entry older than the highest revision that it has already seen for
-any key.
+the proxy. A client is never served an entry whose revision is lower than that of any response that
+the client has already received.
 
 Invariants:
 
 * A response is not cached if a write to its keys passed through while the read was in flight,
-  because the order of the two is unknown.
+  because the proxy cannot tell whether the response reflects that write.
 * Entries are keyed by the client's credentials, because permissions differ between users.
 """
 
@@ -26,7 +26,8 @@ AGE_S = 1.0
 invisible. etcd's proxy has no limit."""
 WRITES_KEPT = 1024
 CLIENTS_MAX = 20_000
-"""The number of clients whose revisions are tracked; equal to a listener's connection limit."""
+"""The maximum number of clients for which the cache tracks the highest revision seen. The value
+equals a listener's connection limit."""
 
 
 class CacheKey(NamedTuple):
@@ -55,7 +56,7 @@ class RangeCache:
         self._clock = clock
         self._kept: OrderedDict[CacheKey, CacheEntry] = OrderedDict()
         self._places: dict[tuple[bytes, bytes], set[CacheKey]] = {}
-        """The cache keys of the entries for each key or range."""
+        """For each (key, range_end) that was read, the `CacheKey`s of its cached responses."""
         self._ranges: set[tuple[bytes, bytes]] = set()
         """The keys of `_places` that are ranges rather than single keys."""
         self._writes: deque[tuple[bytes, bytes]] = deque(maxlen=WRITES_KEPT)

@@ -7,8 +7,9 @@ lost.
      '------ next member, with backoff ------'
 ```
 
-The stream's owner remembers its requests and resends them in `opened`. An error that every member
-would return, such as an invalid token or an unknown service, ends the stream permanently.
+The stream does not replay requests. The object that uses it (a `StreamOwner`) must resend them in
+its `opened` callback. An error that every member would return, such as an invalid token or an
+unknown service, ends the stream permanently.
 """
 
 from __future__ import annotations
@@ -30,7 +31,8 @@ NO_LEADER = "etcdserver: no leader"
 RETRIED = frozenset((CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN))
 """The status codes with which a member ends a stream when it stops or has no leader."""
 WAIT_S_MIN, WAIT_S_MAX = 0.05, 1.0
-"""Backoff between rounds of trying all members. It doubles until a member responds."""
+"""The minimum and maximum wait, in seconds, after all members have been tried. The wait doubles
+each time, and is reset when a member responds."""
 
 
 class StreamOwner(Protocol):

@@ -1,12 +1,12 @@
 """The gRPC proxy's LeaseKeepAlive: multiplexes many clients' keep-alives onto one stream to a
 member.
 
-Clients that renew a lease while a renewal of it is in flight share the next renewal. A client
-therefore never gets a response to a renewal that predates its request, which would overstate the
-remaining TTL.
+Keep-alives that arrive while a renewal of the same lease is in flight wait for that renewal to
+finish, and are then served together by one new renewal. Giving them the earlier renewal's response
+would overstate the remaining TTL, because that renewal was sent before they arrived.
 
-Clients with tokens get their own streams (`grpc_forwarding`), because a member ends the whole
-stream when it denies a renewal.
+Clients with auth tokens get their own streams (`grpc_forwarding`), because a member that denies one
+renewal for lack of permission ends the whole stream.
 """
 
 from __future__ import annotations

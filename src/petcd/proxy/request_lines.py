@@ -61,8 +61,8 @@ def end_to_end(headers: Sequence[Header]) -> list[Header]:
 
 
 def _forwarded_for(request: HttpRequest) -> bytes:
-    """Build `X-Forwarded-For`. It is never empty, because it tells members that the request is
-    forwarded."""
+    """Build the `X-Forwarded-For` value by appending the client's IP address. The value is never
+    empty, because members recognize a proxied request by this header."""
     ip = request.peer.rpartition(":")[0].strip("[]").encode()
     before = [value for name, value in request.headers if name == b"x-forwarded-for"]
     return b", ".join([*before, ip or b"unknown"])  # Unix socket clients have no address.

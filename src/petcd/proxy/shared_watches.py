@@ -6,9 +6,10 @@
   client B  watch 1 ------- MemberWatch 2 ---+--> one stream to a member
 ```
 
-Each client watch starts as a separate watch on the member, so the member's own revision and errors
-reach the client. Once it has caught up with another watch for the same events, the two are merged.
-A watch that replays history therefore never delays watches that wait for new events.
+Each client watch starts as a separate watch on the member, so the client's "created" response
+carries the member's actual revision or error. Once that watch has caught up with another watch that
+has the same key range and options, the two are merged into one watch on the member. A watch that
+replays history therefore never delays watches that wait for new events.
 
 Invariants:
 
@@ -17,11 +18,11 @@ Invariants:
 * The stream to the member may be lost at any time. `opened` then recreates every watch from its
   position, possibly on another member.
 * Members respond to create requests in the order in which they were sent.
-* No watch on the member starts at a future revision, because the member would then ignore progress
-  requests for the whole stream. Such a watch is recreated at the current revision, and `position`
-  filters out the earlier events.
+* The proxy keeps no watch on the member that starts at a future revision, because the member would
+  then ignore progress requests for the whole stream. The proxy recreates such a watch at the
+  current revision, and discards the events before the client's `position`.
 
-`reconnecting_stream` handles the connection to the member, and `watch_clients` the clients'
+`reconnecting_stream` handles the connection to the member, and `watch_clients` handles the clients'
 streams.
 """
 
@@ -190,8 +191,9 @@ class SharedWatches:
     def request_progress(self, callback: Callable[[ResponseHeader], None]) -> None:
         """Request a progress notification, and pass its header to `callback`.
 
-        The member ignores the request while it still has events to send. `callback` is called once,
-        even if it was registered several times.
+        The member ignores the request while it still has events to send. `callback` then stays
+        registered until the member answers a later request. `callback` is called once, even if it
+        was registered several times.
         """
         self._progress_callbacks[callback] = None
         self._request(WatchRequest(progress_request=WatchProgressRequest()))
@@ -259,7 +261,9 @@ class SharedWatches:
         self._join(watch.selection)
         if watch.clients and start > now:
             self._recreate(watch, 0)
-        # The cluster has reached the watch's start revision in the meantime.
+        # The replacement for a watch with a future start revision began at the current revision,
+        # but the cluster has already reached `watch.position`. Restart from there, so that no event
+        # is missed.
         elif watch.clients and not start and watch.position <= now:
             self._recreate(watch, watch.position)
 

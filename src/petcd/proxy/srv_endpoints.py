@@ -1,7 +1,8 @@
 """Discovers a gateway's endpoints from DNS SRV records and validates them.
 
-DNS records can be forged. Unless validation is disabled, only https endpoints that present a valid
-certificate for the domain are accepted. The functions block during lookups and handshakes.
+DNS records can be forged. Unless validation is disabled, only https endpoints that present a
+certificate that is valid for the discovery domain are accepted. The functions block during lookups
+and handshakes.
 """
 
 from __future__ import annotations

@@ -25,8 +25,10 @@ from petcd.transport.http2.call import Call
 WATCH = b"/etcdserverpb.Watch/Watch"
 NEEDS_LEADER = (b"hasleader", b"true")
 NO_LEADER_GRACE_S = 5.0
-"""How long members must report "no leader" before clients that require a leader get that error.
-The error ends a Go client's watch permanently, so an election or a shutdown must not cause it."""
+"""How long members must report "no leader" before clients that require a leader get that error. The
+error ends a Go client's watch permanently, so the brief loss of a leader during an election or a
+shutdown must not cause the error.
+"""
 _CREDENTIALS = (b"token", b"authorization")
 
 
@@ -99,8 +101,9 @@ class _SharedStream:
         self._on_end = on_end
         self._time = asyncio.get_running_loop().time
         self._report_no_leader_at: float | None = None
-        """The time from which clients that require a leader get the "no leader" error. It is None
-        while a member serves the stream, and infinite after no member was reachable."""
+        """The event loop time from which clients that require a leader get the "no leader" error.
+        None while a member serves the stream. Set to infinity when no member is reachable, so that
+        clients wait instead of failing until a member serves the stream again."""
         self._stream: ReconnectingStream = ReconnectingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,
@@ -116,7 +119,8 @@ class _SharedStream:
         self._stream.send(message)
 
     def received(self, message: bytes) -> None:
-        """Handle a watch response, which also ends any outage."""
+        """Handle a watch response. A response shows that a member is serving the stream, so it also
+        resets the timer for the "no leader" error."""
         self._report_no_leader_at = None
         self.watches.received(message)
 
@@ -139,11 +143,12 @@ class _SharedStream:
         self._on_end()
 
     def unavailable(self, reason: str) -> None:
-        """Fail the clients that require a leader if the running cluster has lost its quorum.
+        """Handle a failure to open the stream on any member. If members have reported "no leader"
+        for `NO_LEADER_GRACE_S`, fail the clients that require a leader.
 
-        While no member is reachable, all clients wait instead of failing. They keep waiting while
-        the cluster restarts, because the first member to start has no leader until the others have
-        started too.
+        While no member is reachable, all clients wait instead of failing. After such an outage,
+        clients keep waiting even if members report "no leader": in a restarting cluster, the first
+        member has no leader until the others have started too.
         """
         if reason != NO_LEADER:
             self._report_no_leader_at = inf

@@ -1,7 +1,7 @@
 """One client's Watch stream on the gRPC proxy.
 
-The stream behaves like a member's: it assigns the same watch IDs, rejects the same requests, and
-sends nothing for a watch before its "created" response or after its "canceled" response. If a
+The proxy behaves as a member would: it assigns watch IDs and rejects requests by the same rules,
+and sends nothing for a watch before its "created" response or after its "canceled" response. If a
 client reads too slowly, its watches are paused until the send buffer drains, and then resume from
 where they stopped.
 """
@@ -92,8 +92,12 @@ class ClientWatch:
             self.stream.send(piece.encoded(self.watch_id), revision_of(piece.message))
 
     def has_all_until(self, revision: int) -> bool:
-        """Return whether the watch is up to date, given that the member has sent all events up to
-        `revision`."""
+        """Return whether the client may be told that this watch has progressed to `revision`.
+
+        The caller guarantees that the member has sent all events up to `revision`. The result is
+        False if the watch is paused, is still being created on the member, or starts after
+        `revision + 1`.
+        """
         source = self.source
         return source is not None and source.is_created and self.position <= revision + 1
 
@@ -242,6 +246,7 @@ class WatchClient:
         if self._is_full:
             self._is_full = False
             for watch in self._watches.values():
-                # A watch with a source was created during the pause, and is already running.
+                # A watch that already has a `source` (a watch on the member) was created during the
+                # pause, and must not be added again.
                 if not watch.is_over and watch.source is None:
                     self._shared.add(watch)

@@ -25,10 +25,11 @@ For each `Ready`, in this order:
    CONF_CHANGE_V2, call `apply_conf_change(decode_conf_change(entry))`, unless the application
    rejects the change; every member must reach the same decision. Skip empty entries, and entries
    that are covered by a snapshot installed after the Ready was returned.
-4. Serve the `read_states` whose index has been applied. Hold each of the others until its index has
-   been applied.
-5. Call `advance()`. Only step 1 must be complete; entries may still be being applied, in order.
-   Then call `has_ready()` again, because a single voter commits entries during `advance()`.
+4. Serve the `read_states` whose index has been applied. Keep every other read state until its index
+   has been applied.
+5. Call `advance()`. Only step 1 must be complete by then. The caller may still be applying the
+   entries of step 3, as long as it applies them in order. Then call `has_ready()` again, because in
+   a cluster with a single voter, `advance()` itself commits entries.
 
 Durability requirements:
 
@@ -36,7 +37,7 @@ Durability requirements:
 * Persist entries before sending the APP_RESP that acknowledges them, and before the leader counts
   its own copy toward the quorum.
 * Entries count as committed after a restart only if they were persisted. The commit index itself is
-  only a hint: losing it merely delays the node.
+  only a hint: a node that loses it learns it again from the leader.
 * Persist a snapshot before the entries that follow it.
 
 If a write fails, the process must exit. The caller cannot report a failed write to Raft.
@@ -54,7 +55,7 @@ order:
 
 * STORAGE_APPEND: persist `snapshot`, `entries` and the hard state in `term`, `vote` and `commit`
   (unless all three are zero). Then deliver `responses`: to this node through `step`, and to other
-  nodes over the network. A message without responses does not have to be synced yet.
+  nodes over the network. If `responses` is empty, the write does not have to be fsynced yet.
 * STORAGE_APPLY: apply `entries`, then deliver `responses`.
 
 All other messages may be sent immediately. Entries are applied only after they are in this node's
@@ -62,9 +63,10 @@ stable log.
 
 ## Linearizable reads
 
-`read_index(context)` results in a `ReadState` or in nothing: a request is dropped if there is no
-leader, if a message is lost, or if the leader changes. Retry after a timeout, with a new unique
-context each time. A response to an old context must not be used to serve a new request.
+`read_index(context)` normally produces a `ReadState` in a later Ready. The request is silently
+dropped if there is no leader, if a message is lost, or if the leader changes. Retry after a
+timeout, with a new unique context each time. A response to an old context must not be used to serve
+a new request.
 
 ## Out of scope
 

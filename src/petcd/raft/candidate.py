@@ -19,8 +19,8 @@ from petcd.raft.types import Message
 def step(r: Raft, m: Message) -> None:
     """Handle a message of the current term. May raise `ProposalDropped`.
 
-    Only responses to the current campaign count: a candidate ignores late responses to its
-    pre-vote.
+    Only responses to the current campaign count: a node that has advanced from pre-candidate to
+    candidate ignores pre-vote responses that arrive late.
     """
     kind = m.type
     pre = r.state == StateType.PRE_CANDIDATE

@@ -4,9 +4,11 @@
     enter joint   (1 2 3)            + v4 r1 l2    -> (3 4)&&(1 2 3)     2 waits in learners_next
     leave joint   (3 4)&&(1 2 3)                   -> (3 4) learners=(2)
 
-A voter in the outgoing configuration cannot become a learner yet, so it is recorded in
-`learners_next`. Nothing is modified in place: each operation works on a copy, checks the invariants
-listed in the `tracker` module before and after, and either returns the new configuration or raises
+In the examples, `v4` adds voter 4, `r1` removes node 1, `l2` makes node 2 a learner, and a joint
+configuration is written as `(incoming)&&(outgoing)`. A voter in the outgoing configuration cannot
+become a learner until the joint configuration ends, so it is recorded in `learners_next`. Nothing
+is modified in place: each operation works on a copy, checks the invariants listed in the `tracker`
+module before and after the change, and either returns the new configuration or raises
 `ConfChangeRejected`. The leader, not this module, decides when a change may be proposed.
 
 Source: Raft section 6, dissertation sections 4.1 to 4.3.
@@ -26,7 +28,8 @@ Configuration = tuple[GroupConfig, dict[int, Progress]]
 
 
 class Changer:
-    """Derives new configurations from the tracker's. `last_index` is the last log index."""
+    """Computes new configurations from the current configuration in `tracker`. `last_index` is the
+    index of the last log entry."""
 
     __slots__ = ("last_index", "tracker")
 
@@ -87,7 +90,7 @@ class Changer:
         for change in changes:
             node = change.node_id
             if node == 0:
-                continue  # cancelled by the application after it was committed
+                continue  # The application cancels a committed change by zeroing its node ID.
             if change.type == ConfChangeType.ADD_NODE:
                 self._make_voter(config, progress, node)
             elif change.type == ConfChangeType.ADD_LEARNER_NODE:
@@ -126,7 +129,8 @@ class Changer:
             config.learners.add(node)
 
     def _new_progress(self, is_learner: bool) -> Progress:
-        """Create the progress of a newly added node, which is first probed at the end of the log.
+        """Create the progress of a newly added node. The leader's first append to the node starts
+        at the last log entry.
 
         The node starts out as recently active. Otherwise CheckQuorum could make the leader step
         down before the new node had a chance to respond.
@@ -175,10 +179,11 @@ def _checked(config: GroupConfig, progress: dict[int, Progress]) -> Configuratio
 def restore(changer: Changer, state: ConfState) -> Configuration:
     """Rebuild the configuration that `state` describes. `changer` must start out empty.
 
-    Any outgoing voters are added one by one. The function then enters the joint configuration by
-    removing those voters and adding the voters, the learners and `learners_next`. These are
-    ordinary changes, so a restored configuration satisfies the usual invariants. The changer's
-    tracker is used as scratch space.
+    If `state` is not joint, its voters and learners are added one by one. If `state` is joint, its
+    outgoing voters are first added one by one. One joint change then removes them from the incoming
+    configuration and adds `state.voters`, `state.learners` and `state.learners_next`. All of these
+    steps use the normal `Changer` operations, so a restored configuration satisfies the usual
+    invariants. The function modifies the changer's tracker.
     """
     incoming = [ConfChangeSingle(ConfChangeType.REMOVE_NODE, i) for i in state.voters_outgoing]
     incoming += [ConfChangeSingle(ConfChangeType.ADD_NODE, i) for i in state.voters]

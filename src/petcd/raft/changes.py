@@ -25,7 +25,8 @@ _VARINT_BYTES_MAX: Final = 10
 
 
 def encode_conf_change(change: ConfChange | ConfChangeV2 | None) -> tuple[int, bytes]:
-    """Return the entry type and payload for a change. `None` ends joint consensus."""
+    """Return the entry type and payload for a change. `None` stands for the empty change that
+    leaves a joint configuration."""
     if change is None:
         return EntryType.CONF_CHANGE_V2, b""
     if isinstance(change, ConfChange):

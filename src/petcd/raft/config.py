@@ -25,7 +25,7 @@ class Config:
             The `petcd.raft` docstring describes the protocol.
         max_size_per_msg: Maximum bytes of entries in one append. 0 means one entry per append.
             etcd uses 512 KiB.
-        max_committed_size_per_ready: Maximum bytes of entries that are being applied at a time.
+        max_committed_size_per_ready: Maximum bytes of entries handed out but not yet applied.
             0 means `max_size_per_msg`. One entry is always allowed.
         max_uncommitted_size: Bytes of uncommitted proposals above which new proposals are
             dropped. 0 means no limit.
@@ -42,11 +42,11 @@ class Config:
         disable_conf_change_validation: Skip the best-effort check of proposed configuration
             changes. If an invalid change is then committed, the process exits.
         step_down_on_removal: A leader that removes or demotes itself becomes a follower
-            immediately. If its last messages are lost, the other nodes may never learn that the
-            change was committed. They then need the vote of a node whose log is longer than
-            theirs, and can never elect a leader. With this option off, the node remains leader
-            but accepts no proposals until the application stops it, which the application should
-            do after a few heartbeats or a leadership transfer.
+            immediately. This is risky: if its last messages are lost, the other nodes may never
+            learn that the change was committed. They may then still need the old leader's vote,
+            which it denies if its log is longer than theirs, so that no leader can be elected.
+            With this option off, the node remains leader but accepts no proposals. The application
+            should stop the node after a few heartbeats or after a leadership transfer.
     """
 
     def __init__(

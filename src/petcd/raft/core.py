@@ -23,7 +23,8 @@ Invariants:
 * `term` never decreases. `vote` changes from one ID to another only when the term increases.
 * A response that depends on durable state (APP_RESP, VOTE_RESP, PRE_VOTE_RESP) waits in
   `msgs_after_append` until that state is persisted. Other messages may be sent immediately.
-* A leader sends no messages to itself, except to acknowledge its own disk writes.
+* A leader sends no messages to itself, except the APP_RESP that acknowledges that it has persisted
+  its own entries.
 
 This module uses no clock, file or socket. Randomness comes from `Config.random`.
 """
@@ -103,10 +104,12 @@ class Raft:
         self.msgs: list[Message] = []
         """Messages to other nodes that may be sent immediately."""
         self.msgs_after_append: list[Message] = []
-        """Messages to any node, including this one, held until all unstable state is durable."""
+        """Messages to any node, including this node, that may be delivered only after the entries,
+        snapshot and hard state that are not yet persisted have been written to disk."""
         self.read_states: list[ReadState] = []
         self.pending_reads: list[ReadRequest] = []
-        """Reads that are waiting for the first commit in the current term."""
+        """Read requests that the leader delays until it has committed an entry in its current term.
+        """
 
         self.lead_transferee = NONE
         self.pending_conf_index = 0
@@ -115,7 +118,8 @@ class Raft:
         """Payload bytes of this leader's uncommitted proposals. May be an underestimate."""
 
         self.election_elapsed = 0
-        """Ticks since the last message from a leader or, on a leader, the last quorum check."""
+        """On a follower or candidate, the ticks since the last message from a leader or the last
+        role change. On a leader, the ticks since it last checked that a quorum is active."""
         self.heartbeat_elapsed = 0
         self.election_timeout = config.election_tick
         self.heartbeat_timeout = config.heartbeat_tick
@@ -157,8 +161,8 @@ class Raft:
         """Queue a message, filling in `from_` if it is unset and `term` if the type requires it.
 
         Append and vote responses are held until the state they depend on is durable (dissertation
-        section 3.8). Rejections are held too: they are rare, so it is not worth proving that
-        sending them early is safe.
+        section 3.8). Responses that reject an append or a vote are held too. Sending those early
+        might be safe, but they are too rare for that optimization to matter.
         """
         kind = message.type
         if message.from_ == NONE:
@@ -217,8 +221,9 @@ class Raft:
     def become_leader(self) -> None:
         """Become the leader of the current term and append an empty entry (Raft section 8).
 
-        The log may contain a pending configuration change. Instead of scanning for one, the leader
-        allows no new change until the whole existing log is applied.
+        The log may contain an unapplied configuration change. Instead of scanning the log for such
+        an entry, the leader allows no new configuration change until the whole existing log is
+        applied.
         """
         self._forbid_transition_from(StateType.FOLLOWER, "leader")
         self._reset(self.term)
@@ -240,8 +245,8 @@ class Raft:
     def _reset(self, term: int) -> None:
         """Reset the state that belongs to a role, at the start of a role change.
 
-        Waiting reads are dropped and their callers retry. A read must never be confirmed after the
-        leadership under which it was requested has ended.
+        Waiting reads are dropped and their callers retry. A node must never confirm a read that it
+        received during an earlier period as leader.
         """
         if self.term != term:
             self.term = term

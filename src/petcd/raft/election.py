@@ -6,8 +6,8 @@
     TRANSFER       an election without a pre-vote, requested by the old leader; voters respond
                    even if they still hear from that leader (dissertation section 3.10)
 
-A candidate's own vote counts only once it is durable, so the candidate sends the vote to itself as
-a message.
+A candidate's own vote counts only once it is durable, so the candidate sends itself a vote
+response, which is delivered only after the vote has been persisted.
 """
 
 from __future__ import annotations
@@ -22,7 +22,8 @@ from petcd.raft.types import Message
 PRE_ELECTION: Final = b"CampaignPreElection"
 ELECTION: Final = b"CampaignElection"
 TRANSFER: Final = b"CampaignTransfer"
-"""A campaign type, and the message context by which voters recognize a leadership transfer."""
+"""The campaign type of a leadership transfer. The candidate also sends this value as the context of
+its vote requests, so that voters recognize the transfer."""
 
 
 def start_election(r: Raft, kind: bytes) -> None:
@@ -52,7 +53,8 @@ def start_election(r: Raft, kind: bytes) -> None:
 
 
 def campaign(r: Raft, kind: bytes) -> None:
-    """Become a candidate or pre-candidate and request votes. The caller checks eligibility."""
+    """Become a candidate or pre-candidate and request votes. The caller must first check that this
+    node is allowed to campaign."""
     if kind == PRE_ELECTION:
         r.become_pre_candidate()
         request, response = MessageType.PRE_VOTE, MessageType.PRE_VOTE_RESP
@@ -95,9 +97,9 @@ def handle_vote_request(r: Raft, m: Message) -> None:
     promoted it has failed, the learner's vote may be needed to elect the next leader. The learner
     then learns of its promotion from that new leader.
 
-    A granted pre-vote carries the requested term, because the candidate compares it with the term
-    it is campaigning for. A rejection carries this node's term, so that a candidate with an older
-    term learns the current one.
+    A response that grants a pre-vote carries the term from the request, not this node's term,
+    because the candidate would ignore a response with an older term. A rejection carries this
+    node's term, so that a candidate with an older term learns the current term.
     """
     can_vote = (
         r.vote == m.from_  # a repeat of the vote already cast

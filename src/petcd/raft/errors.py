@@ -1,8 +1,8 @@
 """Exceptions of the raft package.
 
 There are two kinds. A `RaftError` is an expected outcome that the caller must handle, such as a
-dropped proposal or a compacted index. `InvariantBroken` indicates a bug or a corrupt log. It is
-never caught, so the process exits instead of writing wrong data.
+dropped proposal or a compacted index. `InvariantBroken` indicates a bug or a corrupt log.
+`InvariantBroken` is never caught, so the process exits instead of writing wrong data.
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ class RaftError(Exception):
 class ProposalDropped(RaftError):
     """The proposal was dropped.
 
-    There is no leader, forwarding is disabled, a leadership transfer is in progress, or too many
-    bytes are uncommitted.
+    Possible causes: there is no leader, forwarding is disabled, a leadership transfer is in
+    progress, or too many bytes are uncommitted.
     """
 
     def __init__(self) -> None:
