@@ -1,6 +1,7 @@
 """Message handling for followers, which replicate the leader's log and forward requests to it.
 
-Source: Raft sections 5.3 and 7. The rejection hint refines the one in dissertation section 3.5.
+Source: Raft sections 5.3 and 7. A follower that rejects an append includes a hint of where the logs
+may match, which refines the optimization in dissertation section 3.5.
 """
 
 from __future__ import annotations
@@ -40,7 +41,9 @@ def step(r: Raft, m: Message) -> None:
                 f"{r.id:x} [term {r.term}] received MsgTimeoutNow from {m.from_:x} "
                 "and starts an election to get leadership."
             )
-        start_election(r, TRANSFER)  # no pre-vote: this node is not recovering from a partition
+        # A leadership transfer skips the pre-vote, which only guards against disruption by a node
+        # that was partitioned.
+        start_election(r, TRANSFER)
     elif kind == MessageType.FORGET_LEADER:
         _forget_leader(r)
 
@@ -56,9 +59,9 @@ def _record_leader_contact(r: Raft, m: Message) -> None:
 def handle_append(r: Raft, m: Message) -> None:
     """Append the leader's entries, or reject them with a hint of where the logs may match.
 
-    The hint is the last index at or before `m.index` whose term is at most `m.log_term`. The
-    leader's log has no higher term up to `m.index`, so this node's entries between the hint and
-    `m.index` cannot match and need not be probed.
+    The hint is the last index at or before `m.index` whose term is at most `m.log_term`. This
+    node's entries after the hint, up to `m.index`, have terms above `m.log_term`, but the leader's
+    entries at those indexes do not. Those entries cannot match, so the leader need not probe them.
     """
     log = r.log
     if m.index < log.committed:
@@ -93,7 +96,8 @@ def handle_heartbeat(r: Raft, m: Message) -> None:
 
 
 def handle_snapshot(r: Raft, m: Message) -> None:
-    """Restore a snapshot and acknowledge it. If it is ignored, respond with the commit index."""
+    """Restore the leader's snapshot and acknowledge its index. If this node ignores the snapshot,
+    for example because it is outdated, acknowledge this node's commit index instead."""
     snapshot = Snapshot() if m.snapshot is None else m.snapshot
     restored = restore_snapshot(r, snapshot)
     if r.logger.level <= INFO:

@@ -1,8 +1,8 @@
 """The window of appends that were sent to one node and are not yet acknowledged.
 
 Each append is recorded as the index of its last entry and its payload size. The window is full at
-`max_count` appends or `max_bytes` bytes. The byte limit is soft, because a single append may exceed
-it. Indexes must be added in increasing order.
+`max_count` appends or `max_bytes` bytes. The byte limit is soft: the append that fills the window
+may take the total above `max_bytes`. Indexes must be added in increasing order.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class Inflights:
         self.size_bytes += size_bytes
 
     def free_to(self, index: int) -> None:
-        """Free all appends up to and including `index`."""
+        """Remove from the window every append whose last entry is at or before `index`."""
         queue = self._queue
         while queue and queue[0][0] <= index:
             self.size_bytes -= queue.popleft()[1]

@@ -18,7 +18,8 @@ LOCAL_APPLY_THREAD: Final = (1 << 64) - 2
 """Target of `STORAGE_APPLY` messages (asynchronous storage writes)."""
 
 NO_LIMIT: Final = (1 << 64) - 1
-"""A byte limit that means "unlimited". When it is set, Raft skips computing sizes."""
+"""A byte limit that means "unlimited". If a limit has this value, Raft does not compute entry sizes
+for that limit."""
 
 
 class EntryType:
@@ -149,7 +150,7 @@ class ReadOnlyOption:
     """How the leader confirms a linearizable read.
 
     SAFE confirms leadership with a quorum. LEASE_BASED relies on the leader's lease instead and
-    requires `check_quorum`. It needs no messages, but reads can be stale if clock drift is
+    requires `check_quorum`. LEASE_BASED needs no messages, but reads can be stale if clock drift is
     unbounded.
     """
 

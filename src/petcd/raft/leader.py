@@ -141,8 +141,8 @@ def _check_accepts_proposals(r: Raft) -> None:
 def _append_own(r: Raft, entries: list[Entry]) -> None:
     """Append and broadcast entries, subject to the limit on uncommitted bytes.
 
-    Empty payloads (a new leader's first entry, leaving a joint configuration) are always accepted.
-    A proposal of any size is also accepted while nothing else is uncommitted.
+    Entries with an empty payload, such as the entry that leaves a joint configuration, are always
+    accepted. A proposal of any size is also accepted while nothing else is uncommitted.
     """
     if r.max_uncommitted_size < NO_LIMIT:
         size = sum([len(entry.data) for entry in entries])
@@ -228,7 +228,8 @@ def handle_acknowledgement(r: Raft, node: int, index: int, progress: Progress) -
         send_append(r, node)
     if node == r.id:
         return
-    # The inflight window may now have space for several size-limited appends.
+    # The acknowledgement may have freed space in the inflight window. Send appends until the window
+    # is full or no entries are left.
     while maybe_send_append(r, node, False):
         pass
     if node == r.lead_transferee and progress.match == log.last_index():
@@ -240,11 +241,12 @@ def handle_acknowledgement(r: Raft, node: int, index: int, progress: Progress) -
 def _handle_rejection(r: Raft, m: Message, progress: Progress) -> None:
     """Handle a rejected append: `m.from_` does not have the entry that precedes the append.
 
-    The follower's hint is the last index at which, as far as the follower can tell, the logs may
-    match: its term there is at most the append's `log_term`. The leader can often go back further.
-    Terms never decrease along a log, so the logs must differ wherever the leader's term is higher
-    than the hint's term. The next probe goes to the last index where the leader's term is at most
-    the hint's term. At most one probe is needed per term:
+    The rejection carries a hint: the index and term of the follower's last entry that may match the
+    leader's log. The follower picks its last entry whose term is at most the append's `log_term`.
+    The leader can often rule out more entries. Terms never decrease along a log, so the logs must
+    differ wherever the leader's term is higher than the hint's term. The next probe goes to the
+    last index where the leader's term is at most the hint's term. Finding the match therefore takes
+    at most one probe per term in the log:
 
         index       1 2 3 4 5 6 7 8 9
         leader      1 3 3 3 5 5 5 5 5      append after 9 is rejected with hint (6, term 2)
@@ -269,8 +271,8 @@ def _handle_rejection(r: Raft, m: Message, progress: Progress) -> None:
 def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
     """Mark the follower as active and count its response toward waiting reads.
 
-    A follower that is lagging or being probed is sent an append, possibly an empty one, so that
-    lost messages never stall replication.
+    If the follower lacks entries or is in the PROBE state, the leader also sends it an append, even
+    if that append has no entries. This restarts replication if earlier appends were lost.
     """
     progress.heartbeat_acked()
     if progress.match < r.log.last_index() or progress.state == _PROBE:
@@ -281,8 +283,9 @@ def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
 def _handle_snapshot_status(r: Raft, m: Message, progress: Progress) -> None:
     """Handle the caller's report on a sent snapshot.
 
-    After a success, replication stays paused until the follower responds. After a failure, it stays
-    paused for one heartbeat interval.
+    In both cases, appends to the follower stay paused until the follower responds. After a success,
+    the leader expects the acknowledgement of the snapshot. After a failure, the next heartbeat
+    response ends the pause.
     """
     if progress.state != ProgressState.SNAPSHOT:
         return
@@ -340,7 +343,7 @@ def _start_transfer(r: Raft, to: int, progress: Progress) -> None:
         return
     if r.logger.level <= INFO:
         r.logger.info(f"{r.id:x} [term {r.term}] starts to transfer leadership to {to:x}")
-    r.election_elapsed = 0  # the transfer has one election timeout to succeed
+    r.election_elapsed = 0  # The transfer is aborted if it takes a full election timeout.
     r.lead_transferee = to
     if progress.match == r.log.last_index():
         send_timeout_now(r, to)

@@ -10,8 +10,9 @@
 * The term of `first_index - 1`, the last entry covered by the snapshot, can also be looked up.
 
 `max_applying_size` limits the bytes that were passed to the application but not yet reported as
-applied. At the limit, no more entries are returned for applying. This module decides which entries
-match and which conflict. Its callers decide who may append and what is committed.
+applied. At the limit, no more entries are returned for applying. This module only compares entries
+with the log to find matches and conflicts. Its callers decide which node may append entries and
+when an entry is committed.
 
 Source: Raft section 5.3; dissertation sections 3.5 and 10.2.1.
 """
@@ -148,7 +149,8 @@ class RaftLog:
         return self._extend(entries, hi, max_size)
 
     def _extend(self, entries: list[Entry], hi: int, max_size: int) -> list[Entry]:
-        """Extend `entries`, which end where the unstable tail starts, up to the size limit."""
+        """Extend `entries`, which end where the unstable tail starts, with the unstable entries
+        before index `hi`, as long as the total stays within `max_size` bytes."""
         unstable = self.unstable.slice(self.unstable.offset, hi)
         if max_size >= NO_LIMIT:
             return entries + unstable
@@ -161,7 +163,8 @@ class RaftLog:
         return entries + more
 
     def has_conf_change(self, lo: int, hi: int) -> bool:
-        """Return whether entries [lo, hi) contain a configuration change. Scans in pages."""
+        """Return whether entries [lo, hi) contain a configuration change. The entries are read in
+        batches of at most `max_applying_size` bytes."""
         while lo < hi:
             page = self.slice(lo, hi, self.max_applying_size)
             if not page:
@@ -173,14 +176,15 @@ class RaftLog:
         return False
 
     def snapshot(self) -> Snapshot:
-        """The latest snapshot; raises `SnapshotTemporarilyUnavailable`."""
+        """Return the latest snapshot. Raises `SnapshotTemporarilyUnavailable` if the storage is
+        still preparing the snapshot."""
         snapshot = self.unstable.snapshot
         return self.storage.snapshot() if snapshot is None else snapshot
 
     # ---- appending ----
 
     def append(self, entries: list[Entry]) -> int:
-        """Append entries, replacing existing ones from their first index on.
+        """Append entries. Existing entries at or after `entries[0].index` are discarded first.
 
         Returns the new last index.
         """
@@ -228,11 +232,12 @@ class RaftLog:
         return 0
 
     def find_conflict_by_term(self, index: int, term: int) -> tuple[int, int]:
-        """Return this log's last (index', term') with index' <= index and term' <= term.
+        """Return the index and term of this log's last entry whose index is at most `index` and
+        whose term is at most `term`.
 
         This is the best guess of where this log matches another node's log, given only that node's
-        entry (index, term). If the term at an index is unknown, that index counts as a possible
-        match and term' is 0.
+        entry (index, term). If the search reaches an index that the log does not hold, for example
+        a compacted index, that index counts as a possible match and is returned with term 0.
         """
         while index > 0:
             ours = self.maybe_term(index)
@@ -273,13 +278,16 @@ class RaftLog:
         return False
 
     def max_appliable_index(self, allow_unstable: bool) -> int:
-        """Return the highest committed index that may be passed to the application."""
+        """Return the highest committed index that may be passed to the application. Unless
+        `allow_unstable` is true, entries that this node has not yet persisted are excluded."""
         if allow_unstable or self.committed < self.unstable.offset:
             return self.committed
         return self.unstable.offset - 1
 
     def has_next_committed(self, allow_unstable: bool) -> bool:
-        """Return whether there are entries to apply. A pending snapshot must be applied first."""
+        """Return whether there are committed entries to pass to the application. Always False while
+        a received snapshot is waiting to be applied, or while the size limit has paused applying.
+        """
         return (
             self.committed > self.applying
             and not self.applying_paused
@@ -304,7 +312,8 @@ class RaftLog:
     def accept_applying(self, index: int, size: int, allow_unstable: bool) -> None:
         """Record that entries up to `index`, totalling `size` bytes, are being applied.
 
-        Applying pauses when the size limit is reached or when the limit shortened this batch.
+        If `max_applying_size` is now reached, or if that limit kept committed entries out of this
+        batch, no more entries are handed out until `applied_to` is called.
         """
         if self.committed < index:
             broken(
@@ -332,5 +341,6 @@ class RaftLog:
         self.applying_paused = self.applying_size >= self.max_applying_size
 
     def applying_bytes(self, entries: list[Entry]) -> int:
-        """Return the size of `entries` for `max_applying_size`, or 0 if that is unlimited."""
+        """Return how many bytes `entries` count toward `max_applying_size`: their encoded size, or
+        0 if there is no limit."""
         return 0 if self.max_applying_size >= NO_LIMIT else entries_size(entries)

@@ -1,8 +1,8 @@
 """Activates a configuration, from an applied change or from a snapshot.
 
 A configuration takes effect on a node when its entry is applied. In the dissertation (section 4.1),
-it takes effect when the entry is appended. Both are safe provided that no change is proposed while
-an earlier change is unapplied, which the leader enforces.
+it takes effect when the entry is appended. Both approaches are safe provided that no change is
+proposed while an earlier change is unapplied, which the leader enforces.
 """
 
 from __future__ import annotations
@@ -25,8 +25,8 @@ def apply_conf_change(r: Raft, change: ConfChangeV2) -> ConfState:
     never validated. The application may reject a change by its own rules before it calls this
     function.
 
-    If a snapshot is waiting to be installed, the change is ignored. It is older than the snapshot,
-    whose configuration is already active.
+    If a snapshot is waiting to be installed, the change is ignored. The change is older than that
+    snapshot, and the snapshot's configuration is already active.
     """
     if r.log.unstable.snapshot is not None:
         return r.tracker.config.conf_state()
@@ -63,8 +63,9 @@ def switch_to(r: Raft, configuration: Configuration) -> ConfState:
 def _update_leader(r: Raft) -> None:
     """Update a leader after a configuration change.
 
-    A smaller quorum may commit more entries and confirm more reads. A new node is probed
-    immediately. A leadership transfer to a node that is no longer a voter is aborted.
+    If the quorum became smaller, the acknowledgements received so far may now suffice to commit
+    entries and to confirm reads. The leader sends an append to each new node immediately. A
+    leadership transfer to a node that is no longer a voter is aborted.
     """
     if maybe_commit(r):
         broadcast_append(r)
@@ -85,7 +86,12 @@ def load_conf_state(r: Raft, state: ConfState) -> None:
 
 
 def restore_snapshot(r: Raft, snapshot: Snapshot) -> bool:
-    """Replace the log and configuration with a snapshot. Return False if it is ignored."""
+    """Replace the log and configuration with a snapshot, and return whether they were replaced.
+
+    The snapshot is ignored if its index is already committed, if this node is not a follower, or if
+    its configuration lacks this node. If the log already contains the snapshot's last entry, only
+    the commit index advances.
+    """
     meta = snapshot.metadata
     log = r.log
     if meta.index <= log.committed:

@@ -6,7 +6,7 @@
 
         PROBE --ack--> REPLICATE --reject, unreachable--> PROBE
         PROBE, REPLICATE --entries compacted--> SNAPSHOT
-        SNAPSHOT --ack that reaches the leader's log--> REPLICATE
+        SNAPSHOT --ack from which the leader's log can continue--> REPLICATE
         SNAPSHOT --reported as sent or failed--> PROBE
 
 All transitions are methods of `Progress`; the leader only decides when to call them. Invariants:
@@ -77,7 +77,8 @@ class Progress:
         self.pending_snapshot = 0
         """Index of the snapshot in flight, or 0 if there is none."""
         self.sent_commit = 0
-        """Highest commit index in flight to the node. Decreases when appends are lost."""
+        """The highest commit index that the leader has sent to the node. It is lowered when the
+        appends that carried it may have been lost."""
         self.flow_paused = False
         """Whether appends are paused until the node responds."""
 
@@ -133,21 +134,24 @@ class Progress:
                 self.inflights.add(self.next - 1, size_bytes)
             self.flow_paused = self.inflights.is_full()
         elif self.state == _PROBE:
-            # An empty append does not count as a probe, so an append with entries may follow it.
+            # Pause only after an append with entries. After an empty append, the leader may send
+            # entries without waiting for a response.
             if count:
                 self.flow_paused = True
         else:
             broken(f"sending append in unhandled state {PROGRESS_STATE_NAMES[self.state]}")
 
     def can_bump_commit(self, commit: int) -> bool:
-        """Return whether sending `commit` could advance the node's commit index any further."""
+        """Return whether sending the commit index `commit` could advance the node's commit index.
+        It cannot if the node was already sent `commit`, or a commit index that covers every entry
+        sent to the node."""
         return commit > self.sent_commit and self.sent_commit < self.next - 1
 
     def acknowledge(self, index: int) -> bool:
         """Record that the node's log matches up to `index`. Return False if the ack is stale.
 
-        A repeated acknowledgement still counts in PROBE, because it shows that the node is
-        reachable again.
+        In PROBE, a repeated acknowledgement of `match` is not considered stale, because it shows
+        that the node is reachable again.
         """
         if index > self.match:
             self.match = index
@@ -158,10 +162,11 @@ class Progress:
         return index == self.match and self.state == _PROBE
 
     def can_leave_snapshot(self, first_index: int) -> bool:
-        """Return whether a node in SNAPSHOT can now catch up from the log.
+        """Return whether a node in SNAPSHOT can now catch up from the leader's log, which starts at
+        `first_index`.
 
-        `pending_snapshot` is irrelevant, because the node may have obtained a different snapshot
-        elsewhere.
+        The node does not have to reach `pending_snapshot`, because the node may have obtained a
+        different snapshot elsewhere.
         """
         return self.state == _SNAPSHOT and self.match + 1 >= first_index
 
@@ -176,11 +181,11 @@ class Progress:
             self.inflights.free_to(index)
 
     def reject(self, rejected: int, hint: int) -> bool:
-        """Record that the node rejected the append after index `rejected`.
+        """Record that the node rejected the append whose entries follow index `rejected`.
 
         `hint` is an index at which the logs may match. Returns False if the rejection is stale,
         which happens when messages are reordered or duplicated. In REPLICATE, this method only
-        resets `next` to `match + 1`; the caller switches to PROBE after logging.
+        resets `next` to `match + 1`; the caller must then call `become_probe`.
         """
         if self.state == _REPLICATE:
             if rejected <= self.match:

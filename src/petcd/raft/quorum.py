@@ -16,7 +16,8 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 INDEX_MAX: Final = (1 << 64) - 1
-"""The committed index of an empty set of voters, which imposes no limit."""
+"""The committed index reported for an empty set of voters. It is the maximum value, so that an
+empty set never lowers the committed index of a joint configuration."""
 
 
 class VoteResult:
@@ -31,7 +32,8 @@ VOTE_RESULT_NAMES: Final = ("", "VotePending", "VoteLost", "VoteWon")
 
 
 def majority_committed(voters: Collection[int], acked: Mapping[int, int]) -> int:
-    """The largest index that a majority of `voters` has acknowledged (missing counts as 0)."""
+    """Return the largest index that a majority of `voters` has acknowledged. A voter that is
+    missing from `acked` counts as having acknowledged index 0."""
     if not voters:
         return INDEX_MAX
     indexes = sorted([acked.get(voter, 0) for voter in voters])
@@ -82,7 +84,8 @@ class JointVoters:
         return JointVoters(set(self.incoming), set(self.outgoing))
 
     def committed_index(self, acked: Mapping[int, int]) -> int:
-        """Return the largest index acknowledged by a majority of both sets of voters."""
+        """Return the largest index that a majority of the incoming voters and a majority of the
+        outgoing voters have both acknowledged."""
         return min(
             majority_committed(self.incoming, acked), majority_committed(self.outgoing, acked)
         )

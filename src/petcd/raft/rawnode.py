@@ -140,7 +140,8 @@ class RawNode:
         step(self.raft, Message(MessageType.HUP))
 
     def propose(self, data: bytes) -> None:
-        """Propose one payload. May raise `ProposalDropped`; success does not guarantee a commit."""
+        """Propose one payload. May raise `ProposalDropped`. Even if no exception is raised, the
+        proposal can be lost and never committed."""
         self.propose_batch([data])
 
     def propose_batch(self, payloads: list[bytes]) -> None:
@@ -155,7 +156,8 @@ class RawNode:
     def propose_conf_change(self, change: ConfChange | ConfChangeV2) -> None:
         """Propose a configuration change. May raise `ProposalDropped`.
 
-        A change that is not allowed at this point is silently replaced by an empty entry.
+        If the change is not allowed yet, for example because an earlier change is unapplied, the
+        leader appends an empty entry instead and reports no error.
         """
         kind, data = encode_conf_change(change)
         step(self.raft, Message(MessageType.PROP, entries=[Entry(kind, data=data)]))
@@ -184,7 +186,8 @@ class RawNode:
         step(self.raft, Message(MessageType.TRANSFER_LEADER, from_=transferee))
 
     def forget_leader(self) -> None:
-        """Forget the leader until its next message, so that this node can vote immediately."""
+        """Make this follower forget its leader, so that it can grant votes without waiting for the
+        election timeout. The leader's next message undoes this."""
         step(self.raft, Message(MessageType.FORGET_LEADER))
 
     def report_unreachable(self, node: int) -> None:
@@ -240,8 +243,9 @@ class RawNode:
         if r.read_states:
             ready.read_states = r.read_states
             r.read_states = []
-        # Only asynchronous storage writes need the size of the committed entries. Otherwise the
-        # entries are applied before the next Ready.
+        # The size counts toward the limit on entries that are still being applied. Only
+        # asynchronous storage writes need it, because otherwise `advance()` reports these entries
+        # as applied before the next Ready.
         size = log.applying_bytes(committed) if committed and self._async else 0
         if self._async:
             self._order_storage_work(ready)
@@ -303,9 +307,11 @@ class RawNode:
                 self._apply_payload = payloads_size(committed)
 
     def advance(self) -> None:
-        """Report that the last Ready is persisted, and is applied or queued to be applied in order.
+        """Report that the caller has persisted the last Ready, and has applied its committed
+        entries or queued them to be applied in order.
 
-        Must not be called with asynchronous storage writes, where the storage responses replace it.
+        Must not be called with asynchronous storage writes, where the STORAGE_APPEND_RESP and
+        STORAGE_APPLY_RESP messages report completion instead.
         """
         if self._async:
             broken("Advance must not be called when using AsyncStorageWrites")

@@ -1,14 +1,15 @@
 """The queue of linearizable reads that are waiting for a quorum to confirm the leader.
 
-Reads are numbered 1, 2, 3 and so on. A heartbeat carries the position of the newest read, and the
-response confirms all reads up to that position. A read is therefore confirmed only by heartbeats
-that were sent after it arrived, and any number of reads can share one round of heartbeats:
+Reads are numbered 1, 2, 3 and so on. A heartbeat carries the number (position) of the newest read,
+and a follower's response counts toward the quorum for all reads up to that position. A read is
+therefore confirmed only by heartbeats that were sent after it arrived, and any number of reads can
+share one round of heartbeats:
 
     confirmed ]  [ waiting ...................... ]
-              ^ `confirmed` reads in all         ^ confirmed + len(waiting): the heartbeat's context
+              ^ number of confirmed reads         ^ confirmed + len(waiting): heartbeat context
 
 Positions are meaningful only to one leader in one term. Every role change creates a new `ReadOnly`,
-and responses from an earlier term are dropped by the term check.
+and responses from an earlier term are dropped by `step` before they reach this queue.
 
 Source: dissertation section 6.4.
 """
@@ -51,7 +52,8 @@ class ReadOnly:
         return len(self._waiting)
 
     def heartbeat_context(self) -> bytes:
-        """Return the heartbeat context that confirms all waiting reads, or b"" if none wait."""
+        """Return the context for the next heartbeat: the position of the newest waiting read, or
+        b"" if no read is waiting."""
         if not self._waiting:
             return b""
         return (self._confirmed + len(self._waiting)).to_bytes(8, "little")

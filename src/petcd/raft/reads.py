@@ -2,7 +2,7 @@
 
     1. The leader must have committed an entry of its own term, because until then it does not
        know what earlier leaders committed. Reads wait for that commit.
-    2. The read index is the commit index at that moment.
+    2. The read index is the commit index when the read arrives, or when the wait in step 1 ends.
     3. With SAFE, a quorum must respond to heartbeats sent after the read arrived, which confirms
        that there is no newer leader. LEASE_BASED relies on the leader's lease instead. A leader
        that is the only voter needs no confirmation.
@@ -60,8 +60,8 @@ def respond_to_confirmed(r: Raft) -> None:
 def _is_only_voter(r: Raft) -> bool:
     """Return whether this node is the only voter.
 
-    False for a leader that has removed itself, even if only one voter remains: that voter may have
-    been elected in the meantime.
+    False for a leader that has removed itself, even if only one voter remains: the remaining voter
+    may already have elected itself as the new leader.
     """
     return r.tracker.is_singleton and r.id in r.tracker.config.voters.incoming
 

@@ -53,9 +53,10 @@ def storage_append_message(r: Raft, ready: Ready) -> Message | None:
     Returns None if there is nothing to write and no response is waiting for an earlier write.
 
     The message's `responses` are the responses that depend on the write, followed by this node's
-    own STORAGE_APPEND_RESP. The STORAGE_APPEND_RESP comes last because append acknowledgements are
-    cheaper to handle while the entries are still unstable. The hard state is carried in `term`,
-    `vote` and `commit`, which are all 0 if it did not change.
+    own STORAGE_APPEND_RESP. The STORAGE_APPEND_RESP comes last because it removes the entries from
+    the unstable log, and the leader handles its own APP_RESP faster while the entries are still
+    there. The hard state is carried in `term`, `vote` and `commit`, which are all 0 if it did not
+    change.
     """
     responses = r.msgs_after_append
     if not (
@@ -74,11 +75,13 @@ def storage_append_message(r: Raft, ready: Ready) -> Message | None:
 
 
 def _storage_append_response(r: Raft, snapshot: Snapshot | None) -> Message:
-    """Build the response that later marks the log as stable up to its current last index.
+    """Build the STORAGE_APPEND_RESP that is delivered to this node after the write. It marks the
+    log as stable up to the current last index.
 
-    The response names the last index even if this write has no entries. An earlier response may
-    have been ignored because of its term (see `storage_acks.append_done`), and its entries must
-    still be marked as stable. For that reason the response also carries the current term.
+    The response names the last index even if this write has no entries. The reason is that
+    `storage_acks.append_done` ignores a response if the node's term changed during the write, and a
+    later response must then mark that write's entries as stable. The response carries the current
+    term so that `append_done` can detect such a change.
     """
     m = Message(MessageType.STORAGE_APPEND_RESP, r.id, LOCAL_APPEND_THREAD, r.term)
     if r.log.unstable.entries:

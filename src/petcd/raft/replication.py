@@ -33,10 +33,12 @@ def send_append(r: Raft, to: int) -> bool:
 
 
 def maybe_send_append(r: Raft, to: int, send_if_empty: bool) -> bool:
-    """Send the next entries or a snapshot to `to`. An empty append carries only the commit index.
+    """Send the next entries or a snapshot to `to`. If there are no entries to send, an empty append
+    is sent only if `send_if_empty` is true. Returns whether a message was sent.
 
-    A follower whose inflight window is full is sent only empty appends. The empty appends are
-    necessary: if all appends in flight were lost, nothing else would ever free the window.
+    A follower whose inflight window is full is sent only empty appends. If all appends in flight
+    were lost, the follower's response to an empty append is the only event that frees the window.
+    Empty appends also deliver the commit index.
     """
     progress = r.tracker.progress[to]
     if progress.is_paused():
@@ -100,16 +102,18 @@ def broadcast_append(r: Raft) -> None:
 
 
 def send_pending_appends(r: Raft) -> None:
-    """Send entries, but no empty appends, to every other node."""
+    """Send an append to every other node for which there are unsent entries."""
     for one in r.tracker.peer_ids:
         if one != r.id:
             maybe_send_append(r, one, False)
 
 
 def broadcast_heartbeat(r: Raft) -> None:
-    """Send a heartbeat to every other node. The responses confirm the waiting reads.
+    """Send a heartbeat to every other node. Responses from a quorum confirm this node's leadership
+    for the waiting linearizable reads.
 
-    The commit index in each heartbeat is capped at that node's match index.
+    The commit index in each heartbeat is capped at the receiver's match index, because a node must
+    not commit entries that may differ from the leader's.
     """
     context = r.read_only.heartbeat_context()
     committed = r.log.committed

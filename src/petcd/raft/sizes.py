@@ -1,7 +1,9 @@
-"""Entry sizes: the encoded size (for the message and apply limits) and the payload size.
+"""Computes entry sizes. The encoded size counts toward the limits on append messages and on entries
+being applied. The payload size is the length of the entry's data.
 
-Sizes are computed only when there is a limit; nothing is summed if the limit is `NO_LIMIT`. A cheap
-upper bound (payload plus the maximum overhead) avoids the exact computation in most other cases.
+Sizes are computed only when there is a limit; nothing is summed if the limit is `NO_LIMIT`. With a
+limit, `limit_size` first checks a cheap upper bound (payload plus the maximum overhead), and
+computes exact sizes only if that bound exceeds the limit.
 """
 
 from __future__ import annotations
@@ -12,7 +14,8 @@ from petcd.raft.kinds import NO_LIMIT
 from petcd.raft.types import Entry
 
 _OVERHEAD_BYTES_MAX: Final = 35
-"""Two bytes for the type, and eleven each for the term, the index and the data length."""
+"""The most bytes that encoding adds to an entry's payload: two for the type, and eleven each for
+the term, the index and the data length."""
 
 
 def _varint_size(number: int) -> int:
@@ -39,7 +42,7 @@ def entries_size(entries: list[Entry]) -> int:
         if entry.type or not 0 < length < 16384:
             total += entry_size(entry)
             continue
-        if entry.term != term or entry.index >> 7 != high:  # else the overhead is unchanged
+        if entry.term != term or entry.index >> 7 != high:  # Otherwise reuse `head`.
             term, high = entry.term, entry.index >> 7
             head = 4 + _varint_size(term) + _varint_size(entry.index)
         total += head + length + (length > 127)
@@ -52,7 +55,8 @@ def payloads_size(entries: list[Entry]) -> int:
 
 
 def limit_size(entries: list[Entry], max_size: int) -> list[Entry]:
-    """The longest prefix of at most `max_size` encoded bytes, but never less than one entry."""
+    """Return the longest prefix of `entries` whose encoded size is at most `max_size` bytes. The
+    first entry is always included, even if it is larger."""
     if max_size >= NO_LIMIT or len(entries) <= 1:
         return entries
     if payloads_size(entries) + _OVERHEAD_BYTES_MAX * len(entries) <= max_size:

@@ -48,9 +48,10 @@ def make_raft(config: Config) -> Raft:
 def _load_hard_state(r: Raft, hard: HardState) -> None:
     """Restore the term, vote and commit index.
 
-    A commit index below the snapshot's index is merely stale: the commit index is not always
-    synced, and anything in a snapshot or already applied was committed. A commit index past the end
-    of the log is fatal, because it means that this node lost entries it may have acknowledged.
+    A stored commit index below the snapshot's index is harmless and is ignored. It can occur
+    because the commit index is not always fsynced, and every entry that is in a snapshot or was
+    applied is known to be committed. A commit index past the end of the log is fatal, because it
+    means that this node lost entries it may have acknowledged.
     """
     log = r.log
     if hard.commit > log.last_index():
@@ -67,9 +68,9 @@ def bootstrap(r: Raft, peers: list[Peer]) -> None:
     """Bootstrap a group: start the log with one committed ADD_NODE entry per peer, in term 1.
 
     Every initial member must be given the same peers in the same order. Raises `ValueError` if
-    there are no peers or the storage is not empty. The changes take effect immediately and are also
-    returned as committed entries, so that the application sees them. The node may campaign once
-    those entries are applied.
+    there are no peers or the storage is not empty. The ADD_NODE changes take effect immediately and
+    are also returned as committed entries, so that the application sees them. The node may campaign
+    once those entries are applied.
     """
     if not peers:
         raise ValueError("must provide at least one peer to Bootstrap")

@@ -69,7 +69,8 @@ def _apply_resp(r: Raft, m: Message) -> None:
 
 
 def _handle_other_term(r: Raft, m: Message) -> bool:
-    """Handle a term that differs from this node's. Return whether to process the message."""
+    """Handle a message whose term differs from this node's term. Return whether the caller should
+    continue to process the message."""
     if m.term > r.term:
         return _handle_higher_term(r, m)
     _handle_lower_term(r, m)
@@ -79,9 +80,11 @@ def _handle_other_term(r: Raft, m: Message) -> bool:
 def _handle_higher_term(r: Raft, m: Message) -> bool:
     """Become a follower in the message's higher term, unless that would disrupt the group.
 
-    * A vote request is ignored within the minimum election timeout after a message from the leader,
-      unless it is part of a leadership transfer (dissertation section 4.2.3).
-    * A pre-vote request or a granted pre-vote carries a future term, so the term does not change.
+    * With `check_quorum`, a vote request is ignored if this node has heard from its leader within
+      the minimum election timeout, unless the request is part of a leadership transfer
+      (dissertation section 4.2.3).
+    * A pre-vote request or a granted pre-vote carries the term that the candidate intends to start,
+      so this node does not adopt that term.
     """
     kind = m.type
     if kind in _VOTE_REQUESTS:
@@ -108,11 +111,15 @@ def _handle_higher_term(r: Raft, m: Message) -> bool:
 def _handle_lower_term(r: Raft, m: Message) -> None:
     """Handle a message with a lower term. Most such messages are ignored.
 
-    With `check_quorum` or `pre_vote`, the other nodes ignore the vote requests of a node with a
-    higher term. The leader would then never learn of that term, and the node could not rejoin. The
-    node therefore responds to the leader's appends and heartbeats with its own term. A pre-vote
-    with a lower term is rejected explicitly, because candidates and pre-candidates could otherwise
-    deadlock.
+    This node's term can be higher than the leader's, for example after a partition. With
+    `check_quorum` or `pre_vote`, this node's vote requests do not raise the other nodes' terms, so
+    the leader would never learn of the higher term and this node could not rejoin. This node
+    therefore answers the leader's appends and heartbeats with its own term, which makes the leader
+    step down.
+
+    A pre-vote request with a lower term is rejected instead of ignored, so that its sender learns
+    the current term. Otherwise, if the sender were the only node with a log recent enough to win,
+    no leader could be elected.
     """
     kind = m.type
     if (r.check_quorum or r.pre_vote) and kind in (MessageType.HEARTBEAT, MessageType.APP):
@@ -145,7 +152,8 @@ def tick(r: Raft) -> None:
 
 
 def _tick_leader(r: Raft) -> None:
-    """Send heartbeats. Once per election timeout, check the quorum and abort any transfer."""
+    """Advance the leader's timers, and send heartbeats when they are due. Once per election
+    timeout, check that a quorum is active and abort any unfinished leadership transfer."""
     r.heartbeat_elapsed += 1
     r.election_elapsed += 1
     if r.election_elapsed >= r.election_timeout:

@@ -1,8 +1,8 @@
 """The `Storage` interface to the stable log, and its in-memory implementation.
 
 Raft only reads through `Storage`; the caller writes to it (step 1 of processing a Ready, in
-`petcd.raft`). The term of the index before the first entry is retained, so that an append that
-follows a compacted entry can still be matched:
+`petcd.raft`). The storage retains the term of the last compacted entry (`s` below), because an
+append that starts at `first_index` must be checked against that term:
 
         snapshot        first_index                       last_index
     ------- s ] [ s+1 ....................................... n ]
@@ -147,9 +147,10 @@ class MemoryStorage:
         self._offset = index
 
     def append(self, entries: list[Entry]) -> None:
-        """Append entries, replacing existing ones from their first index on.
+        """Append entries. Existing entries at or after `entries[0].index` are discarded first.
 
-        Entries before the log's first index are already compacted and are skipped. A gap is a bug.
+        Entries before the log's first index are already compacted and are skipped. A gap between
+        the log and the new entries raises `InvariantBroken`.
         """
         if not entries:
             return

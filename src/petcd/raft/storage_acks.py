@@ -18,10 +18,11 @@ def append_done(r: Raft, term: int, index: int, log_term: int, snapshot: Snapsho
     """Record that a write, and all earlier writes, are durable up to entry (index, log_term).
 
     `term` is this node's term when the write was issued. If the term has changed since, the entries
-    are not marked as stable. Another write in flight might replace them, and if a third leader then
-    restored identical entries, (index, log_term) would not reveal it (the ABA problem). A later
-    write in the new term marks them as stable. A snapshot holds committed state, so it is valid in
-    any term.
+    are not marked as stable. Comparing (index, log_term) with the log would not be enough (the ABA
+    problem): a second leader may have replaced the entries, and a third leader may have restored
+    them. The entries would then match although a write that is still in flight is about to
+    overwrite them on disk. A later write in the new term marks the entries as stable. A snapshot
+    holds committed state, so it is marked as stable even if the term has changed.
     """
     if index:
         if term == 0 or term >= r.term:
@@ -38,7 +39,9 @@ def append_done(r: Raft, term: int, index: int, log_term: int, snapshot: Snapsho
 
 
 def apply_done(r: Raft, index: int, size: int, payload_size: int) -> None:
-    """Record that entries up to `index` are applied, with their encoded and payload sizes."""
+    """Record that entries up to `index` are applied. `size` is the encoded size of the newly
+    applied entries, and `payload_size` is the size of their data. The two sizes are subtracted from
+    the counts of bytes being applied and of uncommitted bytes, respectively."""
     applied_to(r, index, size)
     r.uncommitted_size = max(r.uncommitted_size - payload_size, 0)
 
@@ -47,9 +50,9 @@ def applied_to(r: Raft, index: int, size: int) -> None:
     """Advance the applied index, and leave a joint configuration if that is now due.
 
     A leader proposes to leave the joint configuration if `auto_leave` is set and the latest change
-    has been applied. The proposal is empty, so the size limit never drops it. It is dropped during
-    a leadership transfer; in that case it is proposed again by the next leader or after the next
-    applied entry.
+    has been applied. The proposal is empty, so the limit on uncommitted bytes never drops it.
+    During a leadership transfer the proposal is dropped. The next leader then proposes it again or,
+    if the transfer fails, this leader does after the next applied entry.
     """
     index = max(index, r.log.applied)
     r.log.applied_to(index, size)

@@ -18,7 +18,11 @@ from petcd.raft.types import ConfState
 
 
 class GroupConfig:
-    """Voters (possibly joint), learners, future learners, and the `auto_leave` flag."""
+    """A Raft configuration: its voters and learners.
+
+    In a joint configuration, `learners_next` holds the outgoing voters that become learners when
+    the joint configuration ends, and `auto_leave` says whether Raft ends it automatically.
+    """
 
     __slots__ = ("auto_leave", "learners", "learners_next", "voters")
 
@@ -78,7 +82,8 @@ class Tracker:
         self.config = GroupConfig()
         self.progress: dict[int, Progress] = {}
         self.peer_ids: list[int] = []
-        """The sorted keys of `progress`, which is the order in which nodes are visited."""
+        """The IDs of all voters and learners, sorted. The leader sends messages to the nodes in
+        this order."""
         self.is_singleton = False
         """Whether there is only one voter. There may also be learners."""
         self.votes: dict[int, bool] = {}

@@ -1,8 +1,8 @@
 """Raft's data types: entries, messages, states, snapshots and configuration changes.
 
-This module has no codec. Messages are converted at the package boundary, so a change of encoding
-never affects the algorithm. Treat all objects as immutable once they are passed in or out: the log,
-messages and storage share entries, and this package makes no defensive copies.
+This module has no codec. The caller encodes and decodes messages outside this package, so a change
+of encoding never affects the algorithm. Treat all objects as immutable once they are passed in or
+out: the log, messages and storage share entries, and this package makes no defensive copies.
 
 IDs, terms and indexes are unsigned 64-bit integers on the wire and plain ints here. 0 means "none".
 """
@@ -355,7 +355,8 @@ class Message:
 
 
 class ConfChangeSingle:
-    """One operation of a `ConfChangeV2`. A node ID of 0 marks it as cancelled; it is skipped."""
+    """One operation of a `ConfChangeV2`. An operation whose node ID is 0 was cancelled by the
+    application and is skipped."""
 
     __slots__ = ("node_id", "type")
 
