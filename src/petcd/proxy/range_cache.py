@@ -117,10 +117,9 @@ class RangeCache:
 
     def saw(self, client: str, revision: int) -> None:
         """Record that a revision was sent to a client."""
-        if revision > self._seen.get(client, 0):
-            self._seen[client] = revision
-            if len(self._seen) > CLIENTS_MAX:
-                self._seen.popitem(last=False)
+        self._seen[client] = max(revision, self._seen.pop(client, 0))  # now the most recent entry
+        if len(self._seen) > CLIENTS_MAX:
+            self._seen.popitem(last=False)
 
     def wrote(self, key: bytes, range_end: bytes = b"") -> None:
         """Evict the entries that overlap a write. Called before and after the write."""

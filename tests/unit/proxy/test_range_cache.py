@@ -101,3 +101,11 @@ def test_the_responses_that_were_used_last_stay(cache):
     assert len(cache) == ENTRIES_MAX
     assert cache.get(CacheKey(b"", b"0"), "client") is not None
     assert cache.get(CacheKey(b"", b"1"), "client") is None
+
+
+def test_the_revision_of_an_active_client_outlasts_many_short_connections(cache, monkeypatch):
+    monkeypatch.setattr("petcd.proxy.range_cache.CLIENTS_MAX", 3)
+    keep(cache, revision=5)
+    for client in ("reader", "a", "b", "reader", "c"):
+        cache.saw(client, 6)
+    assert cache.get(A, "reader") is None
