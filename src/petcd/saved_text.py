@@ -2,9 +2,11 @@
 
     byte-order mark, UTF-16, UTF-32    the encoding is detected from the first bytes
     CRLF and CR                        treated as line endings
-    a legacy code page                 rejected with the line number: it cannot be identified
+    a legacy code page                 rejected, naming the first line that is not UTF-8
 
-Values are neither trimmed nor interpreted. `from_os` and `to_os` keep text UTF-8 in any locale.
+A legacy code page is rejected because the bytes do not reveal which code page was used. Decoding
+does not trim whitespace or interpret the text. `from_os` and `to_os` exchange arguments, paths and
+environment variables with the operating system as UTF-8, whatever the locale is.
 """
 
 from __future__ import annotations
@@ -76,7 +78,8 @@ def encoding_of(data: bytes) -> tuple[str, bytes]:
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return encoding, data[len(mark) :]
-    # UTF-16 without a mark: every second byte of the first ASCII characters is zero.
+    # Detect UTF-16 without a byte-order mark: if the text starts with two ASCII characters, every
+    # second byte of the first four is zero.
     if data[1:4:2] == b"\0\0":
         return "utf-16-le", data
     if data[0:3:2] == b"\0\0":

@@ -4,9 +4,9 @@
     ... ............ ]  [ in progress ......... | not yet in a Ready ]
                          ^ offset                ^ offset_in_progress
 
-Entries are held and served here from the moment they are appended until their storage write is
-acknowledged. `offset` may be lower than the last index in storage, in which case the next write
-replaces the stored tail. Invariants:
+`Unstable` holds entries, and serves reads of them, from the moment they are appended until their
+storage write is acknowledged. `offset` may be lower than the last index in storage, in which case
+the next write replaces the stored tail. Invariants:
 
 * `entries[i].index == offset + i` and `offset <= offset_in_progress <= offset + len(entries)`.
 * The last index of the whole log is always `offset + len(entries) - 1`.
@@ -73,8 +73,8 @@ class Unstable:
     def stable_to(self, index: int, term: int) -> None:
         """Drop the entries up to (index, term), which are now on stable storage.
 
-        The caller guarantees that no write in flight replaces them. The call is ignored if the
-        entry at `index` was replaced after the write began.
+        The caller guarantees that no storage write that is still in flight will overwrite these
+        entries. The call is ignored if the entry at `index` was replaced after the write began.
         """
         known = self.maybe_term(index)
         if known < 0 or index < self.offset or known != term:
@@ -101,7 +101,10 @@ class Unstable:
         )
 
     def stable_snapshot_to(self, index: int) -> None:
-        """Drop the snapshot at `index`, which is now on stable storage. Keep any other snapshot."""
+        """Drop the pending snapshot if its index is `index`, because it is now on stable storage.
+
+        A pending snapshot with a different index is kept.
+        """
         if self.snapshot is not None and self.snapshot.metadata.index == index:
             self.snapshot = None
             self.snapshot_in_progress = False
@@ -115,7 +118,10 @@ class Unstable:
         self.snapshot_in_progress = False
 
     def truncate_and_append(self, entries: list[Entry]) -> None:
-        """Append `entries` (never empty), replacing existing ones from their first index on."""
+        """Append `entries`, first dropping existing entries at or after `entries[0].index`.
+
+        The caller must pass at least one entry.
+        """
         first = entries[0].index
         keep = first - self.offset
         if keep == len(self.entries):
@@ -137,7 +143,7 @@ class Unstable:
                 self.offset_in_progress = first
 
     def slice(self, lo: int, hi: int) -> list[Entry]:
-        """Return entries [lo, hi), all of which must be unstable."""
+        """Return the entries with indexes in [lo, hi). It is an error if any is not unstable."""
         offset = self.offset
         if lo < offset or lo > hi or hi > offset + len(self.entries):
             broken(

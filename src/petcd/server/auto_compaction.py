@@ -4,10 +4,12 @@
     revision   retain the last `retention` revisions
 
 The periodic policy samples (time, revision) ten times per retention period, and at least every six
-minutes. It compacts to the newest sample that is older than the retention. Only the leader
-compacts, but every member takes samples, so that a new leader can continue immediately.
+minutes. It compacts to the revision of the newest sample that is older than the retention period.
+Only the leader compacts, but every member takes samples, so that a new leader can compact without
+first waiting a whole retention period.
 
-Source: etcd's compactor. petcd enables it by default, so that history cannot grow without bound.
+Source: etcd's compactor. Unlike etcd, petcd enables automatic compaction by default, so that
+history cannot grow without bound.
 """
 
 from collections import deque
@@ -73,7 +75,8 @@ class PeriodicCompaction:
         while self._samples and now_s - self._samples[0][0] >= self._retention_s:
             due = self._samples.popleft()[1]
         if due:
-            # Keep the newest expired sample for the next call.
+            # Put back the newest sample that is older than the retention period, so that a later
+            # call can still compact to its revision if this call does not.
             self._samples.appendleft((now_s - self._retention_s, due))
         if due <= self._last or not is_leader:
             return None

@@ -2,18 +2,20 @@
 
 A client that sends one request at a time lets the member sleep between requests. The CPU halts, and
 waking it is expensive: 30 to 60 us on a virtual machine, out of 350 us for a put. After responding
-to an unbatched request, the loop therefore polls its sockets without sleeping, for about as long as
-a fast client needs to send its next request.
+to an unbatched request (one that was not processed in a batch with many others), the loop therefore
+polls its sockets without sleeping, for about as long as a fast client needs to send its next
+request.
 
     response written -> data within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` responses
                                                 no:  the budget decreases by one
 
 When the member does not poll, the gap between requests includes waking both the client and the
-member, so on a busy host a fast client would always look slow. The member therefore occasionally
-tries polling again for a client whose requests arrive within `SOON_S`.
+member, so on a busy host a fast client would always look slow. The member therefore tries polling
+again once `TRY_AFTER` requests have arrived within `SOON_S` of the previous response.
 
-The kernel's `SO_BUSY_POLL` uses this technique for network cards, and `haltpoll` for virtual CPUs.
-An idle member does not poll, and a client that pauses between requests costs nothing.
+The kernel's `SO_BUSY_POLL` busy-polls network cards for the same reason, and its `haltpoll` driver
+busy-polls on idle virtual CPUs. An idle member does not poll, and neither does a member whose
+client pauses between requests.
 
 A member never polls if it has fewer than two CPUs, whether on the machine or by container quota:
 polling would consume CPU time that the next requests need. A member of a multi-member cluster does
@@ -24,12 +26,14 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-# A local client's turnaround time is 40 to 100 us, or more after its CPU has been idle for long.
+# A client on the same host sends its next request 40 to 100 us after a response, or later if the
+# client's CPU has been idle for a long time.
 QUICK_S: Final = 0.0002
 POLL_S: Final = 0.0005
 POLL_BUDGET: Final = 3
 SOON_S: Final = 0.001
-# Polling is retried after this many requests that arrived within `SOON_S` but not `QUICK_S`.
+# The member tries polling again after this many requests that each arrived later than `QUICK_S`,
+# but sooner than `SOON_S`, after the previous response.
 TRY_AFTER: Final = 30
 
 
@@ -50,7 +54,7 @@ class BusyPolling:
         self._alone = alone
         self._answered_s = 0.0  # time of the last unbatched response; 0 once data arrives
         self._polls_left = 0  # how many more responses are followed by polling
-        self._came_soon = 0  # requests within `SOON_S` since the budget ran out
+        self._came_soon = 0  # requests within `SOON_S` since `_polls_left` reached 0
         self._polling = False
 
     def answered(self) -> None:

@@ -1,11 +1,11 @@
-"""Builds a member's TLS from its configuration. The client and peer roles share nothing.
+"""Builds a member's TLS contexts, with separate certificates and CAs for clients and for peers.
 
     --cert-file, --key-file              the client and metrics ports
     --peer-cert-file, --peer-key-file    the peer port, and connections to other members
     --auto-tls, --peer-auto-tls          self-signed certificates instead of files
 
-A proxy uses the client settings for its own clients and for members' client URLs, and the peer
-settings for members' peer URLs.
+A proxy uses the client TLS settings to serve its own clients and to connect to members' client
+URLs. It uses the peer TLS settings to connect to members' peer URLs.
 """
 
 import contextlib
@@ -33,10 +33,10 @@ def tls_for(config: ServerConfig, log: LogLines) -> ServerTls | None:
 
 
 def proxy_tls_for(config: ServerConfig, log: LogLines) -> ProxyTls:
-    """The TLS of a proxy. Raises ConfigError.
+    """Return the TLS contexts of a proxy. Raises ConfigError.
 
-    With --auto-tls and no trusted CA file, the proxy trusts every member, because the members'
-    certificates are presumably self-signed too.
+    With --auto-tls and no trusted CA file, the proxy does not verify the certificates at members'
+    client URLs, because they are presumably self-signed like the proxy's own.
     """
     report, files = _report_to(log), config.proxy.tls
     verify = bool(files.trusted_ca_file) or not config.auto_tls
@@ -71,16 +71,16 @@ def _served_tls(
 
 
 class PeerTls(NamedTuple):
-    """The TLS between members."""
+    """The TLS contexts for incoming and outgoing connections between members."""
 
     port: ServerTls | None
-    """For the peer port. None if no peer listen URL uses TLS."""
+    """The server context for the peer port, or None if no peer listen URL uses TLS."""
     dialing: ClientTls
-    """For connections to other members."""
+    """The client context for outgoing connections to other members."""
 
 
 def peer_tls_for(config: ServerConfig, log: LogLines) -> PeerTls:
-    """Both sides of the TLS between members. Raises ConfigError.
+    """Return the TLS contexts for incoming and outgoing peer connections. Raises ConfigError.
 
     As in etcd, --peer-auto-tls encrypts the traffic but does not authenticate members.
     """
@@ -129,7 +129,10 @@ def check_own_certificates(config: ServerConfig, log: LogLines) -> None:
 def _with_self_signed(
     config: ServerConfig, settings: TlsSettings, folder: str, urls: Iterable[str]
 ) -> TlsSettings:
-    """The settings with a self-signed certificate for the hosts of these URLs."""
+    """Return `settings` with a self-signed certificate that is valid for the hosts of `urls`.
+
+    The certificate is stored in `folder`, relative to the data directory.
+    """
     hosts = dict.fromkeys(urlsplit(url).hostname or "localhost" for url in urls)
     where = os.path.join(config.data_dir, folder)
     cert, key = self_signed(where, list(hosts), config.self_signed_years)

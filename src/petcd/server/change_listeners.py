@@ -10,7 +10,11 @@ from petcd.server.sliced_work import SlicedWork
 
 
 class ChangeListeners:
-    """Notifies each consumer of changes, and runs the time-sliced work of the v2 consumers."""
+    """Passes key changes to the v3 watches, the v2 watches and the cache of v2 listings.
+
+    It also runs the background work of the v2 watches and of the cache, in short steps between
+    which the event loop serves requests.
+    """
 
     def __init__(self, loop: Loop, hub: WatchHub, view: V2View) -> None:
         self._hub = hub
@@ -24,7 +28,11 @@ class ChangeListeners:
         self._listing_work = SlicedWork(loop, self.listings.step)
 
     def notify(self, changes: list[Change]) -> None:
-        """Deliver changes that were just applied. They must be complete revisions, in order."""
+        """Deliver changes that were just applied.
+
+        The caller must pass the changes in revision order, and all changes of a revision in one
+        call.
+        """
         self.listings.forget(changes)
         self._hub.notify(changes)
         self.v2.notify(changes)

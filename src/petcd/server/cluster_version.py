@@ -4,8 +4,9 @@
         -> propose the lowest, as major.minor.0
 
 While any member is unreachable, the cluster keeps its version, or gets the minimum version if it
-has none yet. The version rises when all members have been upgraded. It falls by at most one minor
-version, after an older member has joined. Source: etcd 3.5.
+has none yet. The version rises when all members have been upgraded. It falls if a member that is
+exactly one minor version older joins; with an even older member, it stays unchanged. Source: etcd
+3.5.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -24,14 +25,18 @@ from petcd.wire.membership import ClusterVersionSetRequest
 # How often the leader requests the versions. etcd's value.
 INTERVAL_S = 5.0
 
-# Requests members' versions. The callback gets them by member ID, with None for no response.
+# A function that requests the versions of the given members. It calls the callback with a mapping
+# from member ID to version, in which None means that the member did not respond.
 AskVersions = Callable[[Sequence[MemberInfo], Callable[[Mapping[int, str | None]], None]], None]
 
 
 def assume_same_version(
     members: Sequence[MemberInfo], done: Callable[[Mapping[int, str | None]], None]
 ) -> None:
-    """Report this member's version for every member. Used as `AskVersions` without a peer port."""
+    """Report that every member runs this member's version, without contacting any of them.
+
+    This is the `AskVersions` implementation for a member that has no peer port.
+    """
     done({member.id: ETCD_VERSION for member in members})
 
 
@@ -49,7 +54,7 @@ class ClusterVersion:
         self._due_s = 0.0
 
     def maybe_decide(self) -> None:
-        """On the leader, recompute the cluster version if that is due. Otherwise return quickly."""
+        """On the leader, recompute the cluster version in a new term and every `INTERVAL_S`."""
         member = self._member
         if not member.is_leader or member.applied_term != member.term:
             return

@@ -8,7 +8,8 @@ Invariant: `synced_index` is the applied index that is known to be on disk, and 
 released only up to that index.
 
 One commit runs at a time. Writes made during a commit go into the next commit, even if the applied
-index has not changed. Callers therefore wait for a commit's sequence number, not for an index.
+index has not changed. An index therefore does not identify a commit, so `when_synced` numbers the
+commits and waits for the one that contains the caller's writes.
 """
 
 from collections import deque
@@ -18,7 +19,8 @@ from concurrent.futures import Future
 from petcd.server.loop_and_clocks import Environment
 from petcd.storage.backend import Backend, Batch
 
-# Limits memory: a commit holds its rows twice, in the buffer and in LMDB's pages.
+# A commit starts when the buffer reaches this size. The limit bounds memory use, because during a
+# commit each row is held twice: in the buffer and in LMDB's pages.
 COMMIT_BYTES = 4 << 20
 
 
@@ -80,7 +82,8 @@ class Committer:
     def hold(self, idle: Callable[[], None]) -> None:
         """Suspend commits until `resume`, and call `idle` once no commit is running.
 
-        Only one caller can suspend commits at a time. Other callers are queued until it resumes.
+        Only one caller can suspend commits at a time. Other callers are queued until that caller
+        calls `resume`.
         """
         if self._held:
             self._holding.append(idle)

@@ -7,9 +7,10 @@ A compaction reads every row anyway and stores the hash (`mvcc.compaction`), so 
 almost free. The majority's hash counts as correct, not the leader's, because the leader may be
 corrupt. If no hash has a majority, the alarm names member 0, which means the whole cluster.
 
-etcd before 3.5.5 stores no compaction hashes. Such members are excluded from the comparison but
-still count toward the quorum size. With two petcd members and one etcd 3.5.1 member, for example, a
-mismatch cannot be attributed to either petcd member.
+etcd before 3.5.5 stores no compaction hashes. Members that run those versions are excluded from the
+comparison, but still count when the size of a majority is computed. With two petcd members and one
+etcd 3.5.1 member, for example, neither hash has a majority if the two petcd members differ, so the
+alarm names member 0.
 
 Source: etcd's corrupt.go (3.5.33).
 """
@@ -28,7 +29,7 @@ class CompactionCheck:
     """Compares compaction hashes while this member is the leader. Needs a running event loop."""
 
     def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
-        """`timeout_s` applies to the request to each peer URL."""
+        """`timeout_s` is the timeout of one hash request to one peer URL."""
         self._host = host
         self._members = ClusterMembers(client, host.member.membership.cluster_id)
         self._log = log
@@ -52,7 +53,10 @@ class CompactionCheck:
                 await self.check()
 
     async def check(self) -> None:
-        """Compare hashes, newest compaction first, until a comparison is conclusive."""
+        """Compare the hash of each compaction with the peers' hashes, newest compaction first.
+
+        The check ends at the first compaction whose hashes either differ or match on all members.
+        """
         member = self._host.member
         others = [other for other in member.membership.members() if other.id != member.id]
         for own in reversed(member.store.compaction_hashes):

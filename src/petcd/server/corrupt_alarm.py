@@ -7,7 +7,8 @@ Exiting stops the member from serving wrong data, and the next start repairs its
 data is correct, so a corrupt leader raises alarms for all other members.
 
 A repaired member whose hash matches the majority's clears its alarm, so that the cluster accepts
-writes again. If too few members can be compared, the comparison is retried.
+writes again. If no hash has a majority, for example because too few peers respond, the member
+retries the comparison.
 """
 
 import asyncio
@@ -22,16 +23,20 @@ from petcd.server.start.opening import DataUnusable
 from petcd.server.start.repair import is_named_by_alarm
 from petcd.storage.errors import BackendCorrupt, StorageError
 
-# Exponential backoff between comparisons, each of which reads the whole history.
+# The first and the longest pause between hash comparisons. The pause doubles each time, because
+# each comparison reads the whole key history.
 PAUSE_S: Final = 1.0
 PAUSE_S_MAX: Final = 60.0
 
 
 class CorruptAlarmHandler:
-    """Watches for a CORRUPT alarm about this member, with one integer comparison per Raft cycle.
+    """Watches for a CORRUPT alarm about this member, and then compares hashes with the peers.
 
-    Create the handler after the member has caught up with the Raft log. The member has then already
-    applied every alarm that was raised about its database before a repair.
+    While the alarms do not change, `check` costs only one integer comparison.
+
+    Create the handler after the member has caught up with the Raft log. If the database was
+    repaired at startup, the member has by then applied every alarm that was raised about the old
+    database, so the handler knows whether it must clear an alarm.
     """
 
     def __init__(
@@ -51,7 +56,7 @@ class CorruptAlarmHandler:
         self._die = die
         self._log = log
         self._should_clear = is_repaired and is_named_by_alarm(host.member)
-        self._seen_changes = -1  # the alarm may have been raised while this member was down
+        self._seen_changes = -1  # forces a first check, for alarms raised before startup
         self._task: asyncio.Task[None] | None = None
 
     def check(self) -> None:
@@ -97,5 +102,6 @@ class CorruptAlarmHandler:
             "the database is corrupt: its hash differs from the majority's; "
             "restart the member to repair it"
         )
-        # Commit first: the next start must find the alarm in the database.
+        # Commit the backend before exiting: the next start repairs the database only if it finds
+        # the alarm there.
         self._committer.when_synced(lambda: self._die(DataUnusable(why)))

@@ -7,7 +7,8 @@
 
 A hash covers all revisions from the last compaction up to a given revision, so two hashes are
 comparable only if both bounds match. The leader hashes its own history twice, before and after
-querying its peers, because its own memory may be corrupt.
+querying its peers. If the two hashes cover the same revisions but differ, the leader's own memory
+is corrupt, and it raises an alarm for itself.
 
 `CorruptionCheck` runs only in a real process. The simulator collects the hashes itself and uses the
 same `compare` function.
@@ -68,7 +69,12 @@ class Verdict(NamedTuple):
 def majority_verdict(
     own_id: int, own: HashKV | PeerHash, said: Mapping[int, PeerHash | None]
 ) -> Verdict:
-    """Compare hashes by majority. Hashes with a different compaction revision are ignored."""
+    """Find the members whose hash differs from the hash of a majority of the cluster.
+
+    `said` maps each peer's ID to its hash, or to None if it supplied none. A hash whose compaction
+    revision differs from that of `own` is ignored. If the hashes differ and none has a majority,
+    the verdict names `WHOLE_CLUSTER`.
+    """
     by_hash = {own.hash: [own_id]}
     compared = 0
     for member_id, other in said.items():
@@ -93,7 +99,13 @@ class Comparison(NamedTuple):
 
 
 def corrupt_members(own_id: int, found: Comparison) -> list[int]:
-    """Return the corrupt members. Members that did not respond or that lag are not included."""
+    """Return the IDs of the corrupt members, treating the leader's hash as correct.
+
+    A peer is corrupt if its hash differs from the leader's at the same compaction revision, or if
+    its revision or compaction revision is ahead of the leader's. The leader (`own_id`) is corrupt
+    if its two hashes of the same revisions differ. Peers that did not respond or that lag are not
+    included.
+    """
     before, after = found.before, found.after
     corrupt = []
     same = (before.revision, before.compact_revision) == (after.revision, after.compact_revision)
@@ -110,7 +122,10 @@ def corrupt_members(own_id: int, found: Comparison) -> list[int]:
 
 
 def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
-    """Return the members that cannot be compared, and the members whose hash is not `own`."""
+    """Return the IDs of the peers that cannot be compared, and of those whose hash is not `own`.
+
+    A peer cannot be compared if its entry in `said` is None or has another compaction revision.
+    """
     unknown, differing = [], []
     for member_id, other in said.items():
         if other is None or other.compact_revision != own.compact_revision:
@@ -147,7 +162,7 @@ class CorruptionCheck:
     """Compares this member's hash with its peers' hashes. Needs a running event loop."""
 
     def __init__(self, host: Host, client: HttpClient, log: LogLines, timeout_s: float) -> None:
-        """`timeout_s` applies to the request to each peer URL."""
+        """`timeout_s` is the timeout of one hash request to one peer URL."""
         self._host = host
         self._members = ClusterMembers(client, host.member.membership.cluster_id)
         self._log = log
@@ -171,7 +186,9 @@ class CorruptionCheck:
             raise DataUnusable(f"{own_id} found data inconsistency with peers")
 
     async def is_sound(self) -> bool | None:
-        """Whether a majority of voters has this member's hash; None if inconclusive. May be slow.
+        """Whether a majority of voters has this member's hash; None if no hash has a majority.
+
+        The call may be slow, because every voter hashes its whole key history.
 
         Raises StorageError or MvccError if the local history cannot be read.
         """

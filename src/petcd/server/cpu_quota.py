@@ -7,8 +7,8 @@ its cgroup and of that cgroup's ancestors:
     version 1   <group>/cpu.cfs_quota_us, <group>/cpu.cfs_period_us  `50000` and `100000`, `-1`
 
 A container may see its own cgroup as the root of the tree, while `/proc/self/cgroup` gives the path
-on the host. Directories that do not exist are therefore skipped. Source: the kernel's cgroup
-documentation.
+on the host. The directory for that path may then not exist in the container, so this module skips
+missing directories and still reads their ancestors. Source: the kernel's cgroup documentation.
 """
 
 import os
@@ -63,6 +63,6 @@ def _numbers(file: Path) -> list[int]:
 
 
 def _quota(numbers: list[int]) -> Iterator[float]:
-    """Yield quota / period if `numbers` is a valid pair of the two, in microseconds."""
+    """Yield the quota in CPUs if `numbers` is [quota, period], both positive microseconds."""
     if len(numbers) == 2 and numbers[0] > 0 and numbers[1] > 0:
         yield numbers[0] / numbers[1]

@@ -117,7 +117,10 @@ class DataOnDisk:
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
     async def _check_restored(self, opened: Opened, tls: PeerTls) -> None:
-        """Raise ConfigError if a freshly restored member has already run in a live cluster."""
+        """Raise ConfigError if this member was just restored from a snapshot, but has run before.
+
+        The evidence is a live cluster in which a member with the same ID has already started.
+        """
         if self._config.force_new_cluster:
             return
         client = HttpClient(peer_dial_timeout_s(self._config), tls.dialing)

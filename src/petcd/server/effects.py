@@ -29,8 +29,8 @@ from petcd.server.start.opening import WriteAheadLog
 
 # When the average fsync takes longer than this, fsyncs move to a thread.
 INLINE_SYNC_S: Final = 0.005
-# A Raft cycle with at most this many requests counts as unbatched, and its responses are flushed
-# immediately.
+# A `Ready` with at most this many committed entries counts as unbatched. Its responses are written
+# to the sockets as soon as the entries are applied, without waiting for the end of the Raft cycle.
 UNBATCHED_REQUESTS_MAX: Final = 2
 
 
@@ -60,7 +60,8 @@ class Effects:
         """
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self.write_durations_s: Callable[[float], None] = lambda duration_s: None
-        # Sends queued responses, so that an unbatched request need not wait for the cycle to end.
+        # Writes queued responses to their sockets. Called after applying only a few entries, so
+        # that their responses do not wait for the end of the Raft cycle.
         self.flush: Callable[[], None] = lambda: None
         self.now_s = environment.loop.time()  # start time of the current or last cycle
         # Whether a background fsync is running. No other code may use the WAL meanwhile.
@@ -80,8 +81,9 @@ class Effects:
         self._applied = applied
         self._run_cycle = run_cycle
         self._die = die
-        # A commit index that is not in the WAL yet. It need not be durable, because Raft learns it
-        # again after a restart, so it is written with the next batch instead of separately.
+        # The latest hard state, if it is not in the WAL yet. A change of only the commit index need
+        # not be durable, because Raft learns the index again after a restart. It is therefore
+        # written with the next batch of entries instead of separately.
         self._hard_state: HardState | None = None
         self._kept_changes = member.membership.changes
         self._stopped = False
@@ -106,8 +108,10 @@ class Effects:
     def lead_while_syncing(self) -> None:
         """Keep sending heartbeats and confirming reads during a background fsync.
 
-        This stops after one election timeout, so that a leader with a hung disk is replaced. Reads
-        continue because a lease renewal is valid only shortly after leadership was confirmed.
+        Both stop once the fsync has run for one election timeout, so that the followers replace a
+        leader whose disk hangs. Reads must continue during the fsync because lease renewals depend
+        on them: the leader may renew a lease only shortly after a read has confirmed its
+        leadership.
         """
         if self.now_s - self._sync_started_s < self._election_timeout_s:
             for state in self._member.take_read_states():
@@ -195,7 +199,10 @@ class Effects:
         self._last_sync_s = duration_s
 
     def _report_durations(self) -> None:
-        """Report the durations of the last write and fsync. Kept off the response path."""
+        """Report the durations of the last WAL write and fsync to the metrics.
+
+        This is separate from `_write`, so that after an inline fsync the responses are sent first.
+        """
         self.write_durations_s(self._last_write_s)
         self.sync_durations_s(self._last_sync_s)
 
@@ -221,7 +228,7 @@ class Effects:
     def _apply(self, ready: Ready) -> list[tuple[int, object]]:
         """Apply the committed entries of `ready`, and log a warning if that is slow."""
         started_s = self._stopwatch_s()
-        # The TTLs of new leases start at this time.
+        # The TTL of a lease that these entries grant starts at `now_after_sync_s`.
         outcomes = self._member.complete(ready, self.now_after_sync_s)
         took_s = self._stopwatch_s() - started_s
         if took_s > self._slow_apply_s:
@@ -248,11 +255,17 @@ class Effects:
                 self._wal.sync()
 
     def save_hard_state(self) -> None:
-        """Write the pending commit index to the WAL now, for callers that depend on it."""
+        """Write the hard state to the WAL now, without an fsync, if it has an unwritten change.
+
+        Normally, a new commit index is written only with the next batch of entries.
+        """
         if self._hard_state is not None:
             self._wal.save(self._hard_state, [])
             self._hard_state = None
 
     def stop(self) -> None:
-        """Stop processing. Entries in a running background fsync are applied at the next start."""
+        """Stop processing. If a background fsync is running, its `Ready` is not applied.
+
+        The member applies the committed entries of that `Ready` at the next start.
+        """
         self._stopped = True

@@ -9,7 +9,8 @@
                                          hub, change_listeners   watches
                                          publication             publishes the member's attributes
 
-The engine opens no files and no sockets. `server` and the simulator each provide their own.
+The engine opens no files and no sockets. The `server` module passes in real ones, and the simulator
+passes in simulated ones.
 """
 
 from collections.abc import Callable, Sequence
@@ -107,10 +108,12 @@ class Engine:
             heartbeat_s=config.heartbeat_ms / 1000,
         )
         self._jobs = LongJobs(environment)
-        # Reads and deletions of finished snapshot files do not queue behind long jobs.
+        # A separate job queue, so that reading or deleting a finished snapshot file does not wait
+        # for a long job in `_jobs`.
         self._short_jobs = LongJobs(environment)
-        # Hashing a new password waits for at most one password check. Password workers are
-        # separate, so hashing and checking never delay a backend commit.
+        # New passwords are hashed on the first password worker, where a hash waits for at most one
+        # password check. The password workers are separate from the backend worker, so hashing and
+        # checking passwords never delay a backend commit.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
@@ -338,7 +341,9 @@ class Engine:
     def _poll_peers(self, until_s: float) -> None:
         """Fast-forward the election timer once a peer is connected.
 
-        This is safe because, if a leader exists, a connected member has heard from it or soon will.
+        The timer advances to two ticks before the election timeout. This does not disrupt an
+        existing leader: once this member is connected, it has received the leader's heartbeat or
+        soon will, and a heartbeat resets the timer.
         """
         member, loop = self.member, self._environment.loop
         if member.leader_id or loop.time() > until_s:

@@ -1,8 +1,9 @@
 """The limit on client connections, derived from the process's file descriptor limit.
 
 Clients get the descriptors that the system allows, minus a reserve for the member's own files, peer
-connections and database copies. Without the reserve, many clients could make a WAL segment rotation
-fail, which is fatal, or lock out the peers. The size of the reserve is etcd's.
+connections and database copies. Without the reserve, clients could use up all descriptors. The
+member could then not accept peer connections or open a new WAL segment, and the latter is fatal.
+etcd reserves the same number of descriptors.
 """
 
 import ctypes

@@ -1,7 +1,8 @@
 """Logs a warning when the v2 API serves anonymous clients although authentication is enabled.
 
-In the v2 API, the role `guest` grants its permissions to clients without credentials. The v3 API
-rejects such clients, so an operator who knows only v3 may have used the name for another purpose.
+In the v2 API, the role `guest` grants its permissions to clients without credentials. In the v3 API
+the name `guest` has no special meaning, so an operator who knows only v3 may have created such a
+role without intending to allow anonymous access.
 """
 
 from petcd.auth import AuthStore

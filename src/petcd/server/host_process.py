@@ -30,8 +30,9 @@ from petcd.server.start.opening import Opened
 # Reference counting frees the garbage of a request, so the collector is only needed for rare
 # reference cycles. With the default threshold of 700 objects it would run every few requests.
 GC_THRESHOLDS = (50_000, 20, 50)
-# How long one thread may hold the GIL while another waits. Python's default of 5 ms is many times
-# the duration of an fsync that the loop may be waiting for.
+# How long one thread may hold the GIL while another waits. After an fsync the event loop must
+# reacquire the GIL, and with Python's default of 5 ms that could take many times longer than the
+# fsync itself.
 SWITCH_INTERVAL_S = 0.0005
 
 

@@ -4,7 +4,8 @@
 
 Raft drops a proposal that reaches a leader during a transfer, or a member that has just voted for
 the next leader. A dropped proposal is in no log, so forwarding it once there is a leader is as safe
-as a network delay. Meanwhile the follower must not fail the proposal (`may_still_come`).
+as a network delay. The follower that sent the proposal must not report it as failed when the leader
+changes, because the old leader may still forward it (see `may_still_come`).
 
 This module does not start or supervise transfers. Source: Raft dissertation, section 3.10.
 """
@@ -29,12 +30,12 @@ class LeadershipTransfer:
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._term = -1  # the latest term that a transfer started; -1 if none
+        self._term = -1  # the term that the latest transfer started; -1 if none
         self._kept: list[Message] = []
         self._kept_bytes = 0
 
     def hear(self, message: Message) -> None:
-        """Record a transfer from its TimeoutNow message or from the resulting vote request."""
+        """Record the new term if `message` is a TimeoutNow or a vote request of a transfer."""
         if message.type == MessageType.TIMEOUT_NOW:
             self._term = message.term + 1
         elif message.context == TRANSFER:

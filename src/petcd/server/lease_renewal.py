@@ -7,7 +7,7 @@ lease. It does so with a linearizable read. That confirmation is valid only for 
 leader can have been elected. A member that is not the leader, or cannot confirm its leadership,
 forwards the request to the leader it knows of, and retries until the request times out.
 
-Source: etcd 3.5's lease server, whose messages are used on the peer port.
+Source: etcd 3.5's lease server. Forwarded requests and their responses use etcd's wire format.
 """
 
 from collections.abc import Callable
@@ -38,8 +38,9 @@ RENEW_PATH = "/leases"
 TIME_TO_LIVE_PATH = "/leases/internal"
 # Delay between retries while the leader does not respond. etcd's value.
 RETRY_S = 0.05
-# How long a leadership confirmation is valid, as a fraction of the election timeout. It is below 1
-# because followers count whole ticks, their first tick may be short, and their clocks may run fast.
+# How long a leadership confirmation is valid, as a fraction of the election timeout. The fraction
+# is below 1 because a follower can start an election slightly early: it counts the timeout in whole
+# ticks, its first tick may come sooner than a full interval, and its clock may run fast.
 CONFIRMED_FOR = 0.8
 NOT_FOUND = b"lease not found\n"
 """The body of the leader's 404 response for a lease that does not exist."""
@@ -65,7 +66,10 @@ class _LeaderRequest(NamedTuple):
 
 
 class _Renewal(NamedTuple):
-    """A renewal in progress on the leader, whose leadership was confirmed at `led_s` or later."""
+    """A renewal in progress on the leader.
+
+    `led_s` is the latest time at which this member is known to have been the leader.
+    """
 
     lease_id: int
     finish: Finish
@@ -122,7 +126,10 @@ class Leases:
             self._renew(_Renewal(lease_id, finish, context, self._runtime.led_s))
 
     def _renew(self, renewal: _Renewal) -> None:
-        """Renew the lease, clearing any checkpoint first. An expired lease is revoked instead."""
+        """Renew the lease, or revoke it if it has already expired.
+
+        If the lease has a checkpoint (a replicated remaining TTL), the checkpoint is cleared first.
+        """
         lessor, lease_id = self._lessor, renewal.lease_id
         try:
             if lessor.expiring(lease_id, self._runtime.now_s):
@@ -152,7 +159,10 @@ class Leases:
         return now_s
 
     def _propose(self, field_number: int, body: bytes, applied: Finish, renewal: _Renewal) -> None:
-        """Propose a lease entry locally only, because it is based on this leader's lease clock."""
+        """Propose a lease entry to this member's own Raft log, never forwarding it.
+
+        The entry is based on this leader's lease expiry times, which another leader does not share.
+        """
         request_id = self._runtime.next_request_id()
         who = self._member.applier.users.as_root()
         data = internal_request(request_id, field_number, body, *who)
@@ -176,8 +186,9 @@ class Leases:
     def _checkpoint_cleared(self, renewal: _Renewal, outcome: object) -> None:
         """Clear the checkpoint a second time if necessary, then renew.
 
-        A new checkpoint may have been proposed while the first request was in flight. A checkpoint
-        computed from now on already sees the lease as renewed.
+        The leader may have proposed a new checkpoint, with the old remaining TTL, while the first
+        proposal to clear it was in flight. A third attempt is not needed, because a checkpoint that
+        is computed from now on treats the lease as renewed.
         """
         is_refused = isinstance(outcome, Exception)
         if not is_refused and self._lessor.is_checkpointed(renewal.lease_id):
@@ -269,7 +280,8 @@ class Leases:
     def _retry_all(self) -> None:
         """Retry all waiting requests if there is a leader.
 
-        Without a leader many requests can accumulate, so only the timed-out requests are processed.
+        Without a leader, many requests can accumulate and none can succeed. In that case this
+        method only fails the requests that have timed out, and keeps the others waiting.
         """
         retries, self._unanswered = self._unanswered, []
         if not self._member.leader_id and not self._runtime.is_stopped:

@@ -1,9 +1,10 @@
 """Linearizable reads with ReadIndex, batched into rounds that share one leadership confirmation.
 
-Reads that arrive during a round wait for the next round, because the index being confirmed may be
-older than a write that they must see. Each ReadIndex request, including each retry, has its own ID,
-so that a late response cannot confirm a later round. When the leader changes, the request is resent
-to the new leader immediately, and clients see no error.
+A round is a group of reads that share one read index. Reads that arrive during a round wait for the
+next round, because the current round's index may be older than a write that they must see. Each
+ReadIndex request, including each retry, has its own ID, so that a late response cannot confirm a
+later round. When the leader changes, the request is resent to the new leader immediately, and
+clients see no error.
 
 Source: Raft dissertation, section 6.4. The batching into rounds follows etcd.
 """
@@ -34,7 +35,7 @@ class LinearReads:
         slow_requests: SlowRequests,
     ) -> None:
         self.failed_total = 0  # rounds that timed out without a read index
-        self.slow_total = 0  # failed rounds, plus responses that arrived too late
+        self.slow_total = 0  # failed rounds, plus late responses to earlier rounds
         # Send time of the latest confirmed ReadIndex request. The member that confirmed the request
         # was the leader at this time or later.
         self.led_s = 0.0
@@ -131,7 +132,10 @@ class LinearReads:
         )
 
     def _has_new_leader(self) -> bool:
-        """Whether the leader has changed since the ReadIndex request was sent, which loses it."""
+        """Whether the leader has changed since the ReadIndex request was sent.
+
+        Raft drops the request when the leader changes, so the caller must send it again.
+        """
         return self._member.leader_id not in (0, self._leader_id)
 
     def _end(self, refusal: Exception | None) -> None:

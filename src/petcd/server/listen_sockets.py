@@ -4,7 +4,8 @@
     unix:///PATH            a Unix socket; unix://PATH is relative to the working directory
     https://, unixs://      TCP or a Unix socket, with TLS
 
-A stale socket file is replaced. A socket file that another process listens on is not.
+If a Unix socket file exists but no process listens on it, the file is replaced. If another process
+listens on it, binding fails.
 """
 
 import contextlib
@@ -52,7 +53,7 @@ class Sockets:
             parts = urlsplit(url)
             is_file = parts.scheme in ("unix", "unixs")
             address = parts.netloc + parts.path if is_file else (parts.hostname, parts.port)
-            # Port 0 means a different free port each time.
+            # Each URL with port 0 gets its own socket, because each binds a different free port.
             groups.setdefault(address if is_file or parts.port else number, []).append(url)
         sockets = self.bind(group[0] for group in groups.values())
         return [

@@ -2,8 +2,9 @@
 
 {"level":"info","ts":"2026-01-02T03:04:05.123456Z","caller":"server/server.py:71","msg":"...",...}
 
-Lines go to standard error by default, or to files or standard output. As in etcd, each message is
-sampled (the first 100 per second, then every 100th), so that a burst cannot fill the disk.
+Lines go to standard error by default, or to files or standard output. As in etcd, lines with the
+same message text are sampled: in each second, the first 100 are written and then every 100th, so
+that a burst cannot fill the disk.
 """
 
 import json
@@ -129,7 +130,10 @@ def rejections(log: LogLines) -> Callable[[str, str, int], None]:
 
 
 def reason(error: BaseException) -> str:
-    """Return an exception's message, or a description if it has none, as MemoryError does."""
+    """Return an exception's message, or its type name if the message is empty.
+
+    A MemoryError, which usually has no message, is described as "out of memory".
+    """
     if isinstance(error, MemoryError):
         return "out of memory"
     return str(error) or type(error).__name__

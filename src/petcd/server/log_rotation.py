@@ -2,8 +2,8 @@
 
     etcd.log  --full-->  etcd-2026-01-02T03-04-05.123.log --compress--> .log.gz --too old--> deleted
 
-File names, settings and defaults match etcd's, so either server can continue in the same log
-directory. Background threads compress and delete old files, one rotation at a time. The process
+File names, settings and defaults match etcd's, so petcd and etcd can each continue with the other's
+log directory. Background threads compress and delete old files, one rotation at a time. The process
 does not wait for these threads at exit; the next start finishes their work.
 """
 
@@ -62,7 +62,7 @@ class RotatedFile:
             if self._is_torn:
                 data = b"\n" + data
             written = self._file.write(data)
-            self._is_torn = written != len(data)  # disk full: end this line before the next
+            self._is_torn = written != len(data)  # partial write: the next line adds a newline
             self._size += written
 
     def flush(self) -> None:

@@ -1,7 +1,8 @@
 """Runs long jobs in a worker thread, one job at a time.
 
-A snapshot or hash of a large store occupies a worker for seconds. Backend commits use the same
-thread pool, and must always find a free thread. Password hashing has separate workers.
+A snapshot or hash of a large store occupies a worker for seconds. Such jobs run one at a time
+because backend commits use the same thread pool, and must always find a free thread. Password
+hashing has separate workers.
 """
 
 from collections import deque

@@ -1,8 +1,8 @@
 """A member's interface to the event loop, worker threads, clocks and randomness.
 
-A real process supplies the real implementations, and the simulator supplies its own. No code below
-`engine` reads a clock, draws a random number or starts a thread in any other way, so a seed fully
-determines the behaviour of a simulated member.
+A real process supplies the real implementations, and the simulator supplies its own. `Engine` and
+its components read clocks, draw random numbers and start threads only through these interfaces, so
+a seed fully determines the behaviour of a simulated member.
 """
 
 from collections.abc import Callable, Sequence
@@ -80,7 +80,7 @@ class EndingLoop:
         return self._loop.call_at(time_s, self._call, callback, args)
 
     def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """Schedule `callback` from any thread. After `end`, a closed loop is not an error."""
+        """Schedule `callback` from any thread. After `end`, do not raise if the loop is closed."""
         try:
             return self._loop.call_soon_threadsafe(self._call, callback, args)
         except RuntimeError:

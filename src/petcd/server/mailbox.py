@@ -3,12 +3,12 @@
 Incoming messages wait for the next Raft cycle (one batch of messages, proposals and reads).
 
     Network --received--> inbox --next cycle: step each--> Raft
-    Raft --Ready.messages--> before the fsync: a leader's messages that do not imply durability
+    Raft --Ready.messages--> before the fsync: a leader's messages, except append and vote responses
                              after the fsync:  all other messages
 
 The network may deliver a late duplicate of a message. Raft tolerates duplicates, except that a
-forwarded proposal would be applied twice. Forwarded proposals are therefore deduplicated by the ID
-of their first request.
+forwarded proposal would be applied twice. Forwarded proposals are therefore deduplicated by the
+sender and the ID of the first request in the message.
 
 This module does not schedule cycles and has no sockets. Source: Raft dissertation, sections 3.8
 (what must be durable) and 10.2.1 (a leader may replicate in parallel with its own write).
@@ -80,7 +80,11 @@ class Mailbox:
     # -- network events (petcd.peer.events) --------------------------------------------------------
 
     def received(self, message: Message) -> None:
-        """Queue a message for the next Raft cycle. Ignores a snapshot message without a body."""
+        """Queue a message for the next Raft cycle.
+
+        A snapshot message is ignored here, because it has no database copy with it. Snapshots
+        arrive through `snapshot_received`.
+        """
         if message.type != _SNAP:
             self._receive(message)
 
@@ -155,7 +159,8 @@ class Mailbox:
         except (ProposalDropped, ConfChangeCorrupt, StepPeerNotFound, StepLocalMessage) as error:
             if message.type == _PROP and self.transfer.keep(message):
                 return
-            # A dropped proposal is retried or times out. Messages from unknown peers are ignored.
+            # The proposer retries a dropped proposal, or its request times out. Messages from
+            # unknown peers need no response.
             self._log.debug(
                 "dropped a raft message",
                 type=MESSAGE_TYPE_NAMES[message.type],
@@ -181,9 +186,9 @@ class Mailbox:
     def send_before_sync(self, ready: Ready) -> None:
         """Send the messages that need not wait for the fsync; leave the rest in `ready.messages`.
 
-        If there is nothing to write, the messages only announce the commit index and are not
-        urgent. They are deferred until the next send, or until the end of the Raft cycle, after the
-        client responses.
+        Only a leader sends messages early. If `ready` needs no fsync, the messages only announce
+        the commit index and are not urgent. They are then deferred until other messages are sent or
+        until the Raft cycle ends, so that the responses to clients go out first.
         """
         if not self._member.is_leader:
             return
@@ -217,7 +222,11 @@ class Mailbox:
     def _for_members(self, messages: list[Message]) -> list[Message]:
         """Drop messages to removed members, and withhold v2 entries from possible etcd members.
 
-        The snapshot sender checks the recipients of snapshots itself.
+        A member that has not yet published which implementation it runs may be etcd, which would
+        apply petcd's v2 API log entries differently.
+
+        Snapshot messages pass through unfiltered, because the snapshot sender checks their
+        recipients.
         """
         membership = self._member.membership
         removed = membership.is_removed

@@ -3,9 +3,10 @@
 Compaction runs on the event loop in short time slices, and the other operations run in a worker.
 
 Compaction only reads the backend and fills its write buffer, so a full disk cannot make it fail. A
-failure therefore means an unreadable database or a bug, and would leave rows that the index no
-longer knows. Like a failed commit, it is fatal. The next start detects the unfinished compaction
-from the compaction revisions stored in the database, and resumes it.
+failure therefore means an unreadable database or a bug, and would leave rows in the database that
+were already removed from the in-memory key index. A failed compaction is therefore fatal, like a
+failed commit. The next start detects the unfinished compaction from the compaction revisions stored
+in the database, and resumes it.
 """
 
 from collections.abc import Callable
@@ -30,8 +31,9 @@ from petcd.storage.snapshot_store import Export, SnapshotStore
 COMPACTION_PAUSE_S = 0.001
 # Polling interval while waiting for another defragmentation to finish.
 BUSY_RETRY_S = 0.01
-# Limit on concurrent snapshot downloads. Each download either occupies as much disk space as the
-# database or makes the database grow until the client has finished. etcd has no limit.
+# Limit on concurrent snapshot downloads. Until the client has finished, each download either holds
+# a file as large as the database, or holds a read transaction open, which makes the database grow.
+# etcd has no limit.
 DOWNLOADS_MAX = 16
 
 
@@ -226,7 +228,10 @@ class Maintenance:
         self._with_view(self._snapshots.export, made)
 
     def read_export(self, export: Download, size: int, finish: Finish, context: Any) -> None:
-        """Read the next 1 to `size` bytes of a snapshot in a worker. One read may run at a time."""
+        """Read the next 1 to `size` bytes of a snapshot in a worker.
+
+        The caller must wait for `finish` before it starts the next read of this download.
+        """
         self._downloads.read(export, size, finish, context)
 
     def end_export(self, export: Download) -> None:
@@ -238,8 +243,9 @@ class Maintenance:
     ) -> None:
         """Run `work` in a worker, on a read-only view of the database with all writes so far.
 
-        `work` must close the view unless it raises. `finish` gets the result or the exception, and
-        the store's revision at the time when the view was opened.
+        `work` must close the view before it returns; if `work` raises, this method closes the view.
+        `finish` gets the result or the exception, and the store's revision at the time when the
+        view was opened.
         """
         view: View | None = None
         revision = 0

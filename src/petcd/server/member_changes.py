@@ -2,11 +2,12 @@
 
     client -> strict check -> ConfChange in the log -> applied by every member -> new member list
 
-The strict reconfiguration check protects the quorum, based on this member's local view. Whether a
-change is valid is decided deterministically on every member when it is applied. Only the leader
-knows a learner's progress, so promotions are forwarded to the leader over the peer port.
+The strict reconfiguration check rejects a change that would lose the quorum, judging by which peers
+have started and are connected to this member. Separately, every member validates a change when it
+applies the change, and all members reach the same result. Only the leader knows a learner's
+progress, so promotions are forwarded to the leader over the peer port.
 
-Source: etcd 3.5's server. Its error strings are in `api.errors`.
+Source: etcd 3.5's server. etcd's error strings are in `api.errors`.
 """
 
 import json
@@ -136,8 +137,8 @@ class MemberChanges:
         if to is None or why_not() is not None:
             propose()
         else:
-            # Transfer leadership first. After the removal that is impossible, because peers ignore
-            # a removed leader.
+            # The leader is being removed, so transfer its leadership first. After the removal a
+            # transfer is impossible, because peers ignore messages from a removed member.
             self.transfer_leadership(to, self._election_timeout_s, propose)
 
     def _why_not_remove(self, member_id: int) -> Exception | None:
@@ -178,13 +179,15 @@ class MemberChanges:
         """Propose a membership change, unless the quorum check `why_not` returns an error.
 
         The leader silently drops a change if it has not applied all of the previous leader's
-        entries, if another change is pending, or if the voters have changed since the quorum check.
-        This method therefore rechecks the change and proposes it again until its outcome is known.
-        A duplicate is rejected when it is applied. URL updates, which have no check, are proposed
-        only once, because a duplicate could undo a later update.
+        entries, if another change is pending, or if the voters have changed since `why_not` ran.
+        This method therefore repeats the check and the proposal once per election timeout, until
+        the outcome is known. If the change reaches the log twice, the members reject the second
+        entry when they apply it. Peer URL updates (`why_not` is None) are proposed only once,
+        because a duplicate could undo a later update.
 
-        Nothing is proposed after the response, because a client that got a timeout may decide to
-        remove a different member instead.
+        The change is never proposed again once `finish` has been called. A client that got a
+        timeout may go on to remove a different member, and a late retry would then remove both
+        members.
         """
         refusal = None if why_not is None else why_not()
         if refusal is not None:
@@ -351,8 +354,9 @@ class MemberChanges:
         """Transfer leadership before a graceful shutdown, if another voter is connected.
 
         Raft aborts a transfer after one election timeout, for example if the TimeoutNow message is
-        lost. A second member is then tried. Trying for longer would only delay the last member when
-        the whole cluster is being stopped.
+        lost. This member then tries another voter, and gives up after at most two election timeouts
+        in total. Trying for longer would only delay the shutdown of the last member when the whole
+        cluster is being stopped.
         """
         timeout_s = min(self._timeout_s, 2 * self._election_timeout_s)
         self._leave(self._successor(), self._loop.time() + timeout_s, done)

@@ -1,20 +1,22 @@
 """Keeps members with incomplete permission checks out of a cluster with authentication enabled.
 
-etcd before 3.4.44, 3.5.30 and 3.6.11 did not check permissions inside nested transactions, or for
-previous values and leases in transactions. Neither did petcd before feature level 2 (see
-`petcd.cluster.kinds`). These old members would apply requests that other members reject, and their
-data would diverge.
+etcd before 3.4.44, 3.5.30 and 3.6.11 did not check permissions for operations inside nested
+transactions, nor for a transaction's use of `prev_kv` or of a lease. Neither did petcd before
+feature level 2 (see `petcd.cluster.kinds`). These old members would apply requests that other
+members reject, and their data would diverge.
 
-* This member rejects `auth enable` if any member is old or does not respond. The error names that
-  member.
-* This member exits if the cluster has an old etcd member and authentication was enabled in another
-  way: before startup, by a snapshot, or through an etcd member. Old petcd members exit by
-  themselves.
-* If an old etcd member joins later, a petcd member removes it.
+* This member rejects `auth enable` if any other member is old or does not report its version. The
+  error names that other member.
+* This member exits if the cluster has an old etcd member and authentication was enabled without
+  that check: before this member started, by an installed snapshot, or through an etcd member. Old
+  petcd members exit by themselves.
+* If an old etcd member joins after authentication was enabled, a petcd member removes it from the
+  cluster.
 * If an existing etcd member restarts with an old version, this member exits.
 
-Every starting member publishes its attributes through the Raft log. That counts as a change to the
-member list, and triggers a new check of all members.
+Every starting member publishes its attributes through the Raft log. Applying that entry counts as a
+change to the member list, and triggers a new check of all members. This is how a restart with an
+old version is detected.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -143,7 +145,10 @@ class OldMembers:
             self._loop.call_later(ASK_AGAIN_S, self._check_versions, again, number)
 
     def _evict(self, member_id: int, why: MemberTooOld) -> None:
-        """Propose the removal if this member is the leader, or if the leader is an etcd member."""
+        """Propose removing `member_id`, but only if this member or an etcd member is the leader.
+
+        If another petcd member is the leader, that member proposes the removal.
+        """
         member = self._member
         if member.is_leader or member.membership.kind_of(member.leader_id) == "":
             self._log.error("removing a new member whose version is too old", error=str(why))

@@ -11,8 +11,9 @@ from petcd.wire.walking import text_bytes
 
 # etcd's default bcrypt cost. One hash takes about 60 ms.
 COST = 10
-# bcrypt reads at most this many bytes. A longer new password is rejected. At login the password is
-# truncated instead, because older etcd and petcd versions truncated it when they stored the hash.
+# bcrypt reads at most this many bytes of a password. Setting a longer password is rejected. At
+# login, a longer password is truncated instead, because older etcd and petcd versions accepted such
+# passwords and stored the hash of the truncated password.
 BYTES_MAX = 72
 
 

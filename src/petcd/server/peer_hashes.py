@@ -3,7 +3,8 @@
     {"revision":7}  ->  {"header":{"revision":9},"hash":2918347,"compact_revision":3}
 
 As in etcd, the request has a JSON body, and revision 0 means the current revision. Zero-valued
-fields are omitted from the response. etcd members match the error strings, so they must not change.
+fields are omitted from the response. The error strings must not change, because etcd members
+recognize errors by their text.
 """
 
 import json

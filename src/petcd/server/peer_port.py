@@ -175,9 +175,10 @@ class PeerPort:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """Send the request, with concurrency per member limited to the connection pool's size.
+        """Send the request, waiting first if `IDLE_CONNECTIONS_MAX` are in flight to that member.
 
-        The limit matters because a client with thousands of leases may renew them all at once.
+        The limit equals the size of the connection pool. Without it, a client that renews thousands
+        of leases at once would make this member open thousands of connections to the leader.
         """
         limit = self._request_limits.setdefault(member_id, asyncio.Semaphore(IDLE_CONNECTIONS_MAX))
         answer: Response | None = None
@@ -194,10 +195,10 @@ class PeerPort:
     ) -> Response | None:
         """Try each of a member's peer URLs, and return a response verified to be from this cluster.
 
-        etcd members and older petcd members omit the cluster ID header from lease responses. Such a
-        response is accepted only from a URL with an open Raft stream to this member. The stream
-        proves that the process at that URL has checked the cluster and member IDs, and is still
-        running.
+        etcd members and older petcd members omit the cluster ID header from lease responses. A
+        response without the header is accepted only if this member has an open Raft stream from the
+        same URL. The process at that URL checked the cluster and member IDs when it accepted the
+        stream, and the open stream proves that the same process is still running.
         """
         engine = self._engine
         member = engine.member.membership.get(member_id) if engine is not None else None

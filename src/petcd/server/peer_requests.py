@@ -6,8 +6,8 @@
     POST /petcd/status                   return the StatusResponse, for another member's console
 
 Status codes, error strings and bodies match etcd's, except that etcd has no `/petcd/status`. This
-module does no HTTP I/O: a request is a target and a body, and a response is a status and a body, so
-that the simulator can use its own transport.
+module does no HTTP I/O: it takes a request as a URL path and a body, and returns the response as an
+HTTP status and a body. The simulator can therefore use its own transport.
 """
 
 from collections.abc import Callable

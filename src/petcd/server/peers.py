@@ -1,8 +1,9 @@
 """Keeps the network's peer list in sync with the applied membership.
 
-A joining member has no membership yet. It gets its initial peers from the existing cluster, and
-receives the log from them. A peer is therefore dropped only when the log records its removal, not
-merely because it is missing from the membership.
+A joining member's own member list is empty until it has applied the log. It asks the existing
+cluster for its initial peers, and receives the log from those peers. A peer is therefore dropped
+only when the log records its removal, not merely because it is missing from the applied member
+list.
 """
 
 from collections.abc import Callable, Iterable

@@ -6,8 +6,9 @@ still be applied later: after a timeout, the client does not know the outcome.
 
 A request that was sent to a previous leader fails with a timeout error as soon as the new leader's
 first entry is applied. The request is then not in the new leader's log, and has almost certainly
-been lost. After a leadership transfer, the previous leader first gets a grace period to forward the
-request (`LeadershipTransfer`).
+been lost. After a leadership transfer, this member waits up to one election timeout before it fails
+the request, because the previous leader may still forward the request to the new leader (see
+`LeadershipTransfer`).
 """
 
 from collections.abc import Callable, Iterable
@@ -61,7 +62,10 @@ class PendingRequests:
             del self.by_id[request_id]
 
     def leader_changed(self, still_queued: Iterable[int]) -> None:
-        """Mark all requests except `still_queued` as sent to a previous leader."""
+        """Mark the pending requests as sent to a previous leader.
+
+        The requests in `still_queued` are not marked, because they have not been proposed yet.
+        """
         self._orphans |= self.by_id.keys() - set(still_queued)
 
     def term_applied(self) -> None:

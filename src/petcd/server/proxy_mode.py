@@ -7,8 +7,9 @@
 | neither | `on`, `readonly` | the proxy |
 | neither | `off` | a member, or the proxy if discovery reports that the cluster is full |
 
-The members' peer URLs come from the cluster file. If that file does not exist, they come from the
-configured discovery method or from --initial-cluster.
+The proxy reads the members' peer URLs from the cluster file, which an earlier run saved in the data
+directory. If that file does not exist, the URLs come from the configured discovery method or from
+--initial-cluster.
 
 Source: etcd's proxy mode.
 """
@@ -112,7 +113,8 @@ def settings_of(config: ServerConfig) -> ProxySettings:
         dial_timeout_s=proxy.dial_timeout_ms / 1000,
         write_timeout_s=proxy.write_timeout_ms / 1000,
         read_timeout_s=proxy.read_timeout_ms / 1000,
-        # Members time out after `request_timeout_s`.
+        # A member fails a request after `request_timeout_s`. The proxy waits twice as long, so that
+        # the client gets the member's own error.
         response_timeout_s=2 * config.request_timeout_s,
         limits=transport_limits(config),
     )

@@ -3,8 +3,9 @@
 The attributes are a log entry, so every member learns them. A member that has never published
 counts as unstarted. The proposal is retried until it is applied.
 
-etcd members ignore the fields that they do not know. etcd before 3.5 crashes on an unknown request
-type, so the older request format is used if the cluster has such members.
+etcd members ignore the petcd version, because they do not know that field. etcd before 3.5 crashes
+on an unknown request type, so if the cluster has such members, this member publishes its attributes
+as a v2 request, which they understand.
 """
 
 from collections.abc import Callable

@@ -48,27 +48,31 @@ from petcd.wire.hot import header_prefix, internal_request, parse_internal
 from petcd.wire.kv import RangeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 
-# etcd rejects proposals when the applied index lags the commit index by 5,000 entries. petcd
-# applies entries in the cycle that commits them, so it limits the proposal queue instead.
+# etcd rejects proposals when the applied index lags the commit index by 5,000 entries. In petcd
+# that lag never builds up, because a Raft cycle applies the entries that it commits. petcd
+# therefore limits the number of queued proposals instead.
 PROPOSALS_MAX: Final = 100_000
 URGENT_MAX: Final = 2 * PROPOSALS_MAX
 # Limits on a proposal batch. They keep each cycle short, and keep one large message to the leader
 # from delaying other messages.
 BATCH_PROPOSALS_MAX: Final = 1_000
 BATCH_BYTES_MAX: Final = 4 << 20
-# A batch of this many proposals is worth an fsync without waiting for more.
+# With at least this many queued proposals, the Raft cycle runs immediately, instead of waiting one
+# more loop iteration for further proposals to share the fsync.
 GATHERED_PROPOSALS: Final = 64
-# A Raft cycle may skip the `after_cycle` hooks only for a proposal up to this size. A series of
-# larger proposals could fill memory before the next tick triggers WAL truncation.
+# A Raft cycle may skip the `after_cycle` hooks only for a proposal up to this size. One of the
+# hooks starts WAL truncation, which frees log entries. If a series of large proposals skipped that
+# hook, their entries could fill memory before the next tick runs it.
 SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
 # Placeholder waiter for a proposal that has been abandoned.
 _NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
 # Pause between two time slices of background work. Even 0 lets the loop poll its sockets.
 SLICE_PAUSE_S: Final = 0.0
-# Background work gets one extra time slice per `CYCLE_S_PER_EXTRA_SLICE` that the last Raft cycle
-# took, up to `EXTRA_SLICES_MAX`. Otherwise a response that takes ten time slices to build would
-# wait for ten long cycles.
+# Time-sliced work (see `Runtime.drive`) normally runs one slice per loop iteration. It gets one
+# extra slice for each `CYCLE_S_PER_EXTRA_SLICE` seconds that the last Raft cycle took, up to
+# `EXTRA_SLICES_MAX`. Otherwise a response that takes ten slices to build would wait for ten long
+# cycles.
 CYCLE_S_PER_EXTRA_SLICE: Final = 0.003
 EXTRA_SLICES_MAX: Final = 8
 
@@ -118,9 +122,9 @@ class Runtime:
         self.headroom_bytes = headroom()
         self.quota_bytes = quota_bytes
         self.after_cycle: list[Callable[[], None]] = []  # may be skipped: see `_run_cycle`
-        # Called at the start of a Raft cycle if no background fsync is running. The `after_cycle`
-        # hooks cannot use the WAL: on a slow disk under write load, every cycle ends with an fsync
-        # running.
+        # A hook for work that needs the WAL. It is called at the start of a Raft cycle if no
+        # background fsync is running. The `after_cycle` hooks cannot do such work: on a slow disk
+        # under write load, every cycle ends with an fsync running.
         self.wal_is_free: Callable[[], None] = lambda: None
         self.mailbox = Mailbox(
             member=member,
@@ -153,8 +157,9 @@ class Runtime:
         self.effects = self._make_effects(environment, wal, election_timeout_s)
         self._proposed_to = 0  # the leader that received the most recent proposals
         self._alarm_due = self._cycle_scheduled = False
-        # When the first event of the next Raft cycle arrived. The start time of the previous cycle
-        # cannot be used instead, because the process may have been suspended since then.
+        # When the first event of the next Raft cycle arrived. Request timeouts are measured from
+        # this time. The start time of the previous cycle cannot be used instead, because the
+        # process may have been suspended since then, and new requests would time out at once.
         self._gathering_s = environment.loop.time()
         self._is_batching = self._stopped = self._cycle_is_redundant = False
         self._others_seen = -1  # `Member.others_applied` at the last hook run; -1 forces a run
@@ -227,7 +232,7 @@ class Runtime:
         self._waiters.update(zip(ids, waiters, strict=True))
 
     def forget_each(self, first_id: int, count: int) -> None:
-        """Drop the waiters of `count` consecutive requests without calling them."""
+        """Forget `count` pending requests with IDs from `first_id`, without calling `finish`."""
         list(map(self._waiters.pop, range(first_id, first_id + count), repeat(_NO_WAITER)))
 
     def _ask_for_gathering(self) -> None:
@@ -236,13 +241,17 @@ class Runtime:
         self._loop.call_soon(self._gather)
 
     def _is_urgent(self, data: bytes) -> bool:
-        """Whether `data` may exceed the queue limit: leases must still expire under overload."""
+        """Whether `data` is a lease revocation that may be queued beyond `PROPOSALS_MAX`.
+
+        Leases must still expire under overload, so revocations have the higher limit `URGENT_MAX`.
+        """
         return len(self._queue) < URGENT_MAX and parse_internal(data)[1] == LEASE_REVOKE
 
     def _gather(self) -> None:
         """Run a Raft cycle for the queued proposals, or defer a small batch by one loop iteration.
 
-        Waiting one more iteration lets two alternating groups of clients share one fsync.
+        Under load, clients tend to split into two groups: one sends requests while the other waits
+        for responses. Waiting one more iteration lets the requests of both groups share one fsync.
         """
         if UNBATCHED_REQUESTS_MAX < len(self._queue) < GATHERED_PROPOSALS:
             self._loop.call_soon(self.run_cycle)
@@ -296,10 +305,11 @@ class Runtime:
 
     @property
     def led_s(self) -> float:
-        """The latest loop time at which leadership is known to have held for the current read.
+        """The latest loop time at which the leader is known to have still been the leader.
 
-        The data of a linearizable read stays valid afterwards. A leader's promise, such as a lease
-        renewal, does not: the leader may have been deposed since then without knowing it.
+        This is the send time of the last confirmed ReadIndex request, or the current time on a sole
+        voter. A linearizable read is correct however old this time is. A lease renewal needs a
+        recent time, because the leader may have been deposed since then without knowing it.
         """
         member = self.member
         return self.now_s if member.is_leader and member.is_sole_voter else self._reads.led_s
@@ -407,14 +417,17 @@ class Runtime:
             self._loop.call_soon(self._run_scheduled_cycle)
 
     def _run_scheduled_cycle(self) -> None:
-        """Run the scheduled Raft cycle, unless the method `received` has already done its work."""
+        """Run the scheduled Raft cycle, unless `received` already ran one and left no work."""
         if self._cycle_is_redundant and not self._queue:
             self._cycle_is_redundant = self._cycle_scheduled = self._is_batching = False
         else:
             self.run_cycle()
 
     def received(self) -> None:
-        """Run a Raft cycle immediately for an unbatched proposal. Called after a socket is read.
+        """Run a Raft cycle immediately if only a few proposals are queued.
+
+        The listener calls this method after it has read from a socket. "A few" means at most
+        `UNBATCHED_REQUESTS_MAX`.
 
         This shortcut is taken at most once per loop iteration, and not after a cycle with a larger
         batch. When the shortcut is not taken, proposals from other sockets are collected first, to
@@ -481,7 +494,8 @@ class Runtime:
         """Run one Raft cycle. `is_small` means that it handles a single small proposal.
 
         If that proposal is a plain put, it changes only one key, and the `after_cycle` hooks would
-        add a tenth to its cost. The hooks are then deferred until the next tick.
+        add a tenth to its cost. This cycle then skips the hooks, and they run at the latest in the
+        cycle after the next tick.
         """
         self._cycle_scheduled = False
         if self._stopped:
@@ -544,7 +558,9 @@ class Runtime:
     def _without_v2(self, batch: list[bytes], is_waiting: bool) -> list[bytes]:
         """Return `batch` without its v2 API writes.
 
-        If `is_waiting`, the v2 writes are held until a new member has started. Otherwise they fail.
+        If `is_waiting`, the v2 writes are held back until a newly added member has started and has
+        published whether it runs petcd or etcd. Otherwise the cluster does not allow v2 writes, and
+        they fail with V2NotWritable.
         """
         theirs = [data for data in batch if is_v2_request(data)]
         if is_waiting:
@@ -556,7 +572,10 @@ class Runtime:
         return [data for data in batch if not is_v2_request(data)] if theirs else batch
 
     def _take_batch(self) -> list[bytes]:
-        """Remove and return the next batch from the queue. One oversized proposal is allowed."""
+        """Remove and return the next batch of proposals from the queue.
+
+        A batch exceeds `BATCH_BYTES_MAX` only if it consists of a single proposal.
+        """
         queue = self._queue
         batch = queue[:BATCH_PROPOSALS_MAX]
         size = sum(map(len, batch)) if len(batch) > 1 else 0

@@ -4,7 +4,8 @@
     DATA-DIR/fixtures/peer/     cert.pem, key.pem     for --peer-auto-tls
 
 A certificate is reused until it expires; the next start then generates a new certificate and key.
-The certificate is removed first and written last, so a crash never leaves a mismatched pair.
+The old certificate is removed before the new key is written, and the new certificate is written
+last, so a crash never leaves a certificate that does not match the key.
 """
 
 import contextlib
@@ -72,7 +73,10 @@ def alternative_names(hosts: Sequence[str]) -> "x509.SubjectAlternativeName":
 def _make(
     hosts: Sequence[str], begin: datetime.datetime, end: datetime.datetime
 ) -> tuple[bytes, bytes]:
-    """Return a new certificate and key as PEM. etcd uses P-521; P-256 halves the handshake time."""
+    """Return a new certificate and its key, both as PEM.
+
+    The key uses the P-256 curve, which halves the TLS handshake time compared with etcd's P-521.
+    """
     from cryptography import x509
     from cryptography.hazmat.primitives import hashes, serialization
     from cryptography.hazmat.primitives.asymmetric import ec

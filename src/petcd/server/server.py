@@ -235,9 +235,12 @@ class Server:
         )
 
     async def _wait_for_majority(self, published: asyncio.Future[None], opened: Opened) -> None:
-        """Wait until the member's attributes are published, logging a warning at each timeout.
+        """Wait until the log entry with this member's name and client URLs has been applied.
 
-        Raises MemberRemoved.
+        That needs a quorum. A warning is logged each time the request timeout passes without
+        success.
+
+        Raises MemberRemoved if this member turns out to have been removed from the cluster.
         """
         member_id = format_id(opened.member.id)
         either = (published, self.removed)

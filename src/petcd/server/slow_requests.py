@@ -12,7 +12,8 @@ Slowness usually affects many requests at once, and logging to the same disk wou
 Each message is therefore logged at most once per second, with a count of the skipped lines. Fields
 are formatted only for lines that are written.
 
-Callers pass in the durations, which they measure anyway. Source: etcd 3.5's log lines.
+This module does not time the operations; its callers measure the durations and pass them in.
+Source: etcd 3.5's log lines.
 """
 
 from collections.abc import Callable, Sequence
@@ -122,11 +123,11 @@ class SlowRequests:
     # -- request latency ---------------------------------------------------------------------------
 
     def answered(self, now_s: float, context: object, entries: Sequence[Entry]) -> None:
-        """Report that the first write in `entries`, which was just applied, may have been slow.
+        """Log a warning if the first write in the just applied `entries` was slow for its client.
 
         `context` is the value that was passed to `Runtime.propose`. It usually holds the gRPC call,
-        which has the exact start time. Nothing is logged if it holds no call, or if the call took
-        at most `call_s`.
+        which has the exact start time. Nothing is logged if `context` holds no call, or if the call
+        took at most `call_s`.
         """
         entry = next((entry for entry in entries if entry.data), entries[0])
         self._report_slow_call(now_s, context, entry)

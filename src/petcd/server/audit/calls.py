@@ -1,4 +1,4 @@
-"""Records v3 API calls for the audit log, with a router that wraps the services' router.
+"""Records v3 API calls for the audit log, using a router that wraps the router of the v3 services.
 
     connection -> audited method -> leader and permission checks -> service
     service -> response -> AuditedCall -> connection
@@ -30,17 +30,21 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.watch import WatchRequest, WatchResponse
 
-# Methods whose responses are needed to determine what was written.
+# Methods that can change keys. The audit log keeps their responses to determine what they changed.
 WRITES: Final = frozenset(("Put", "DeleteRange", "Txn", "LeaseRevoke"))
 _NOT_NOTED: Final = "grpc.health.v1.Health"
-# How many leases a stream remembers in order to record only their first renewal.
+# The maximum number of leases that a keepalive stream remembers as already recorded. At this limit
+# the stream forgets them all, so the next renewal of each lease is recorded again.
 LEASES_KNOWN_MAX: Final = 10_000
 
 KeysOfLease = Callable[[int], Iterable[bytes]]
 
 
 def audited(router: Router, log: AuditLog, keys_of_lease: KeysOfLease) -> Router:
-    """Return a router that audits calls and passes them to the current handlers of `router`."""
+    """Return a router that audits each call and passes it on to the method's handler in `router`.
+
+    The handler is looked up on every call, so a handler that is replaced later is still used.
+    """
     front = Router()
     for method in router.methods():
         if method.service == _NOT_NOTED:
@@ -130,7 +134,8 @@ class AuditedCall:
     def begin_login(self) -> None:
         """Take the user name from a login request, and record the login even if it is cancelled.
 
-        Calls are normally recorded when they get a response, and a cancelled login gets none.
+        Calls are normally recorded when the handler responds, but the handler never responds to a
+        login whose client has disconnected.
         """
         try:
             self._name = AuthenticateRequest.decode(self._body).name
@@ -225,12 +230,12 @@ class AuditedStream:
             close()
 
     def finish(self, code: int = OK, message: str = "") -> None:
-        """Record the open requests, then finish the call with a status."""
+        """Record this status for each request that has no outcome yet, then finish the call."""
         self._end(code, message)
         self.call.finish(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """Record the open requests, then abort the call with a status."""
+        """Record this status for each request that has no outcome yet, then abort the call."""
         self._end(code, message)
         self.call.end(code, message)
 
@@ -239,7 +244,7 @@ class AuditedStream:
             self._answered(code, text)
 
     def _answered(self, code: int, text: str) -> None:
-        """Record the outcome of the oldest open request."""
+        """Record `code` and `text` as the outcome of the oldest request that has no outcome yet."""
         call, request = self.call, self._asked.popleft()
         user = "" if call.identity is None else call.identity.user
         engine, path = call.engine, call.method.path.decode()
@@ -299,7 +304,7 @@ class AuditedRenewals(AuditedStream):
         object.__setattr__(self, "_known", set())
 
     def send(self, response: bytes) -> None:
-        """Send the response to the oldest open request, and record the lease's first renewal."""
+        """Respond to the oldest unanswered renewal, and record it if it is the lease's first."""
         if self._asked and self._asked[0] in self._known:
             self._asked.popleft()
         elif self._asked:

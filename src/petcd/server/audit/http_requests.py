@@ -3,9 +3,9 @@
     {"ts":"...","user":"ann","remote":"10.0.0.7:4711","call":"PUT /v2/keys",
      "keys":[{"op":"put","key":"/app/a"}],"outcome":"201","revision_before":41,"revision_after":42}
 
-Only the request's path and its `recursive` flag are logged, because other parameters may contain
-values. `user` is the name that the request claims; the outcome shows whether the password was
-valid.
+Of a request's parameters, the log shows only `recursive` and `wait` (as the operation "watch"),
+because other parameters may contain the values of keys. `user` is the name that the request claims;
+the outcome shows whether the password was valid.
 """
 
 import json
@@ -79,7 +79,10 @@ class AnsweredHttp(NamedTuple):
 
 
 def _created(told: dict[str, Any]) -> bytes:
-    """Return the key in a write response. For in-order keys, only the response has the name."""
+    """Return the key named in the decoded response `told`, or b"" if it names none.
+
+    The server generates the name of an in-order key (POST), so the request does not contain it.
+    """
     node = told.get("node")
     return str(node.get("key", "")).encode() if isinstance(node, dict) else b""
 

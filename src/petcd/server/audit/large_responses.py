@@ -1,6 +1,7 @@
 """Strips the key-value pairs from large write responses, which can be as large as the store.
 
-The remainder shows which branch of a transaction ran and what it changed.
+The audit log keeps the stripped response, which still shows the revision, which branch of a
+transaction ran, and how many keys were deleted.
 """
 
 from collections import deque
@@ -65,7 +66,10 @@ class _Parts:
 
 
 def outline(name: str, parts: Sequence[bytes]) -> bytes:
-    """Return the encoded response without its key-value pairs, or b"" for a read-only method."""
+    """Return the response in `parts`, encoded without its key-value pairs.
+
+    `name` is the RPC method. The result is b"" for every method except Txn and DeleteRange.
+    """
     read = _Parts(parts)
     if name == "Txn":
         return _txn(read, read.size).encode()

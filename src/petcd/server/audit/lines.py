@@ -74,7 +74,7 @@ class Answered(NamedTuple):
         return start + (plain_rest(self) or rest_of_line(self.rest()))
 
     def rest(self) -> Fields:
-        """Return the fields that follow `call`."""
+        """Return the fields that follow the `call` field in the audit log line."""
         name = self.path.rpartition("/")[2]
         try:
             fields = DESCRIBED.get(name, _other)(self)
@@ -107,8 +107,8 @@ def rest_of_line(fields: Fields) -> str:
 def plain_rest(call: Answered) -> str:
     """Fast path for the most common calls: a successful put or range of a single key.
 
-    Returns the rest of the line in a fifth of the time that `Answered.rest` needs, or "" for any
-    other call.
+    Returns the part of the line after the `call` field, or "" for any other call. This function
+    takes a fifth of the time of the general path through `Answered.rest`.
     """
     if call.text or call.certificate:
         return ""
@@ -180,7 +180,11 @@ def _txn(call: Answered) -> Fields:
 
 
 def _operations(txn: TxnRequest, answer: TxnResponse | None, is_marked: bool) -> Iterator[Fields]:
-    """Yield all operations of a transaction, recursively. `answer` is None if it did not run."""
+    """Yield the comparisons and operations of a transaction and of its nested transactions.
+
+    `answer` is the transaction's response, or None if the transaction did not run. If `is_marked`
+    is True, operations that were not executed get `"done": false`.
+    """
     for compare in txn.compare:
         yield _operation("compare", compare.key, compare.range_end)
     for branch, is_success in ((txn.success, True), (txn.failure, False)):
@@ -238,7 +242,7 @@ def _revoke(call: Answered) -> Fields:
 
 
 def _revisions(answer: Any, has_changed: bool) -> tuple[int, int]:
-    """Return the revisions before and after a write. A no-op adds no revision."""
+    """Return the store revisions before and after a write; they are equal if nothing changed."""
     after = answer.header.revision
     return after - has_changed, after
 

@@ -3,11 +3,12 @@
     note --> entries (bounded) --GATHER_S--> worker: format lines --> one write
 
 The event loop never waits for the file. Entries that do not fit in the buffer or cannot be written
-are counted, and the next line reports the count:
+are counted, and the next write begins with a line that reports how many were lost:
 
     {"ts":"...","lost":12}
 
-If the process is killed, it loses the entries of the last GATHER_S plus those being written.
+If the process is killed, it loses the entries of the last GATHER_S seconds and the entries that the
+worker was writing.
 """
 
 import os
@@ -24,12 +25,12 @@ from petcd.wire.console import AuditLogRequest, AuditLogResponse
 STDOUT: Final = "stdout"
 # How long entries are collected before a write.
 GATHER_S: Final = 0.05
-# Buffer limits, enough for about one second on a busy member. A buffered request still includes the
-# values that it writes, although they are never logged.
+# Buffer limits, enough for about one second of calls on a busy member. The values that a request
+# writes count toward BYTES_MAX: they are never logged, but the buffer holds the whole request.
 ENTRIES_MAX: Final = 100_000
 BYTES_MAX: Final = 64 << 20
-# The maximum number of queued reads by the web console. These reads share the worker thread with
-# the writes and delay them.
+# The maximum number of audit log reads that the web console may have queued. These reads run on the
+# worker thread that writes the log, so they delay the writes.
 READERS_MAX: Final = 4
 
 
@@ -63,7 +64,12 @@ class AuditFile:
         self._descriptor, self._is_torn = descriptor, False
 
     def write(self, entries: Sequence[Entry], lost: int) -> tuple[int, str]:
-        """Write the entries. Returns the number of lost entries and the error message, if any."""
+        """Write the entries, preceded by a line that reports `lost` if it is not 0.
+
+        `lost` is the number of entries that were dropped earlier and are not reported yet. Returns
+        (0, "") on success. If the write fails, returns the number of entries that a later write
+        must report as lost, and the error message.
+        """
         lines = [f'{{"ts":"{timestamp(time.time())}","lost":{lost}}}\n'] if lost else []
         lines += [entry.line() for entry in entries]
         data = ("\n" * self._is_torn + "".join(lines)).encode()

@@ -3,12 +3,13 @@
     |......... older .........|<- scanned now, at most SCAN_BYTES ->| before
                               next
 
-A page ends when it has enough lines or SCAN_BYTES have been scanned, even if nothing matched. It
-includes the offset of the next page. A line is parsed only if it contains the search strings, which
-keeps the scan short: the worker competes with the event loop for the CPU.
+A page ends when it has enough lines or SCAN_BYTES have been scanned, even if nothing matched. The
+response's `next` field is the file offset that the client passes as `before` to get the next, older
+page. A line is parsed only if it contains the search strings, which keeps the scan short. That
+matters because the scan runs in a worker thread that competes with the event loop for the CPU.
 
-Lines that are longer than SCAN_BYTES, incomplete, or not audit records are skipped. The file may be
-corrupt, or shared with another log.
+Lines that are longer than SCAN_BYTES, incomplete, or not audit records are skipped. Such lines
+occur if the file is corrupt, or if another log writes to the same file.
 """
 
 from __future__ import annotations
@@ -28,7 +29,10 @@ LINES_MAX: Final = 200
 _SUCCESS: Final = (b'"outcome":"OK"', b'"outcome":"2')
 """Markers of a successful call. They cannot occur inside a string, where quotes are escaped."""
 _RANGES: Final = (b'"range_end', b'"recursive":', b'_base64":')
-"""Substrings of a line whose key is a range or base64, and so may match without appearing in it."""
+"""Substrings that show that a line has a key range, a recursive path or a base64 key.
+
+Such a line can match the searched key even though the key's text does not appear in the line.
+"""
 
 
 def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
@@ -43,7 +47,7 @@ def read_back(path: str, wanted: AuditLogRequest) -> AuditLogResponse:
         start = max(0, before - SCAN_BYTES)
         file.seek(start)
         data = file.read(before - start)
-    whole = data.rfind(b"\n") + 1  # anything after this belongs to a skipped line
+    whole = data.rfind(b"\n") + 1  # bytes after the last newline are an incomplete line
     answer.next = start + whole if whole < len(data) else start
     may_fit, fits = _substring_filter(wanted), _exact_filter(wanted)
     for begin, line in _whole_lines(data, start == 0):

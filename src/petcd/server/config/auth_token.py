@@ -17,7 +17,10 @@ OPTIONS: Final = ("sign-method", "priv-key", "pub-key", "ttl")
 
 @dataclass(frozen=True, slots=True)
 class JwtConfig:
-    """The settings for signing and verifying JWTs. One of the two file names may be empty."""
+    """The settings for signing and verifying JWTs.
+
+    Either `private_key_file` or `public_key_file` may be empty, but not both.
+    """
 
     sign_method: str
     private_key_file: str

@@ -106,7 +106,10 @@ def _check_tracing(settings: Settings) -> None:
 
 
 def _check_bootstrap(settings: Settings) -> None:
-    """At most one bootstrap method may be set, and v3 discovery needs both of its flags."""
+    """Raise ConfigError if several bootstrap methods are set, or v3 discovery lacks a flag.
+
+    v3 discovery needs both --discovery-token and --discovery-endpoints.
+    """
     if bool(settings.text("discovery-token")) != bool(settings.text("discovery-endpoints")):
         raise ConfigError("both --discovery-token and --discovery-endpoints need to be set")
     ways = ("discovery", "discovery-endpoints", "discovery-srv")

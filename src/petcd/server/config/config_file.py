@@ -1,7 +1,8 @@
 """Reads the --config-file, a YAML or JSON file whose keys are the names of etcd's flags.
 
 Scalars stay strings until the flag's type is known, so `proxy: off` and `name: no` are not read as
-booleans. With a configuration file, other flags and variables are ignored, except for --take-over.
+booleans. With a configuration file, command-line flags and `ETCD_*` variables are ignored, except
+for --take-over.
 """
 
 import json
@@ -76,7 +77,10 @@ def _document(path: str) -> dict[str, Any]:
 
 
 def _yaml_paths(flag: Flag) -> list[tuple[str, ...]]:
-    """Return the key paths at which a file may set the flag, with etcd 3.5's name first."""
+    """Return the key paths at which a file may set the flag.
+
+    If the flag had an `experimental-` prefix in etcd 3.5, that older name comes first.
+    """
     older = [(f"experimental-{flag.name}",)] if flag.name in EXPERIMENTAL else []
     return [*older, flag.yaml_path]
 

@@ -13,7 +13,8 @@ from petcd.server.config.flag_texts import ConfigError, Settings
 def apply_environment(settings: Settings, environment: Mapping[str, str]) -> list[str]:
     """Apply the `ETCD_*` variables, and return warnings for unknown variables.
 
-    Raises ConfigError if a value is invalid, or if a flag was also given on the command line.
+    Raises ConfigError if a value is invalid, or if a variable sets a flag that was also given on
+    the command line.
     """
     by_variable = _flags_by_variable()
     notes = []

@@ -1,4 +1,4 @@
-"""Flag values that etcd accepts but replaces, such as 0 for "use the default".
+"""Replaces the flag values that etcd treats as placeholders, such as 0 for "use the default".
 
 Configuration files generated from etcd's `embed.Config` are full of such zeros. This module applies
 etcd's replacements before the settings are validated.
@@ -15,7 +15,7 @@ from petcd.server.config.flag_texts import Settings
 
 BCRYPT_COSTS: Final = range(4, 32)
 RAFT_TIMEOUT_S_MIN: Final = 5.0
-# A value of zero or less selects the default.
+# For these flags, a value of zero or less selects the flag's default.
 _ZERO_IS_DEFAULT: Final = (
     "backend-batch-interval",
     "backend-batch-limit",
@@ -26,7 +26,8 @@ _ZERO_IS_DEFAULT: Final = (
     "watch-progress-notify-interval",
 )
 _KEEPALIVE: Final = ("grpc-keepalive-interval", "grpc-keepalive-timeout")
-# Other names that etcd's logger has for a level. petcd logs nothing at the dpanic level.
+# Maps other level names that etcd's logger accepts to petcd's levels. `dpanic` can map to `panic`
+# because petcd logs nothing at the dpanic level.
 _LOG_LEVELS: Final = {"": "info", "warning": "warn", "dpanic": "panic"}
 
 
@@ -34,7 +35,7 @@ def apply_fallbacks(settings: Settings) -> list[str]:
     """Replace the values that etcd replaces, and return the warnings to log."""
     defaulted = [name for name in _ZERO_IS_DEFAULT if settings.value(name) <= 0]
     if any(settings.value(name) <= 0 for name in _KEEPALIVE):
-        defaulted += _KEEPALIVE  # etcd leaves both to gRPC, which has the same defaults
+        defaulted += _KEEPALIVE  # etcd then uses gRPC's defaults for both, which equal ours
     if not settings.value("enable-distributed-tracing"):
         defaulted.append("distributed-tracing-sampling-rate")
     defaulted += [name for name in ("auto-compaction-mode",) if not settings.text(name)]
@@ -75,8 +76,9 @@ def _raft_timeouts(settings: Settings) -> list[str]:
 def _revision_retention(settings: Settings) -> list[str]:
     """In revision mode, turn a retention that is a duration into a number of revisions.
 
-    petcd's default retention is a duration, so in this mode it is replaced by etcd's default of 0.
-    As in etcd, an explicit duration is read as its number of nanoseconds.
+    petcd's default retention is a duration, so in revision mode it is replaced by etcd's default of
+    0, which disables automatic compaction. As in etcd, a duration that the user gave counts as one
+    revision per nanosecond, so `1s` retains a billion revisions.
     """
     flag = FLAGS["auto-compaction-retention"]
     text = settings.text(flag.name)

@@ -1,8 +1,8 @@
 """`--feature-gates A=true,B=false`, which replaced several flags in etcd 3.6.
 
-A gate sets its equivalent flag, so the rest of the configuration deals only with flags. A gate for
-behavior that petcd cannot switch is accepted and ignored. `AllAlpha` and `AllBeta` set every gate
-of that stage that is not listed explicitly.
+A gate sets its equivalent flag, so the rest of the configuration deals only with flags. If a gate's
+behavior is always on or always off in petcd, the gate is accepted and ignored. `AllAlpha` and
+`AllBeta` set every alpha gate or every beta gate, except the gates that are listed explicitly.
 
 Source: etcd 3.7.
 """

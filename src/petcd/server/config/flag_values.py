@@ -1,8 +1,8 @@
 """Parses the flag values that are specific to etcd: lists, URLs and the compaction retention.
 
 `petcd.go_text` parses numbers, booleans and durations by Go's rules, because existing systemd units
-and scripts were written for a Go program. For an invalid value, the functions here raise ValueError
-with a message for the user.
+and scripts were written for etcd, which is a Go program. For an invalid value, the functions here
+raise ValueError with a message for the user.
 """
 
 import ipaddress
@@ -18,9 +18,10 @@ def read_duration_s(text: str) -> float:
 
 
 def read_retention(mode: str, text: str) -> float:
-    """Parse the retention: a revision count in "revision" mode, otherwise seconds.
+    """Parse --auto-compaction-retention into revisions ("revision" mode) or seconds.
 
-    In "periodic" mode, a number without a unit means hours. A result of 0 disables compaction.
+    In "periodic" mode, a number without a unit means hours. A result of 0 disables automatic
+    compaction.
     """
     try:
         number = parse_int(text or "0")

@@ -21,7 +21,11 @@ _KINDS: Final[dict[str, type[int]]] = {
 
 
 class Rotation(NamedTuple):
-    """Log rotation settings. A file is rotated at `bytes_max`. 0 days or backups means no limit."""
+    """Log rotation settings.
+
+    A file is rotated when it reaches `bytes_max`. `days_max` limits the age of rotated files, and
+    `backups_max` limits their number; 0 means no limit.
+    """
 
     bytes_max: int
     days_max: int

@@ -48,7 +48,8 @@ class PagesConfig:
     """Which web pages may call the plain HTTP API from a browser.
 
     The API accepts requests from pages whose origin is in `origins`. It also accepts requests from
-    the member's own pages, which it recognizes by a host name in `hosts`.
+    pages that the member itself serves, such as the web console. `hosts` lists the host names by
+    which the API recognizes such pages.
     """
 
     origins: tuple[str, ...]
@@ -322,7 +323,8 @@ def _deduplicated(urls: tuple[str, ...]) -> tuple[str, ...]:
 def _pages_config(settings: Settings) -> PagesConfig:
     """Decide which web pages may call the plain HTTP API.
 
-    --cors and --host-whitelist count only if set explicitly, because their defaults allow all.
+    This decision uses --cors and --host-whitelist only if the user set them explicitly, because
+    their default, `*`, would allow every web page.
     """
     urls = (*settings.value("listen-client-urls"), *settings.value("advertise-client-urls"))
     allowed = settings.value("host-whitelist") if "host-whitelist" in settings.given else ()
@@ -365,7 +367,10 @@ def _peer_tls(settings: Settings) -> TlsSettings:
 
 
 def _peer_client_tls(settings: Settings) -> TlsSettings:
-    """Return the TLS settings for dialing peers. --peer-client-cert-file is preferred if set."""
+    """Return the TLS settings for dialing peers.
+
+    The member presents --peer-client-cert-file if it is set, and otherwise --peer-cert-file.
+    """
     own = "peer-client-" if settings.text("peer-client-cert-file") else "peer-"
     return replace(
         _peer_tls(settings),
@@ -377,8 +382,9 @@ def _peer_client_tls(settings: Settings) -> TlsSettings:
 def _proxy_tls(settings: Settings) -> TlsSettings:
     """Return the TLS settings with which a v2 proxy dials members.
 
-    The proxy presents --client-cert-file if set, otherwise --cert-file. The peer certificates are
-    the last resort, because old proxy configurations have only the peer flags.
+    The proxy presents --client-cert-file if set, otherwise --cert-file. If neither is set, it
+    presents --peer-client-cert-file or --peer-cert-file, because old proxy configurations have only
+    the peer flags.
     """
     roles = ("client-", "", "peer-client-", "peer-")
     role = next((role for role in roles if settings.text(f"{role}cert-file")), "")

@@ -5,7 +5,7 @@ from petcd.server.config.flag_values import is_secure
 from petcd.transport.tls.cipher_suites import warnings_about
 
 YEARS_MAX = 1000
-"""X.509 dates end with the year 9999."""
+"""The maximum --self-signed-cert-validity. X.509 cannot express dates after the year 9999."""
 _OTHER_LISTEN_FLAGS = ("listen-client-http-urls", "listen-metrics-urls")
 _NEED_A_CA = (
     "peer-trusted-ca-file",
@@ -42,7 +42,10 @@ def notes_on_tls(settings: Settings) -> list[str]:
 
 
 def check_tls(settings: Settings) -> None:
-    """Raise ConfigError if a TLS URL cannot be served, or not as securely as configured."""
+    """Raise ConfigError if a TLS listen URL has no certificate, or if TLS flags are invalid.
+
+    For example, flags that verify peers against a CA cannot be used with --peer-auto-tls.
+    """
     for name in ("listen-peer-urls", "listen-client-urls", *_OTHER_LISTEN_FLAGS):
         for url in filter(is_secure, settings.value(name)):
             _check_url(settings, name, url)

@@ -5,7 +5,8 @@
 * Responses: each event loop iteration sends responses for at most 0.1 ms, and then lets the loop
   poll its sockets.
 
-This module only schedules callbacks, and knows nothing about logins.
+This module only decides when to run the callbacks that it is given; the callbacks do the proposing
+and responding.
 """
 
 from collections import deque
@@ -16,7 +17,8 @@ from petcd.server.loop_and_clocks import Loop
 from petcd.server.sliced_work import SlicedWork
 
 BATCH_INTERVAL_S: Final = 0.02
-# The maximum batch size. Remaining proposals follow after a shorter pause.
+# The maximum number of login proposals in a batch. If more are waiting, the next batch follows
+# after `BACKLOG_INTERVAL_S` instead of `BATCH_INTERVAL_S`.
 BATCH_SIZE_MAX: Final = 32
 BACKLOG_INTERVAL_S: Final = 0.005
 RESPONSE_SLICE_S: Final = 0.0001

@@ -1,10 +1,11 @@
 """The startup check that logs which users can log in with an empty password.
 
-Such a user was added with an empty password, or had a password change applied by petcd 0.1.0, which
-stored the hash of the empty password when the request had no plaintext password.
+Such a user was added with an empty password, or had a password change applied by petcd 0.1.0. That
+version stored the hash of the empty password if the change request carried no plaintext password.
 
-Hashes are salted, so the check costs one bcrypt comparison per user. It runs in the background, one
-user at a time, and pauses between users so that logins keep most of the password worker's time.
+Hashes are salted, so one precomputed hash of the empty password cannot be compared with them, and
+the check costs one bcrypt comparison per user. It runs in the background, one user at a time, and
+pauses between users so that logins keep most of the password worker's time.
 """
 
 from concurrent.futures import Future
@@ -21,19 +22,19 @@ from petcd.wire.walking import bytes_text
 
 # The pause after a comparison, as a multiple of the time that the comparison took.
 PAUSE_FACTOR: Final = 3
-# A warning covers at most this many checked users, so that a cluster with many users gets warnings
-# before the whole check has finished.
+# The check logs its findings each time it has examined this many users, so that a cluster with many
+# users gets warnings before the whole check has finished.
 USERS_PER_WARNING: Final = 100
 # The highest bcrypt cost to check, because a comparison cannot be interrupted and delays shutdown.
-# A comparison takes about a second at this cost, and twice as long for each cost above. Users whose
-# hash has a higher cost are reported as unchecked.
+# A comparison takes about a second at this cost, and each increase of the cost by one doubles that
+# time. Users whose hash has a higher cost are reported as unchecked.
 COST_MAX: Final = 14
 
 
 class EmptyPasswordCheck:
-    """One pass over all users. Call its methods on the event loop thread only.
+    """Checks each user once for an empty password. Call its methods on the event loop thread only.
 
-    The pass ends early when `jobs`, the queue of the password worker, is stopped.
+    The check ends early when `jobs`, the queue of the password worker, is stopped.
     """
 
     def __init__(self, *, users: AuthStore, loop: Loop, jobs: LongJobs, log: LogLines) -> None:
@@ -47,7 +48,7 @@ class EmptyPasswordCheck:
         self._unchecked: list[str] = []
 
     def start(self) -> None:
-        """Start the pass and return immediately."""
+        """Start the check in the background and return immediately."""
         self._loop.call_soon(self._check_next)
 
     def _check_next(self) -> None:

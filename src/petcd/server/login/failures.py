@@ -1,9 +1,10 @@
 """Backoff after failed logins. Only the address that sent the wrong password is delayed.
 
-* A user at one address waits 0.1 s after the first failure. The delay doubles with each further
-  failure, up to 5 s.
-* The whole address backs off in the same way, starting with the 21st distinct user name that fails.
-  One client with an outdated password therefore does not delay other users at its address.
+* After the first failed login of a user from an address, that user's next login from that address
+  waits 0.1 s. The delay doubles with each further failure, up to 5 s.
+* Once more than 20 distinct user names have failed from an address, all logins from that address
+  are delayed. This delay also starts at 0.1 s, and doubles with each further name, up to 5 s. One
+  client with an outdated password therefore does not delay other users at its address.
 
 A failure count is reset after five minutes without a failure.
 """
@@ -13,7 +14,8 @@ from typing import Final
 
 FIRST_S: Final = 0.1
 LONGEST_S: Final = 5.0
-# Many clients can share an address, and some of them may be misconfigured.
+# How many distinct user names may fail from one address before the whole address is delayed. Many
+# clients can share an address, and some of them may be misconfigured.
 FREE_NAMES: Final = 20
 RESET_AFTER_S: Final = 300.0
 
@@ -24,7 +26,8 @@ _Key = tuple[str, str | None]
 class Failures:
     """Counts failed logins by address and user.
 
-    Memory is bounded by the number of password checks that can run in five minutes.
+    A count expires five minutes after its last failure, so memory use is bounded by the number of
+    password checks that can run in five minutes.
     """
 
     def __init__(self) -> None:
@@ -43,7 +46,8 @@ class Failures:
     def reset(self, address: str, user: str) -> None:
         """Reset the user's count after a successful login.
 
-        The address keeps its count, because the success may have been one lucky guess among many.
+        The address's count of failed user names is not reset, because the success may have been one
+        lucky guess among many.
         """
         self._counts.pop((address, user), None)
 

@@ -3,8 +3,8 @@
     address -> user -> logins in arrival order
 
 A client that sends thousands of logins delays itself, and delays another client by at most one
-check. Only one login per user and address is checked at a time, because a failure delays the next
-login.
+check. Only one login per user and address is checked at a time, because the next login must wait
+for the backoff if the current one fails.
 """
 
 from collections import OrderedDict, deque
@@ -21,7 +21,8 @@ class _Address(Generic[LoginT]):
     """The queued logins of one address.
 
     `ready` holds the users with queued logins, in round-robin order. `held` holds the users that
-    are being checked or are backing off, even if they have no queued login.
+    have a password check running or are waiting out the delay after a failed login, even if they
+    have no queued login.
     """
 
     __slots__ = ("count", "held", "holds", "ready")
@@ -102,7 +103,10 @@ class FairQueue(Generic[LoginT]):
         self._update_order(address, state)
 
     def _update_order(self, address: str, state: _Address[LoginT]) -> None:
-        """Add the address to the round-robin order or remove it, and forget an idle address."""
+        """Keep the address in the round-robin order only while one of its logins can be dequeued.
+
+        An address with no queued login, running check or backoff is deleted.
+        """
         if state.ready and not state.holds:
             self._ready.setdefault(address, state)
         else:

@@ -1,7 +1,9 @@
 """Loads the JWT keys once at startup, and reports any problem as a one-line ConfigError.
 
-* RS, PS, ES and EdDSA take a private key, a public key (or a certificate), or a matching pair.
-* HS takes a shared secret from the private key file. As in etcd, every byte of the file counts.
+* The RS*, PS*, ES* and EdDSA signing methods take a private key, a public key (or a certificate),
+  or a matching pair.
+* The HS* methods read a shared secret from the private key file. As in etcd, the secret is the
+  whole file, including any trailing newline.
 """
 
 import warnings

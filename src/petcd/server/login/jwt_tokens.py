@@ -23,7 +23,8 @@ from petcd.auth.store import Login
 from petcd.server.login.jwt_keys import JwtKeys
 from petcd.wire.walking import text_bytes
 
-# The size of the cache of verified tokens. A client sends the same token with every request.
+# The maximum number of verified tokens to cache. The cache saves a signature check per request,
+# because a client sends the same token with every request.
 VERIFIED_MAX: Final = 10_000
 TOKEN_BYTES_MAX: Final = 8 << 10
 # The exceptions that malformed headers and claims cause, in PyJWT or in this module.
@@ -50,7 +51,7 @@ class JwtProvider:
         self._verified: OrderedDict[str, _Verified] = OrderedDict()
 
     def random_part(self) -> str:
-        """Return an empty string, because a JWT needs nothing in the Raft entry."""
+        """Return an empty string: unlike a simple token, a JWT has no random part to replicate."""
         return ""
 
     def issue(self, user: str, login: Login) -> str:

@@ -1,8 +1,10 @@
 """Verifies passwords. bcrypt takes about 60 ms, so it runs in worker threads.
 
-* A password that was already verified against the user's current hash is accepted immediately, from
-  a cache of digests keyed with a per-process secret. The cache is skipped while other logins of
-  that user and address are queued, running or backing off, because it would allow fast guessing.
+* A password that was already verified against the user's current hash is accepted immediately,
+  without bcrypt. The cache of such passwords holds only their digests, computed with a secret key
+  that each process generates. The cache is skipped while other logins of that user and address are
+  queued, running or backing off, because an attacker could otherwise test guesses against the cache
+  without waiting for bcrypt or the backoff.
 * Any other password waits for a worker in a round-robin queue (the `fair_queue` module).
 * For an unknown user or a user without a password, a worker compares against a dummy hash. Neither
   the text nor the timing of a response therefore reveals which user names exist.
@@ -70,7 +72,11 @@ class PasswordChecks:
         return stored is not None and verified == self._digest(stored, login.password)
 
     def _digest(self, stored: bytes, password: str) -> bytes:
-        """Return the cache digest. It covers the stored hash, so a new password invalidates it."""
+        """Return the digest of `password` for the cache of verified passwords.
+
+        The digest also covers `stored`, the user's bcrypt hash, so that a password change
+        invalidates the cached digest.
+        """
         secret = text_bytes(password)[:BYTES_MAX]
         return hashlib.blake2b(stored + b"\0" + secret, key=self._key, digest_size=32).digest()
 
@@ -122,7 +128,11 @@ class PasswordChecks:
         future.add_done_callback(lambda future: self._loop.call_soon_threadsafe(done, future))
 
     def _dummy_hash(self) -> bytes:
-        """Return a hash that nothing matches. It has the cost of root's hash, for equal timing."""
+        """Return a bcrypt hash that no password matches.
+
+        It has the same bcrypt cost as the root user's hash, so that a login for an unknown user
+        takes as long as a login for an existing user.
+        """
         return unmatchable_hash(bcrypt_cost(self._users.password_hash(ROOT) or b"") or self._cost)
 
     def _remember(self, user: str, digest: bytes) -> None:
@@ -147,7 +157,10 @@ class PasswordChecks:
 
 
 def client_host(address: str) -> str:
-    """Return the host of `host:port`; for IPv6, the /64 network, which one client may own."""
+    """Return the client's host from `host:port`, for grouping logins by client.
+
+    For IPv6, the result is the /64 network, because one client may own every address in it.
+    """
     host = address.rpartition(":")[0]
     if not host.startswith("["):
         return host

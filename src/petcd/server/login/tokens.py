@@ -15,7 +15,8 @@ from petcd.member import Member
 from petcd.server.loop_and_clocks import Environment
 
 _PAIRS: Final = [one + other for one in string.ascii_letters for other in string.ascii_letters]
-# 24 letters from an alphabet of 52 give 136 bits. etcd uses 16 letters, about 91 bits.
+# A simple token has this many pairs of random letters. 24 letters from an alphabet of 52 give 136
+# bits. etcd uses 16 letters, about 91 bits.
 PAIRS: Final = 12
 
 

@@ -1,7 +1,8 @@
 """gRPC call metrics, under the names that Go gRPC servers use.
 
 As in etcd, every combination of method and status code is exported from the start with the value 0.
-Prometheus can compute a rate only for a series that existed before its first increase.
+Otherwise Prometheus would miss the first increase of a series when it computes a rate, because the
+series would have no earlier sample.
 """
 
 from collections.abc import Callable

@@ -12,7 +12,10 @@ from petcd.wire.maintenance import AlarmType
 
 
 def gauges(engine: Engine) -> list[Sample]:
-    """Return the Raft and event loop gauges. Some names end in `_total` because etcd's do."""
+    """Return the Raft and event loop gauges.
+
+    Some names end in `_total`, the usual suffix of counters, because etcd names these gauges so.
+    """
     member, runtime, timers = engine.member, engine.runtime, engine.timers
     return [
         (

@@ -10,12 +10,16 @@ from functools import cache
 
 from petcd.prometheus import Family
 
-# Field positions in /proc/self/stat after the command name, which may contain spaces. See proc(5).
+# Field positions in /proc/self/stat, counted from the first field after the command name, because
+# that name may contain spaces. See proc(5).
 _USER_TICKS, _SYSTEM_TICKS, _START_TICKS, _VIRTUAL_BYTES, _RESIDENT_PAGES = 11, 12, 19, 20, 21
 
 
 def process_families() -> list[Family]:
-    """Return the current process metrics. As in etcd, file descriptors appear under two names."""
+    """Return the current process metrics.
+
+    As in etcd, file descriptors are reported both as `process_*_fds` and as `os_fd_*`.
+    """
     try:
         return [*_usage(), *_files(), _python()]
     except OSError:  # no /proc

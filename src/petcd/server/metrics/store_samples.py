@@ -12,7 +12,8 @@ from petcd.transport.router import Router
 
 _RANGE = b"/etcdserverpb.KV/Range"
 _TTL_BOUNDS_S = doubling(1.0, 24)
-# etcd's labels for v2 store actions. Recursive reads are not counted separately.
+# Maps v2 operation names to etcd's `action` labels, where the two differ. Recursive reads count as
+# `get`; petcd has no separate `getRecursive` series.
 _ACTIONS = {"gets": "get", "sets": "set"}
 
 
@@ -128,7 +129,7 @@ def store_counters(engine: Engine) -> list[Sample]:
 
 
 def range_families(engine: Engine, router: Router) -> list[Family]:
-    """Return the range counters: Range calls from the router, plus ranges inside transactions."""
+    """Return the range counters: successful Range calls plus the ranges inside transactions."""
     method = router.find(_RANGE)
     assert method is not None
     count = method.handled[0] + engine.member.store.counts.ranges

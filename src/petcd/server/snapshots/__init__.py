@@ -1,2 +1,5 @@
-"""Snapshot transfer: `sender` to lagging members, `receiver` from the leader, `downloads` to
-clients."""
+"""Transfers snapshots of the database.
+
+`sender` sends them to lagging members, `receiver` installs the snapshots that the leader sends, and
+`downloads` serves them to clients.
+"""

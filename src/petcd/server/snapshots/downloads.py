@@ -1,4 +1,4 @@
-"""Snapshot downloads by clients. A worker reads and deletes the files.
+"""Serves snapshot downloads to clients. A worker thread reads and deletes the snapshot files.
 
 The member waits for a slow client indefinitely, except in two cases in which it aborts the
 download:
@@ -7,8 +7,8 @@ download:
 * The snapshot is streamed from an open read transaction, and the client has read nothing for a
   minute. The database grows for as long as that transaction is open.
 
-The client gets the error on its next read. The `maintenance` module creates the files and limits
-their number.
+After an abort, the client gets DownloadAborted on its next read. The `maintenance` module creates
+the files and limits their number.
 """
 
 from concurrent.futures import Future

@@ -3,8 +3,10 @@
     body received --> staged next to the backend (worker) --> keys indexed (time-sliced)
         --> commits held, message passed to Raft --> installed if Raft accepts it, else dropped
 
-All slow work happens before Raft sees the snapshot. Meanwhile the member keeps serving the old
-state and applying entries to it. The installation itself is part of one cycle, in this order:
+A snapshot's "body" is the copy of the database that follows the Raft message. Staging builds a
+temporary database from the body. All slow work happens before Raft sees the snapshot. Meanwhile the
+member keeps serving the old state and applying entries to it. The installation itself happens
+within one Raft cycle, in this order:
 
     WAL: snapshot record, hard state, one fsync       the commit point of the installation
     backend: replaced by the staged database          redone at startup after a crash
@@ -120,7 +122,7 @@ class SnapshotReceiver:
         return _index(message) <= self._member.applied_index
 
     def _keep_newer(self, message: Message, body: Any) -> None:
-        """Queue a snapshot. The queue holds only the newest one."""
+        """Queue a snapshot to be prepared next. Only the newest waiting snapshot is kept."""
         waiting = self._next
         if waiting is not None and _index(waiting[0]) >= _index(message):
             self._discard(body)

@@ -5,14 +5,15 @@
 A snapshot's "body" is the copy of the database that follows the Raft message. The body and the
 message's index, term, configuration and member list all come from one read-only view of the
 database. Entries after that index are retained (`SnapshotSender.wants`) during the transfer and
-until the peer has caught up. Otherwise, under load, the peer would need one snapshot after another.
+until the peer has caught up. Otherwise, under load, the log would be truncated past the snapshot
+before the peer had installed it, and the peer would need one snapshot after another.
 
 If a peer cannot use a snapshot, for example because its disk is full, Raft requests another with
-every heartbeat. Retries therefore use exponential backoff. A body that failed to arrive is reused
-until the log is truncated past its index.
+every heartbeat. Retries therefore use exponential backoff. After a failed transfer, the retry sends
+the same body, unless the log has been truncated past the body's index.
 
-When this member's disk is nearly full, it discards the snapshot bodies first, because both they and
-the entries retained for them take space.
+When this member's disk is nearly full, it discards the snapshot bodies and lets their transfers
+fail, because the bodies and the log entries retained for them take disk space.
 
 Raft chooses the recipients, and the network streams the body. Source: etcd's merged snapshot
 messages. Unlike petcd, etcd always retains the entries for 30 s, retries after one heartbeat, and
@@ -64,10 +65,11 @@ class Made(NamedTuple):
 
 
 class _Peer:
-    """The state of a peer that needs a snapshot, until it catches up or is abandoned.
+    """The state of a peer that needs a snapshot, kept until some time after the last attempt.
 
-    `made` holds the body for as long as it may be needed. `index` is the index of the last snapshot
-    sent, or 0. `catches_up` is True if the peer has received that snapshot but still lags.
+    `made` holds the snapshot and its database copy during a transfer, and afterwards for a retry if
+    the transfer failed. `index` is the index of the last snapshot sent, or 0. `catches_up` is True
+    if the peer has received that snapshot but still lags.
     """
 
     __slots__ = ("began_s", "catches_up", "index", "is_sending", "made", "next_s", "tries")
@@ -124,7 +126,10 @@ class SnapshotSender:
         return any(peer.is_sending or peer.catches_up for peer in self._peers.values())
 
     def send(self, message: Message) -> None:
-        """Send a current snapshot in place of the snapshot that Raft put in `message`."""
+        """Send a snapshot of the database to the recipient of Raft's MsgSnap `message`.
+
+        The snapshot that Raft put in `message` is replaced by one that matches the database copy.
+        """
         peer = self._due(message.to)
         if peer is None:
             self._failed(message.to)

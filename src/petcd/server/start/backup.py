@@ -10,7 +10,8 @@ database yet are in the WAL entries. The backup has a new member ID and cluster 
 started on it cannot be mistaken for a member of the old cluster.
 
 A running member is not disturbed: the WAL is only read, and the read transaction is registered in
-the database's lock file. A stopped member cannot start during the backup, which holds its lock.
+the database's lock file. A stopped member cannot start during the backup, because the backup holds
+the lock on the member's data directory.
 
 v2 and v3 keys share one store, so the backup contains both.
 
@@ -65,7 +66,7 @@ class BackupPaths(NamedTuple):
 
 
 def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report) -> None:
-    """Create the backup. The callback receives one line for each entry that is skipped.
+    """Create the backup. `report` is called with one line for each WAL entry that is skipped.
 
     Raises BackupFailed, StorageError, OSError.
     """
@@ -100,7 +101,10 @@ def back_up(places: BackupPaths, member_id: int, cluster_id: int, report: Report
 
 @contextmanager
 def _block_member_start(data_dir: str) -> Iterator[None]:
-    """Hold a stopped member's lock so that it cannot start. A running member needs no lock."""
+    """Lock a stopped member's data directory, so that the member cannot start meanwhile.
+
+    If the member is running, it holds the lock itself, and the backup proceeds without the lock.
+    """
     try:
         fd = os.open(os.path.join(data_dir, "member", "lock"), os.O_RDONLY | os.O_CLOEXEC)
     except FileNotFoundError:
@@ -119,8 +123,9 @@ def _block_member_start(data_dir: str) -> Iterator[None]:
 def _read_wal(source: LmdbReader, wal_dir: str) -> Replay:
     """Read the WAL after the newest snapshot recorded in the database.
 
-    If the database records no snapshot, no segment has been purged, because a member records each
-    Raft log compaction on disk before it starts the next compaction.
+    If the database records no snapshot, the WAL is read from its beginning. No segment can have
+    been purged in that case, because a member records each Raft log compaction on disk before it
+    starts the next compaction.
     """
     return read_wal(wal_dir, load_wal_start(source) or (0, 0))
 
@@ -156,7 +161,11 @@ def _skip_reason(entry: Entry) -> str:
 
 
 def _committed(replay: Replay, source: LmdbReader) -> int:
-    """Return the last index that a new leader cannot overwrite: `LAST` if there is one voter."""
+    """Return the last log index that a new leader cannot overwrite.
+
+    This is the commit index in the WAL. With a single voter, no entry can be overwritten, so the
+    result is `LAST`.
+    """
     if len(load_conf_state(source).voters) <= 1:
         return LAST
     return replay.hard_state.commit

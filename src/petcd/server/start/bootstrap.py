@@ -32,7 +32,8 @@ from petcd.storage.snapshot_store import settle
 from petcd.storage.wal import Wal
 from petcd.storage.wal_reader import valid_snapshots
 
-# Exceptions that decoding corrupt or foreign rows can raise.
+# Exceptions that decoding database rows can raise if the rows are corrupt or were not written by
+# petcd.
 UNREADABLE = (ValueError, LookupError, AssertionError, struct.error)
 
 
@@ -123,7 +124,10 @@ def _files(config: ServerConfig) -> OsFiles:
 
 
 def _settle_snapshot(data_dir: DataDir) -> bool:
-    """Finish or undo a snapshot installation that a crash interrupted."""
+    """Finish or undo a snapshot installation that a crash interrupted.
+
+    Returns True if an installation was finished.
+    """
     return settle(
         data_dir.snap_path,
         data_dir.db_path,
