@@ -2,12 +2,14 @@
 
     leadership confirmed --> bbolt file, as for `snapshot save` --> followed by its SHA-256
 
-Only cluster members may download the database. The request must name the cluster ID, the sender's
-member ID, and a host from this member's peer URLs. That also blocks browsers (DNS rebinding).
+Only cluster members may download the database. The request headers must contain the cluster ID and
+the requester's member ID, and the Host header must match one of this member's peer URLs. The Host
+check also blocks DNS rebinding attacks from browsers.
 
-Only the leader responds, after a quorum has confirmed its leadership. The file therefore contains
-every committed entry, including any that the requester has acknowledged. One member is served at a
-time, so that corruption caused by a petcd bug is not copied to all members simultaneously.
+Only the leader responds, after a quorum has confirmed its leadership. The file therefore reflects
+every committed entry, including those that were committed with the requester's acknowledgement. The
+leader serves one requester at a time, so that corruption caused by a petcd bug is not copied to all
+members simultaneously.
 
 `server.start.repair` decides whether the requesting member may use the file.
 """
@@ -62,7 +64,11 @@ class StateForRepair:
 
 
 class _Sending:
-    """One response in progress. `ended` becomes True once it holds no more resources."""
+    """One database download in progress.
+
+    `ended` becomes True once the download has released its resources, and another member may then
+    be served.
+    """
 
     def __init__(self, host: Host, respond: HttpResponder, headers: list[Header]) -> None:
         self._host = host
@@ -80,7 +86,8 @@ class _Sending:
         if refusal is not None:
             self._refuse(refusal)
         elif not self.ended:
-            # Send the headers now, because writing a large database to disk takes minutes.
+            # Send the headers before the export, because writing a large database to a snapshot
+            # file takes minutes and the requester would time out.
             self._respond.start(200, self._headers)
             self._making = True
             self._host.maintenance.export(self._made, None)
@@ -91,9 +98,10 @@ class _Sending:
             self._end()
 
     def _left(self) -> None:
-        """Handle a disconnect.
+        """Handle a disconnect of the requesting member.
 
-        A running export cannot be cancelled, so other members are rejected until it finishes.
+        An export that is writing the snapshot file cannot be cancelled, so requests from other
+        members are rejected until the export finishes.
         """
         self._has_left = True
         if not self._making:

@@ -2,9 +2,10 @@
 
 every heartbeat     Raft tick
 every 100 ms        backend commit, if writes are pending
-every 500 ms        clear this member's NOSPACE alarm once it has had headroom for a while
-                    leader: revoke expired leases, checkpoint long leases, and propose the
-                    current time when a v2 key is due to expire
+every 500 ms        clear this member's NOSPACE alarm once its database has stayed far enough
+                    below the quota for ALARM_PAUSE_S
+                    leader: revoke expired leases, checkpoint long leases, and, if a v2 key
+                    has expired, propose the current time so that all members delete the key
 every interval      leader: automatic compaction
 """
 
@@ -28,15 +29,18 @@ from petcd.wire.v2request import Request
 
 TICK = "tick"
 LEASE_INTERVAL_S = 0.5
-# etcd revokes at most 1,000 leases per second, which is a frequent complaint. Revocations are cheap
-# in petcd, so this limit per batch only keeps the event loop responsive.
+# The most lease revocations proposed in one batch. etcd revokes at most 1,000 leases per second,
+# which is a frequent complaint. petcd has no such rate limit, because its revocations are cheap.
+# The batch size only keeps the event loop responsive.
 REVOKES_MAX = 2_000
 CHECKPOINTS_MAX = 1_000
-# Delay before a NOSPACE alarm clears itself, so that an operator who follows etcd's procedure
-# (compact, defragment, disarm) still finds the alarm.
+# How long the database must stay below its quota before the member clears its own NOSPACE alarm.
+# The delay lets an operator who follows etcd's procedure (compact, defragment, disarm) still find
+# an alarm to disarm.
 ALARM_PAUSE_S = 10.0
 
-# As in etcd: the minimum interval, and up to 10% of jitter so that members do not synchronize.
+# The minimum interval between watch progress notifications, and the random jitter (up to 10%) added
+# to the interval so that members do not all notify at once. Both are as in etcd.
 PROGRESS_INTERVAL_S_MIN = 0.1
 PROGRESS_JITTER = 0.1
 
@@ -102,11 +106,12 @@ class Timers:
         self._handles.clear()
 
     def skip(self, span_s: float) -> None:
-        """Age leases, auth tokens and history by `span_s` seconds, as if the clock had jumped.
+        """Age leases, auth tokens and revision history by `span_s` seconds, as after a clock jump.
 
-        Raft timing and request timeouts are unaffected. v2 keys expire by the wall clock.
+        Revision history is aged for the purpose of automatic compaction. Raft timing and request
+        timeouts are unaffected. v2 keys are not aged here, because they expire by the wall clock.
         """
-        self._compact()  # samples the current revision before the jump
+        self._compact()  # lets automatic compaction record the revision before the jump
         applier = self._runtime.member.applier
         applier.lessor.skip(span_s)
         applier.users.tokens.skip(span_s)
@@ -140,7 +145,7 @@ class Timers:
         self._handles[name] = self._loop.call_at(due_s, run)
 
     def _note_delay(self, delay_s: float) -> None:
-        """Record how late a tick ran, which is also how long requests were delayed."""
+        """Record how late a Raft tick ran. Requests on the same event loop were delayed as long."""
         delay_s = max(0.0, delay_s)
         self.latest_s = max(self.latest_s, delay_s)
         self.delays_s(delay_s)
@@ -183,7 +188,9 @@ class Timers:
     def _expire_leases(self, context: None, refusal: object) -> None:
         """Revoke expired leases and checkpoint the others, now that leadership is confirmed.
 
-        The work is split into bounded batches, and leadership is confirmed again before each batch.
+        Does nothing if `refusal` is an exception, which means that the confirmation failed. One
+        call handles one batch of limited size. If work remains, another call is scheduled, and
+        leadership is confirmed again before it.
         """
         self._confirming = False
         if isinstance(refusal, Exception):
@@ -212,9 +219,10 @@ class Timers:
         return internal_request(runtime.next_request_id(), field_number, request.encode(), *who)
 
     def _clear_alarms(self) -> None:
-        """Clear this member's NOSPACE alarm once it has had quota headroom for `ALARM_PAUSE_S`.
+        """Clear this member's NOSPACE alarm once the database has shrunk enough.
 
-        The leader also clears the alarms of removed members.
+        The space in use must have stayed far enough below the quota (`Quota.may_clear_alarm`) for
+        `ALARM_PAUSE_S`. The leader also clears the NOSPACE alarms of removed members.
         """
         runtime, member = self._runtime, self._runtime.member
         alarms, now_s = member.alarms, self._loop.time()

@@ -2,13 +2,15 @@
 
 An etcd member would apply such an entry to its separate v2 store, and its keys would permanently
 diverge from the other members' keys. A member therefore receives v2 entries only after it has
-identified itself as petcd. The leader learns this from the member list, or earlier from the
-proposal in which the member publishes its attributes. A member can forward that proposal before it
-has received any entries.
+identified itself as petcd by publishing its attributes. The leader reads the attributes from the
+member list, or earlier from the member's proposal to publish them. A new member can forward that
+proposal to the leader before it has received any entries, so withholding entries does not prevent
+the identification.
 
-Until then, the leader truncates each append to that member before the first v2 entry. To Raft this
-looks like message loss, so it resends the rest. A member that turns out to be etcd receives the v2
-writes in a snapshot instead (see the `wal_truncation` module).
+Until a member has identified itself as petcd, the leader truncates each append message to that
+member before the first v2 entry. To Raft this looks like message loss, so Raft resends the omitted
+entries. A member that turns out to be etcd receives the v2 writes in a snapshot instead (see the
+`wal_truncation` module).
 """
 
 from __future__ import annotations
@@ -26,7 +28,8 @@ class Withholding:
     """Filters the leader's appends to members that may be etcd members."""
 
     def __init__(self, membership: Membership) -> None:
-        # The last index withheld from a known etcd member, which needs a snapshot to get past it.
+        # The index of the newest entry withheld from a member that is known to run etcd. That
+        # member can advance beyond this index only by receiving a snapshot.
         self.last_index = 0
         self._membership = membership
         self._introduced: set[int] = set()
@@ -44,9 +47,10 @@ class Withholding:
                 continue
 
     def shortened(self, message: Message) -> Message | None:
-        """Cut an append before the first v2 entry, unless its receiver is known to run petcd.
+        """Truncate an append message before its first v2 entry, unless the receiver runs petcd.
 
-        Returns None if that removes all its entries.
+        A receiver that has not identified itself yet is treated as etcd. Returns the message,
+        modified in place, or None if the truncation removes all its entries.
         """
         kind = self._membership.kind_of(message.to)
         if kind or message.to in self._introduced:

@@ -8,13 +8,15 @@ A "cut" is the Raft index at which the WAL is truncated.
         -> record X in the backend as the start of the WAL
         -> release the segments before the previous cut, and purge those beyond --max-wals
 
-In a multi-member cluster some entries stay in memory for slow followers: at most KEPT_BYTES, or all
-entries while a follower receives a snapshot and catches up. The byte limits bound both the log's
+Each truncation also compacts the in-memory Raft log. In a multi-member cluster, up to KEPT_BYTES of
+entries before the cut stay in memory for slow followers. While a follower receives a snapshot and
+catches up, all entries that it needs stay in memory. SPAN_BYTES and KEPT_BYTES bound the log's
 memory use and the replay time at startup.
 
-This order makes truncation safe. A segment is deleted only once the backend on disk contains the
-segment's entries and records that the WAL starts after the segment. The backend's record of X is
-synced at the latest by the commit that begins the next truncation.
+The order of the four steps above makes truncation safe. A segment is deleted only once the backend
+on disk contains the segment's entries and records that the WAL starts after the segment. The third
+step is not synced immediately, but at the latest by the backend commit that begins the next
+truncation. That is why the fourth step releases segments only up to the previous cut.
 """
 
 from collections.abc import Callable
@@ -32,7 +34,8 @@ from petcd.server.v2_entries import Withholding, last_v2_entry
 # The number of WAL bytes after which a truncation starts. This limit matters only for large
 # entries, because small entries reach --snapshot-count first.
 SPAN_BYTES: Final = 16 << 20
-# A follower that lags by more than this gets a snapshot.
+# The most bytes of entries before the truncation index that stay in memory for slow followers. A
+# follower that needs older entries gets a snapshot.
 KEPT_BYTES: Final = 64 << 20
 
 
@@ -50,7 +53,7 @@ class CuttableWal(Protocol):
 
 
 class WalTruncation:
-    """Decides when to truncate the WAL, and does so between two Raft cycles."""
+    """Decides when to truncate the WAL, and truncates it while no WAL write is in progress."""
 
     def __init__(
         self,
@@ -109,9 +112,10 @@ class WalTruncation:
     def _may_etcd_join(self) -> bool:
         """Whether an etcd member may be joining while the log contains v2 entries.
 
-        An etcd member must receive v2 writes in a snapshot, because it cannot apply the entries. If
-        a v2 entry was in flight when the member identified itself, a second truncation is needed
-        after the first snapshot has been installed.
+        An etcd member cannot apply petcd's v2 entries, so it must receive those writes in a
+        snapshot. Truncating the log past the entries makes Raft send a snapshot. If a v2 entry was
+        not yet applied when the member identified itself as etcd, the first snapshot lacks that
+        entry, and a second truncation is needed after the member has installed the first snapshot.
         """
         membership = self._member.membership
         if membership.is_all_petcd:
@@ -123,7 +127,7 @@ class WalTruncation:
         return self._v2_until > 0
 
     def _is_stuck(self) -> bool:
-        """Whether an etcd member is waiting for an entry that is withheld from it."""
+        """Whether an etcd member needs a v2 entry that is still in the log but withheld from it."""
         index = self._withholding.last_index
         return index >= self._member.raft_storage.first_index() and not self._is_wanted(index)
 
@@ -131,9 +135,9 @@ class WalTruncation:
         self._cut_at = self._committer.synced_index
 
     def maybe_finish(self) -> None:
-        """Finish a started truncation if the backend is synced. The WAL must be idle.
+        """Finish the truncation that `maybe_start` began, if its backend commit has been synced.
 
-        Raises StorageFailed.
+        The caller must ensure that no WAL write is in progress. Raises StorageFailed.
         """
         if not self._cut_at:
             return
@@ -143,21 +147,23 @@ class WalTruncation:
             self._forget_entries()
             return
         term = storage.term(index)
-        # The configuration changes only when an entry is applied, so the backend's copy is never
-        # older than `index`.
+        # The Raft configuration changes only when an entry is applied, so the configuration in the
+        # backend includes every change up to `index`.
         conf_state = load_conf_state(self._backend)
         started_s = self._stopwatch_s()
-        # WAL readers ignore a snapshot record whose index is above the WAL's commit index.
+        # Save the commit index first, because WAL readers ignore a snapshot record whose index is
+        # above the commit index stored in the WAL.
         self._save_hard_state()
         syncing_s = self._stopwatch_s()
         self._wal.save_snapshot(index, term, conf_state)
         self.sync_durations_s(self._stopwatch_s() - syncing_s)
         save_wal_start(self._backend, index, term)
         before, self._last_cut = self._last_cut, index
-        self._bytes_at_cut = self._bytes_at_start  # more may have been written since the commit
+        self._bytes_at_cut = self._bytes_at_start  # later writes count toward the next truncation
         storage.create_snapshot(index, conf_state, b"")
         self._forget_entries()
-        # Release only up to the previous truncation: the new WAL start is not synced yet.
+        # Release segments only up to the previous truncation index, because the backend has not yet
+        # synced the new index as the start of the WAL.
         self._wal.release_to(before)
         if self._segments_max:
             self._wal.purge(self._segments_max)
@@ -179,7 +185,10 @@ class WalTruncation:
             storage.compact(keep_from)
 
     def installed(self, index: int) -> None:
-        """Release the WAL before `index` after a snapshot has been durably installed."""
+        """Record that a snapshot at `index` from the leader has been durably installed.
+
+        The WAL segments before `index` are released, which allows them to be purged.
+        """
         self._last_cut = index
         self._bytes_at_cut = self._wal.bytes_written
         self._wal.release_to(index)

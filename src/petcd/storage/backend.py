@@ -71,13 +71,14 @@ class View(Rows, Protocol):
 class Backend(Buckets, Protocol):
     """A bucket store with buffered writes and atomic, durable commits.
 
-    Call methods on the owning thread, unless their docstring allows any thread. Keys can have up to
-    KEY_BYTES_MAX bytes, except in the NAMED buckets.
+    Call methods only on the thread that owns the backend (the event loop thread in a server),
+    unless their docstring allows any thread. Keys can have up to KEY_BYTES_MAX bytes. Keys in the
+    user and role buckets (NAMED) can be longer.
     """
 
     @property
     def pending(self) -> int:
-        """The number of operations since the last ``begin_commit``."""
+        """The number of puts and deletes since the last ``begin_commit``."""
 
     def pending_bytes(self) -> int:
         """Estimate the file space needed by pending writes, including a commit in progress."""
@@ -86,7 +87,8 @@ class Backend(Buckets, Protocol):
     def begin_commit(self) -> Batch | None:
         """Take the pending writes as a batch.
 
-        Returns None if there are none, commits are suspended, or another commit is in progress.
+        Returns None if there are no pending writes, a defragmentation has suspended commits, or
+        another commit is in progress.
         """
 
     def write_commit(self, batch: Batch) -> None:
@@ -117,9 +119,9 @@ class Backend(Buckets, Protocol):
         """
 
     def end_defragment(self) -> None:
-        """Replace the file with the copy and resume commits. Open views still show the old file.
+        """Replace the database file with the compacted copy and resume commits.
 
-        Raises StorageFailed.
+        Views that are already open continue to read the old file. Raises StorageFailed.
         """
 
     def cancel_defragment(self) -> None:

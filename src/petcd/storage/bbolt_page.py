@@ -42,7 +42,8 @@ IS_BUCKET: Final = 0x01  # A flag of leaf elements.
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
 LMDB_MAGIC: Final = 0xBEEFC0DE  # LMDB's magic number, at the same offset as bbolt's.
-NO_FREELIST: Final = (1 << 64) - 1  # No stored freelist: unreachable pages are free.
+# No freelist is stored, so every page outside the trees is free.
+NO_FREELIST: Final = (1 << 64) - 1
 
 Row = tuple[bytes, bytes]
 

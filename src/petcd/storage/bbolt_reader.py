@@ -37,14 +37,19 @@ from petcd.storage.bbolt_page import (
 
 # bbolt uses the system's page size, so the reader accepts every size that systems use.
 _PAGE_SIZES: Final = tuple(1 << shift for shift in range(10, 17))
-# A freelist with at least this many pages stores the real count in its first slot.
+# If a freelist page's 16-bit count has this value, the real number of free pages is stored in the
+# first 8 bytes after the page header.
 _COUNT_BEYOND: Final = 0xFFFF
 _ROWS_BETWEEN_RESTS: Final = 1000
 _META_BYTES: Final = META.size + CHECKSUM.size
 
 
 class _Walk:
-    """A tree traversal's state: the visited pages, to detect duplicates, and the last key."""
+    """The state of one tree traversal.
+
+    `visited` marks the pages seen so far, to detect a page that is referenced twice. `last` is the
+    previous key, to check that keys ascend.
+    """
 
     __slots__ = ("last", "visited")
 

@@ -35,7 +35,8 @@ from petcd.storage.bbolt_page import (
     Row,
 )
 
-# An output chunk has this many pages, plus the pages of at most CHUNK_STEP_ROWS further rows.
+# An output chunk is emitted once this many pages are buffered. The buffer is checked after every
+# CHUNK_STEP_ROWS rows, so a chunk can be larger by the pages of that many rows.
 _CHUNK_PAGES: Final = 64
 CHUNK_STEP_ROWS: Final = 16
 _FRONT_PAGES: Final = 2
@@ -165,10 +166,11 @@ class _Tree:
 
 
 class BoltChunks:
-    """A bbolt database as a sequence of chunks, without the two leading meta pages.
+    """A bbolt database as a sequence of byte chunks, without the two leading meta pages.
 
-    `buckets` yields (name, chunks of rows), sorted by name and by key. Iterate only once. After the
-    last chunk, `front` holds the meta pages and `size_bytes` the total size.
+    `buckets` yields (name, chunks of rows). The buckets must be sorted by name, and each bucket's
+    rows by key. Iterate over this object only once. After the last chunk, `front` holds the two
+    meta pages and `size_bytes` the size of the whole file.
     """
 
     __slots__ = ("_buckets", "front", "size_bytes")
@@ -213,9 +215,10 @@ def write_bolt(
 ) -> int:
     """Write a bbolt database to the empty `file` and return its size in bytes.
 
-    `buckets` yields (name, chunks of rows), sorted by name and by key. `expect` is called with the
-    size of each chunk before it is written, and may raise to abort. Raises ValueError for unsorted
-    input, and any error from writing to `file`.
+    `buckets` yields (name, chunks of rows). The buckets must be sorted by name, and each bucket's
+    rows by key. Before each write to `file`, `expect` is called with the number of bytes to be
+    written, and may raise to abort. Raises ValueError for unsorted input, and any error from
+    writing to `file`.
     """
     output = BoltChunks(buckets)
     file.seek(_FRONT_PAGES * PAGE_BYTES)

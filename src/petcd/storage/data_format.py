@@ -2,18 +2,18 @@
 
 ::
 
-    <data dir>/member/format       "1 0.1.0": the format number and the first petcd that reads it
-    <data dir>/member              in format 2 and later, a file with the same first line
+    <data dir>/member/format       "1 0.1.0": format number, oldest petcd version that reads it
+    <data dir>/member              in format 2 and later, a file that starts with such a line
 
 A directory without a ``format`` file has format 1: it was created before petcd wrote that file. The
-number increases when an older version would misread the data, not for additions that it can safely
-ignore.
+number increases when an older petcd would misread the data, but not for additions that an older
+petcd can safely ignore.
 
 etcd, and petcd versions that do not check the number, look for the ``member`` directory. Formats
 after the first therefore store their data under another name (``member-2``) and replace ``member``
-with a file that holds the format line and a human-readable explanation. Older programs then fail
-without modifying anything. `docs/reference/data-directory.md` lists the other requirements for a
-new format.
+with a file that holds the format line and a human-readable explanation. etcd and those petcd
+versions then fail to start without modifying anything, because ``member`` is not a directory.
+`docs/reference/data-directory.md` lists the other requirements for a new format.
 """
 
 from __future__ import annotations

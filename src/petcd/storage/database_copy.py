@@ -1,7 +1,8 @@
 """Reads a copy of petcd's `member/snap/db` in place of a snapshot file.
 
-etcd's database file has the format of a snapshot without the SHA-256, so runbooks copy the file and
-restore it with --skip-hash-check. petcd's database file is LMDB, and needs this reader instead.
+etcd's database file has the format of a snapshot without the trailing SHA-256, so etcd runbooks
+copy that file and restore it with --skip-hash-check. petcd's database file has LMDB's format, so
+this module provides the reader that makes those runbooks work with petcd.
 """
 
 import os
@@ -23,9 +24,10 @@ def read_database_copy(path: str) -> Iterator[Iterator[Bucket]]:
     """
     check_pages(path)
     with TemporaryDirectory(prefix="etcdutl-") as directory:
-        # LMDB creates its lock file next to the path that it opens. An existing lock file may
-        # belong to a running member. Using that lock file keeps the member from reusing the pages
-        # being read.
+        # LMDB creates its lock file next to the path that it opens. If a writable lock file already
+        # exists, it may belong to a running member. Share that lock file, which keeps the member
+        # from reusing the pages being read. Otherwise open the database through a symlink, so that
+        # LMDB creates the lock file in the temporary directory.
         opened = os.path.realpath(path)
         if not os.access(opened + LOCK, os.W_OK):
             os.symlink(opened, link := os.path.join(directory, "db"))

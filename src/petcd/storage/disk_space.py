@@ -1,14 +1,15 @@
 """Limits the disk space used by snapshots, to leave enough for the WAL and the database.
 
-A member exits if the WAL or the database cannot grow, so snapshots back off first::
+A member exits if the WAL or the database cannot grow. Snapshot transfers therefore try to leave a
+minimum of free space, called the reserve::
 
     free space                           behavior
     at least the copy plus the reserve   a snapshot file is written
     less than that                       the snapshot is streamed instead (`snapshot_stream`)
     less than half of the reserve        transfers in progress are aborted
 
-No space is actually reserved, since other processes write to the same disk. Callers are responsible
-for aborting their transfers.
+The reserve is only a threshold: no space is allocated, and other processes can still fill the disk.
+This module only checks the free space, and callers must abort their own transfers.
 """
 
 from __future__ import annotations
@@ -25,7 +26,11 @@ RESERVE_PART: Final = 10
 
 
 class DiskSpace:
-    """Free-space checks on the disk of `directory`, for a transfer starting now. Raises OSError."""
+    """Free-space checks for one snapshot transfer on the disk of `directory`.
+
+    Create the object when the transfer starts, because the abort threshold depends on the free
+    space at that time. Raises OSError.
+    """
 
     __slots__ = ("_directory", "_least_bytes", "_reserve_bytes")
 
@@ -33,8 +38,8 @@ class DiskSpace:
         disk = shutil.disk_usage(directory)
         self._directory = directory
         self._reserve_bytes = min(RESERVE_BYTES_MAX, disk.total // RESERVE_PART)
-        # Transfers abort below half of the reserve, or below half of the current free space if the
-        # disk is already nearly full.
+        # The transfer is aborted when free space falls below half of the reserve. If less than the
+        # reserve is free at the start, the threshold is half of that initial free space.
         self._least_bytes = min(self._reserve_bytes, disk.free) // 2
 
     def expect(self, size_bytes: int) -> None:

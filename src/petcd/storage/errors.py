@@ -169,9 +169,10 @@ class Unfinished(DataDirError):
 
 
 class PidConflict(StorageError):
-    """A process with the same PID is reading the database: a member in another container.
+    """The database is open in another process with the same PID, usually in another container.
 
-    LMDB identifies readers only by PID, so a process with a different PID would succeed.
+    LMDB identifies readers only by PID, so this process cannot register as a reader. Running the
+    command under a different PID avoids the conflict.
     """
 
     def __init__(self, path: str, number: int) -> None:

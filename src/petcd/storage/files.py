@@ -25,7 +25,7 @@ from typing import Final, Protocol
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
-PAGE_BYTES: Final = 1 << 16  # At least the system's page size.
+PAGE_BYTES: Final = 1 << 16  # Alignment for page cache eviction. At least the system's page size.
 
 
 class File(Protocol):
@@ -43,8 +43,9 @@ class File(Protocol):
     def reread(self, start: int, end: int) -> bytes:
         """Read the bytes from `start` to `end`, bypassing the page cache. Call after ``sync``.
 
-        Data that an earlier sync failed to write can remain in the cache, where it looks valid.
-        Systems that cannot bypass the cache return the cached data.
+        A normal read would not prove that the data is on disk: data that an earlier sync failed to
+        write can remain in the cache, where it looks valid. On systems that cannot bypass the
+        cache, this method returns the cached data.
         """
 
     def close(self) -> None:

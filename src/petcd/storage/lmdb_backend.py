@@ -2,28 +2,30 @@
 
 Design decisions:
 
-* There is one environment in one file, ``db``, with one named database per bucket. Commits are
-  synced (``sync`` and ``metasync``). LMDB then survives a power loss, because it never overwrites
-  pages in use and writes the new root last. ``writemap`` is off: a stray write could corrupt the
-  file, and the file would have to be as large as the map.
+* There is one LMDB environment in one file, ``db``, with one named database per bucket. Commits are
+  synced (LMDB's ``sync`` and ``metasync`` options). LMDB then survives a power loss, because it
+  never overwrites pages in use and writes the new root last. ``writemap`` is off: with a writable
+  map, a stray memory write could corrupt the file, and the file would have to be as large as the
+  map.
 * The memory map only takes address space, not disk or memory. A 1 TiB map costs nothing on a 64-bit
   system, and the file grows only as pages are used. If address space is limited, smaller maps are
   tried.
-* Readers are registered in LMDB's lock file (``lock``), because a read view (``LmdbView``) can
-  outlive many commits and its pages must not be reused. The data directory lock decides which
-  process may open the database, so a lock file that exists at startup is stale and is removed.
-* All reads use one read transaction, which is renewed after each commit.
+* Readers are registered in LMDB's lock file (the ``lock`` option), because a read view
+  (``LmdbView``) can outlive many commits and its pages must not be reused. The data directory lock
+  ensures that no other member has the database open, so the backend removes any LMDB lock file that
+  it finds at startup.
+* All reads outside a view share one read transaction, which is renewed after each commit.
 * Commits and long reads run in a worker thread. py-lmdb releases the GIL for each row and
   reacquires it before the waiting event loop can wake up, so the loop would only get the GIL after
-  the switch interval (5 ms). Workers therefore process rows in small groups (slices) and sleep
-  briefly between groups to let the loop run. Writing 10,000 rows every 100 ms costs a busy event
-  loop 3-7% of its iterations.
+  Python's thread switch interval (5 ms). Workers therefore process rows in small groups (slices)
+  and sleep briefly between groups to let the loop run. While a worker writes 10,000 rows every 100
+  ms, a busy event loop completes 3-7% fewer iterations.
 * Readahead stays on. With a cold cache, scanning a million rows takes 1.4 s with readahead and 5-8
   s without. With a warm cache it takes 0.4 s.
 
-A new file is written under a temporary name, synced and then renamed, so an existing file is always
-complete. Defragmentation works the same way. LMDB has no checksums. Instead, members compare hashes
-of their stores.
+A new database file is written under a temporary name, synced and then renamed, so a file with the
+final name is always complete. Defragmentation writes its copy in the same way. LMDB has no
+checksums, so members detect corrupt values by comparing hashes of their stores.
 
 Source: LMDB's documentation. Further measurements are next to the constants.
 """
@@ -61,8 +63,9 @@ MAP_BYTES: Final = (1 << 40, 1 << 36, 1 << 33)
 # Maximum concurrent read transactions: the backend's own, plus one per view.
 READERS_MAX: Final = 126
 _LOCK_BYTES: Final = 64 * (READERS_MAX + 8)  # One cache line per reader, plus a header.
-# Rows that a commit writes between sleeps. A row takes 0.25-0.5 us, so the event loop waits at most
-# 0.5 ms, and 10,000 rows are written in at least 16 groups.
+# Bounds on the number of rows that a commit writes between two sleeps. A row takes 0.25-0.5 us, so
+# the event loop waits at most 0.5 ms for the GIL. Within these bounds, a commit is split into
+# _SLICES groups of rows.
 SLICE_ROWS_MIN: Final = 250
 SLICE_ROWS_MAX: Final = 1000
 _SLICES: Final = 16
@@ -74,9 +77,9 @@ _TRANSACTION_BYTES: Final = 16 << 20
 _CORRUPTION_ERRORS: Final = (
     lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError, lmdb.VersionMismatchError,
 )  # fmt: skip
-# py-lmdb releases that bundle two LMDB versions write the older data format unless an environment
-# variable overrides it. Pin that format: it is the only one that all releases and `lmdb_pages` can
-# read.
+# Some py-lmdb releases bundle two LMDB versions. They write the older version's data format unless
+# an environment variable selects the newer one. Always use the older format, because it is the only
+# one that all py-lmdb releases and `lmdb_pages` can read.
 _DATA_FORMAT: Final[dict[str, Any]] = (
     {"lib_version": 0} if hasattr(lmdb.Environment, "lib_version") else {}
 )
@@ -94,7 +97,8 @@ def rest() -> None:
 class Views:
     """The open read views of one database file.
 
-    If the file has been replaced, it is closed when its last view is closed.
+    After a defragmentation or a snapshot has replaced the file, the old file stays open until its
+    last view is closed.
     """
 
     __slots__ = ("open", "replaced")
@@ -233,7 +237,10 @@ class LmdbBackend(PendingWrites):
         return self._live_bytes + self.pending_bytes()
 
     def snapshot_view(self) -> LmdbView:
-        """Return a view of the last commit. Close it promptly, since it prevents page reuse."""
+        """Return a view of the last commit.
+
+        Close the view promptly. While it is open, LMDB cannot reuse freed pages, so the file grows.
+        """
         return LmdbView(self._path, self._env.begin(), self._databases, self._views)
 
     def stored_get(self, bucket: bytes, key: bytes) -> bytes | None:
@@ -304,9 +311,11 @@ class LmdbBackend(PendingWrites):
         self.end_defragment()
 
     def release_memory(self) -> None:
-        """Remap the file so that the pages read so far leave resident memory.
+        """Unmap and remap the file, so that the pages read so far no longer count as resident
+        memory.
 
-        Call this after the full scan at startup. Raises BackendBusy if the database is in use.
+        Call this after startup has scanned the whole database to build the key index. Raises
+        BackendBusy if a view is open, or a commit or a defragmentation is in progress.
         """
         if self._views.open or self._batch is not None or self._defragmenting:
             raise BackendBusy("the database is in use")
@@ -316,16 +325,17 @@ class LmdbBackend(PendingWrites):
     def replace(self, path: str) -> Callable[[], None]:
         """Replace the database with the file `path`, discarding pending writes.
 
-        Open views still show the old file. No commit or defragmentation may be in progress. Returns
-        a function that closes the old file. It is slow for a large file and can run on any thread.
-        Raises StorageFailed, BackendCorrupt.
+        Views that are already open continue to read the old file. The caller must ensure that no
+        commit or defragmentation is in progress. Returns a function that closes the old file. That
+        function is slow for a large file and can run on any thread. Raises StorageFailed,
+        BackendCorrupt.
         """
         assert self._batch is None and not self._defragmenting, "replaced while it is in use"
         self.drop_pending()
         return self._switch_to(path)
 
     def _switch_to(self, path: str) -> Callable[[], None]:
-        """Rename `path` over the database and open it. Return the cleanup function."""
+        """Rename `path` over the database and open it. Return a function to close the old file."""
         self._read.abort()
         views, self._views = self._views, Views()
         views.replaced.append(self._env)
@@ -350,7 +360,8 @@ class LmdbBackend(PendingWrites):
             _extend_to_last_page(self._path, self._env)
             with self._env.begin(write=True) as txn:
                 self._databases = {name: self._env.open_db(name, txn=txn) for name in BUCKETS}
-            # Sync anything a killed process left in the page cache, since it now counts as durable.
+            # A killed process may have left a commit only in the page cache. Sync it, because this
+            # process treats everything in the file as durable.
             self._env.sync(True)
             sync_directory(os.path.dirname(self._path))
             self._renew()
@@ -379,7 +390,8 @@ class LmdbBackend(PendingWrites):
             raise StorageFailed(self._path, self._failed)
         rows = min(max(batch.operations // _SLICES, SLICE_ROWS_MIN), SLICE_ROWS_MAX)
         try:
-            self._env.reader_check()  # Free pages still pinned by a killed backup process.
+            # Unregister dead readers, such as a killed backup, so that their pages can be reused.
+            self._env.reader_check()
             with self._env.begin(write=True) as txn:
                 for bucket, overlay in batch.overlays.items():
                     database = self._databases[bucket]
@@ -427,14 +439,15 @@ def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator
 
 
 def _may_be_large(txn: Any, database: Any) -> bool:
-    """Return whether any value is on overflow pages, as values over half a page are."""
+    """Return whether any value is stored on overflow pages, which LMDB uses above half a page."""
     return bool(txn.stat(database)["overflow_pages"])
 
 
 def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
     """Return the next rows, and whether they reached the row limit or the byte limit.
 
-    Bytes are counted only if large values may exist. Not counting saves a third of the scan time.
+    The byte limit (SLICE_BYTES) is applied only if `may_be_large` is set. Skipping the byte count
+    for small values saves a third of the scan time.
     """
     if may_be_large:
         return take_slice(stored, rows_max)
@@ -499,10 +512,11 @@ def _make_lock_file(path: str) -> None:
 
 
 def _extend_to_last_page(path: str, env: Any) -> None:
-    """Extend the file to cover its last page. Raises OSError.
+    """Extend the file with zeros up to the last page that its meta page records. Raises OSError.
 
     Trailing pages can be missing because they were never written or because the file was truncated.
-    Reading past the end of a mapped file kills the process, whereas zeros only cause an LMDB error.
+    Reading past the end of a mapped file kills the process with SIGBUS, whereas reading a page of
+    zeros only causes an LMDB error.
     """
     size = (env.info()["last_pgno"] + 1) * env.stat()["psize"]
     if os.stat(path).st_size < size:
@@ -513,9 +527,11 @@ def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]
     """Atomically and durably create a database at `path`, replacing any existing file.
 
     `buckets` yields each bucket's rows in chunks, sorted by key. Omitted buckets are empty. The
-    function sleeps between chunks, so it can run in a worker thread.
+    function sleeps between chunks, so that it does not starve the event loop of the GIL when it
+    runs in a worker thread.
 
-    Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error of `buckets`.
+    Raises StorageFailed, DataDirUnusable if the file cannot be created, and any error from
+    iterating `buckets`.
     """
     temporary = path + _NEW
     try:
@@ -562,9 +578,9 @@ def replace_database(new: str, path: str) -> None:
     """Rename the closed database `new` over `path`. Raises StorageFailed.
 
     While any process (such as a backup) holds the lock file, LMDB keeps using the transaction
-    number stored there. A different database would then appear empty or at an earlier commit. The
-    lock file is therefore removed before the rename, and again afterwards in case a reader has just
-    recreated it.
+    number stored in that file. That number belongs to the old database, so the new database would
+    appear empty or at an earlier commit. The lock file is therefore removed before the rename, and
+    again afterwards in case a reader has just recreated it.
     """
     try:
         for lock in (new + LOCK, path + LOCK):

@@ -51,7 +51,8 @@ _MAIN_AT: Final = _FREE_PAGES_AT + _TREE.size
 _ENDS_AT: Final = _MAIN_AT + _TREE.size
 _PAGE_BYTES: Final = (512, 1024, 2048, 4096, 8192, 16384, 32768)
 _DEPTH_MAX: Final = 32
-# Limit on trailing free pages that were never written and so are missing from the file.
+# The most pages by which the last page number in the meta page may exceed the file's length. Free
+# pages at the end that were never written are legitimately missing from the file.
 _UNWRITTEN_MAX: Final = 1 << 20
 # Flags of pages, rows and trees.
 _BRANCH: Final = 1
@@ -140,9 +141,10 @@ class _Walk:
     # -- trees --------------------------------------------------------------------------------
 
     def _tree(self, record: int, values: list[int] | None = None) -> None:
-        """Walk the tree whose record is at offset `record`, and queue its subtrees.
+        """Validate the tree whose root and page counts are stored at file offset `record`.
 
-        For the free list tree, pass `values` to collect the offsets of the page lists.
+        Subtrees (buckets) found in its leaves are added to `_subtrees` for a later call. For the
+        free list tree, pass `values` to collect the file offsets of its lists of free pages.
         """
         _, flags, depth, *recorded = _TREE.unpack_from(self._pages, record)
         root = recorded.pop()
@@ -167,7 +169,11 @@ class _Walk:
             raise self._corrupt(record, f"tree counts are {found}, but the record has {recorded}")
 
     def _enter(self, number: int, kind: int) -> tuple[int, tuple[int, ...], int]:
-        """Validate a page header. Return the page's offset, its row offsets and `upper`."""
+        """Validate the header of page `number`, which must have type `kind`.
+
+        Returns the page's file offset, the offsets of its rows, and the offset at which its row
+        data begins (`upper`).
+        """
         offset = self._claim(number, 1)
         page_bytes = self._page_bytes
         own, has, lower, upper = _PAGE.unpack_from(self._pages, offset)
@@ -229,7 +235,10 @@ class _Walk:
         found[3] += len(row_offsets)
 
     def _special(self, offset: int, value: int, size: int, kind: int, found: list[int]) -> int:
-        """Validate a row that holds a large value or a subtree. Return the value's in-page size."""
+        """Validate a row that refers to overflow pages or to a subtree.
+
+        Returns the number of bytes that the reference occupies in the leaf page.
+        """
         inside = _NUMBER.size if kind == _LARGE_VALUE else _TREE.size
         if value + inside > offset + self._page_bytes:
             raise self._corrupt(offset, "a row extends past the end of the page")
@@ -262,7 +271,10 @@ class _Walk:
     # -- free pages ---------------------------------------------------------------------------
 
     def _free_pages(self, lists: list[int]) -> None:
-        """Check that no free page is in use or listed twice. Each list starts with its count."""
+        """Check that no free page is in use or listed twice.
+
+        `lists` are the file offsets of the lists of free pages. Each list starts with its length.
+        """
         seen = self._seen
         for offset in lists:
             (count,) = _NUMBER.unpack_from(self._pages, offset)

@@ -1,8 +1,9 @@
 """Read-only access to the database of a running or stopped member, for offline tools.
 
 LMDB registers the reader in its lock file, so a running member does not reuse the pages being read.
-A member that starts later creates a new lock file and does not know about earlier readers. The
-earlier readers' results are then unreliable, so those readers raise ReadInterrupted.
+A member that starts during the read replaces the lock file, which loses the registration, and may
+then overwrite those pages. The reader detects that the lock file was replaced and raises
+ReadInterrupted.
 """
 
 from __future__ import annotations

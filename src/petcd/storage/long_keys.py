@@ -5,9 +5,10 @@ key, which preserves key order::
 
     511 bytes -> 0 | (length of the rest of the key 4 | length of the value 4 | rest | value) ...
 
-A row with a key of exactly 511 bytes is stored unpacked if no other key shares the prefix and its
-value does not start with a zero byte, which user and role records never do. A database without
-longer names therefore contains no packed rows.
+A leading zero byte marks a stored value as packed, and user and role records never start with a
+zero byte. A row with a key of exactly 511 bytes is stored unpacked if no longer key has it as a
+prefix and its value does not start with a zero byte. A database in which no name exceeds 511 bytes
+therefore contains no packed rows.
 """
 
 from __future__ import annotations
@@ -63,7 +64,7 @@ def find(key: bytes, stored: bytes) -> bytes | None:
 def unpacked_rows(stored: Iterator[Row], start: bytes) -> Iterator[Row]:
     """Unpack stored rows and yield those whose key is at least `start`.
 
-    `stored` must begin at the LMDB key of `start`.
+    The caller must position the iterator `stored` at `stored_key(start)`.
     """
     for row in stored:
         if len(row[0]) < KEY_BYTES_MAX:

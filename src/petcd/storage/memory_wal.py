@@ -46,7 +46,8 @@ class MemoryWal:
         held = self._entries
         if held and held[-1].index + 1 != index:
             kept = index - held[0].index
-            # If there is a gap, a snapshot has replaced the entries before it.
+            # If `index` is not adjacent to or within the stored entries, a snapshot has replaced
+            # them, so drop them all.
             del held[kept if 0 <= kept <= len(held) else 0 :]
 
     def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None:

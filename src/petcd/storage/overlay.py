@@ -5,9 +5,10 @@ appears both as put and as deleted was put after it was deleted, so deletes are 
 before puts. Keys that arrive in ascending order (revisions) stay sorted at no cost. Other keys are
 sorted on demand.
 
-``merge`` applies overlays to one chunk of stored rows. It stops at the lowest key at which the
-stored rows or an overlay's rows were cut off by the limit, so memory use is bounded by the chunk
-size.
+``merge`` applies overlays to one chunk of stored rows. It reads a limited number of rows from the
+storage and from each overlay, so memory use is bounded by the chunk size. The merged chunk ends
+before the lowest key that any of these sources has not delivered yet, and the next chunk starts at
+that key.
 """
 
 from __future__ import annotations
@@ -22,8 +23,8 @@ Row = tuple[bytes, bytes]
 # A chunk of rows, and the key to continue from, or None at the end of the range.
 RowSlice = tuple[list[Row], bytes | None]
 
-# File space per row in addition to its value: a 17-byte key, the node header and slot, and a share
-# of the unused space in pages.
+# Estimated bytes of file space per row in addition to its value: a 17-byte revision key, LMDB's
+# per-row header and offset, and a share of the unused space in pages.
 ROW_BYTES: Final = 40
 
 

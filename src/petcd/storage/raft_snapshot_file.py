@@ -5,8 +5,8 @@
     crc | raftpb.Snapshot: index, term, and etcd's v2 store, which holds the cluster membership
                            and the keys of v2 clients
 
-petcd never writes these files, because its database holds the same information. As in etcd, a
-corrupt file is skipped in favor of the previous one.
+petcd never writes these files, because it stores the Raft position, the membership and the v2 keys
+in its database. As in etcd, a corrupt file is skipped in favor of the next older file.
 """
 
 from __future__ import annotations

@@ -31,9 +31,9 @@ from petcd.storage.bbolt_reader import BoltFile
 from petcd.storage.bbolt_writer import BoltChunks, write_bolt
 
 META: Final = b"meta"
-# Member-local keys: the WAL start position (see `petcd.member.meta`) and the flag that the v2 API's
-# per-revision metadata is complete (see `petcd.member.v2.markers`). They are meaningless to other
-# members.
+# Keys of the meta bucket that are excluded from snapshots, because they are meaningless to other
+# members. One holds the WAL start position (see `petcd.member.meta`). The other is a flag that this
+# member's per-revision metadata for the v2 API is complete (see `petcd.member.v2.markers`).
 LOCAL_KEYS: Final = frozenset((b"petcdLogStart", b"petcdNoted"))
 ETCD_BUCKETS: Final = frozenset(BUCKETS) - {b"v2"}
 
@@ -151,7 +151,7 @@ def status_of_buckets(buckets: Iterator[Bucket], size: int) -> Status:
 
 
 def is_bare_database(size: int) -> bool:
-    """Whether a file of this size can be a whole database with nothing after it."""
+    """Whether a file of this size can be a whole bbolt database without a trailing digest."""
     return size % _SECTOR_BYTES == 0
 
 

@@ -5,7 +5,8 @@
     sender      view --save--> body ............ network ............ body
     receiver    body --stage--> staged backend (durable, next to the live one) --install--> backend
 
-The snapshot record is written to the WAL between `stage` and `install`. After a crash:
+The caller writes a snapshot record to the WAL between `stage` and `install`. The state after a
+crash depends on when the crash happened:
 
     before the record                 the old state; the next start drops the staged backend
     after the record, before install  the new state; the next start installs it (`settle`)
@@ -14,8 +15,9 @@ The snapshot record is written to the WAL between `stage` and `install`. After a
 All operations except ``install`` run in a worker thread and can be slow, including deleting a large
 file. ``install`` takes milliseconds on the thread that owns the backend. A body is the snapshot's
 data: the path of a bbolt file for the LMDB backend, or the rows themselves for the memory backend.
-A member without enough disk space for the file sends a stream instead, which needs no space but
-keeps the view open until it has been sent.
+A member without enough disk space for the file generates the snapshot while sending it
+(`SnapshotStream`). This needs no file, but keeps the backend's read view open until the transfer
+ends.
 
 Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """
@@ -73,10 +75,11 @@ class Reader(Protocol):
 
 
 class Export:
-    """A complete bbolt file for one client to read.
+    """A snapshot in bbolt format, which one client downloads.
 
-    The transfer must be aborted when `disk_space.is_short`. If `is_stream`, the export keeps a read
-    transaction open, which makes the database grow.
+    The caller must abort the transfer when `disk_space.is_short`. If `is_stream` is set, the
+    snapshot is generated while it is read. Such an export keeps a read transaction open, which
+    prevents page reuse and so makes the database file grow.
     """
 
     __slots__ = ("_digest", "_file", "close", "disk_space", "is_stream", "size_bytes")
@@ -105,7 +108,7 @@ class Export:
 
     @property
     def digest(self) -> bytes:
-        """The SHA-256 of the bytes read so far. The final digest is appended to the snapshot."""
+        """The SHA-256 of the bytes read so far. The caller sends it after the last byte."""
         return self._digest.digest()
 
 
@@ -119,25 +122,25 @@ class SnapshotStore(Protocol):
         """
 
     def save(self, view: View) -> Saved:
-        """Create a snapshot body from the view, on any thread. Raises CopyFailed, BackendCorrupt.
+        """Create snapshot data for sending to another member, on any thread.
 
-        Closes the view once it is no longer needed. If this method raises, the caller must close
-        it.
+        Takes ownership of `view` and closes it once it is no longer needed. If this method raises
+        CopyFailed or BackendCorrupt, the caller must close the view.
         """
 
     def stage(self, body: Any, edit: Callable[[Backend], None]) -> Backend:
-        """Build a durable backend from received snapshot data and apply `edit` to it, on any
-        thread.
+        """Build a separate, durable backend from received snapshot data, on any thread.
 
-        Replaces any previously staged backend. Raises BoltCorrupt, StorageFailed and any error of
-        `edit`.
+        `edit` is called with the new backend, and its writes are committed before this method
+        returns. Replaces any previously staged backend. Raises BoltCorrupt, StorageFailed and any
+        error that `edit` raises.
         """
 
     def install(self, staged: Backend) -> Callable[[], None]:
         """Replace the live backend's contents with the staged backend, discarding pending writes.
 
-        No commit may be in progress. Returns a cleanup function that can run on any thread. Raises
-        StorageFailed.
+        The caller must ensure that no commit is in progress. Returns a function that frees the old
+        contents and can run on any thread. Raises StorageFailed.
         """
 
     def unstage(self, staged: Backend) -> None:
@@ -160,7 +163,10 @@ class SnapshotFiles:
         self._backend = backend
 
     def export(self, view: View) -> Export:
-        """Export the view as an unlinked file, or as a stream if disk space is low."""
+        """Export the view as a temporary file, or as a stream if disk space is low.
+
+        The file is unlinked as soon as it is open, so its space is freed when the export is closed.
+        """
         saved = self.save(view)
         body, size_bytes, disk_space = saved.body, saved.size_bytes, saved.disk_space
         if isinstance(body, SnapshotStream):
@@ -187,7 +193,7 @@ class SnapshotFiles:
         return saved
 
     def _write(self, view: View, disk_space: DiskSpace) -> Saved | None:
-        """Write the snapshot file. Return None if it would use up the WAL's reserve of free space.
+        """Write the snapshot file. Return None if too little free space would remain for the WAL.
 
         The file is not synced, because it is useless after a crash.
         """
@@ -219,7 +225,7 @@ class SnapshotFiles:
             edit(staged)
             staged.commit()
         except BaseException:
-            self.unstage(staged)  # The disk may be full.
+            self.unstage(staged)  # Free the space, in case the disk is full.
             raise
         return staged
 
@@ -346,8 +352,9 @@ def _is_recorded(
 ) -> bool:
     """Return whether the WAL has a snapshot record for the staged database.
 
-    The staged file is opened only if the WAL has a newer snapshot record, because a crash may have
-    left it corrupt otherwise.
+    The staged file is opened only if the WAL has a snapshot record beyond the live database's
+    applied index. Without such a record, the crash may have interrupted the staging and left the
+    file corrupt.
     """
     reached = _applied(database, applied)
     newer = [index for index in recorded if index > reached]

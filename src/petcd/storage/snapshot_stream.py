@@ -1,17 +1,18 @@
 """A snapshot file that is generated while it is read, for a member that is low on disk space.
 
-The reader needs the size before the first byte, and the file starts with the meta pages, whose
-contents are known only after all other pages are generated. The file is therefore generated twice
-from the same view::
+The receiver needs the total size before the first byte. In addition, the file starts with bbolt's
+meta pages, whose contents are known only after all other pages are generated. The file is therefore
+generated twice from the same view::
 
     first pass    view --> chunks, discarded     yields the size and the meta pages
     second pass   view --> meta pages, chunks    generated as they are read
 
-An open view (a read transaction) prevents the database from reusing pages that have changed since,
-so the database file grows with every commit. The owner of a stream must make sure that it is
-closed.
+An open view (a read transaction) prevents the database from reusing pages that were freed after the
+view was opened, so the database file grows with every commit. The owner of a stream must therefore
+always close the stream.
 
-The `snapshot_store` module chooses between a stream and a file. Callers detect stalled readers.
+The `snapshot_store` module chooses between a stream and a file. This module has no timeout, so
+callers must close a stream whose receiver has stopped reading.
 """
 
 from __future__ import annotations
@@ -32,7 +33,8 @@ class SnapshotStream:
     def __init__(self, view: View) -> None:
         """Generate the file once to learn its size, which takes about as long as writing it.
 
-        The stream takes ownership of the view, unless this raises BackendCorrupt.
+        The stream takes ownership of the view. If the constructor raises BackendCorrupt, the caller
+        must close the view.
         """
         chunks = snapshot_chunks(view)
         for _ in chunks:

@@ -11,18 +11,21 @@
 
 Invariants:
 
-* A batch with entries is synced before the next batch is written (``save`` enforces this). The
-  reader relies on that to distinguish a torn tail from corruption (see the ``wal_tail`` module).
-* Only zeros follow the last record of the last segment. The exception is a torn tail, which remains
-  until the first write, because the caller may still decide not to modify the WAL.
-* A segment is fully synced, and its successor's header is synced, before the successor is renamed
-  into place. Directory entries are synced before anything depends on them.
+* A batch with entries is synced before the next batch is written (``save`` enforces this). A crash
+  can therefore leave only the last batch of entries incomplete (a torn tail). The reader relies on
+  that to distinguish a torn tail from corruption (see the ``wal_tail`` module).
+* Only zeros follow the last record of the last segment. The exception is a torn tail found by
+  ``open``. It is truncated only by the first write, because the caller may still abort startup and
+  leave the WAL unmodified.
+* Before a new segment is renamed into place, the previous segment and the new segment's header are
+  synced. The directory is synced after the rename and before any entry is written to the new
+  segment.
 * After a failed write or sync, the WAL rejects further writes and syncs, because the state on disk
   is unknown.
-* Calls on one WAL must not overlap, including ``sync``.
+* A `Wal` is not thread-safe: no two method calls may run concurrently, including ``sync``.
 
 Raft's Ready decides what to save and when, and the ``datadir`` module locks the directory. The WAL
-does not store snapshot data and never retries.
+does not store snapshot data and never retries a failed write or sync.
 
 Source: etcd's file format, so that etcd and petcd can read each other's WALs.
 """
@@ -57,8 +60,8 @@ from petcd.storage.wal_record import (
 )
 from petcd.storage.wal_segment import Segment, list_segments, select_segments
 
-# The same segment size as in etcd. The WAL rotates after a segment reaches this size, so the last
-# batch may exceed it.
+# The segment size, the same as etcd's. The WAL rotates only after a segment has reached this size,
+# so the last batch can make a segment larger.
 SEGMENT_BYTES: Final = 64_000_000
 # Preallocation of the next segment starts when 1/_SPARE_AT of the active segment's space is used.
 _SPARE_AT: Final = 2
@@ -294,7 +297,10 @@ class Wal:
         self.sync()
 
     def release_to(self, index: int) -> None:
-        """Allow purging the segments before `index`, except the one that contains `index` - 1."""
+        """Allow `purge` to remove the segments that contain only entries before `index`.
+
+        The segment that contains `index` - 1 is always kept.
+        """
         for position, segment in enumerate(self._segments):
             if segment.index >= index:
                 self._released = max(self._released, position - 1)
@@ -302,9 +308,10 @@ class Wal:
         self._released = max(self._released, len(self._segments) - 1)
 
     def purge(self, segments_max: int) -> list[str]:
-        """Remove released segments, oldest first, until at most `segments_max` segments remain.
+        """Remove the oldest segments until at most `segments_max` remain.
 
-        Must not overlap any other call. Returns the removed file names. Raises StorageFailed.
+        Only segments that `release_to` has released are removed. Must not run concurrently with any
+        other method. Returns the removed file names. Raises StorageFailed.
         """
         removed: list[str] = []
         try:
@@ -359,8 +366,9 @@ class Wal:
     def _prepare_or_rotate(self) -> None:
         """Request a spare segment when preallocated space runs low; rotate when it is used up.
 
-        A segment that has reached the full size is always rotated. A smaller segment is rotated
-        only if a spare is ready.
+        A segment that has reached the full segment size is always rotated. A smaller segment that
+        has used up its preallocated space is rotated only if a preallocated spare is ready, and
+        otherwise keeps growing.
         """
         offset, limit = self._offset, self._limit
         if offset >= self._segment_bytes or (offset >= limit and self._spare.ready):

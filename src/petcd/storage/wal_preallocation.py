@@ -38,15 +38,16 @@ from typing import Final
 from petcd.storage.files import File, Files
 
 # Size of a new WAL's first segment. It holds 20,000 small entries and takes about 10 ms to write.
-# Preallocating the next segment adds syncs on the WAL's disk, and with a 1 MiB first segment those
-# syncs would begin within seconds of startup.
+# It is not smaller, because preallocating the next segment adds syncs on the WAL's disk: with a 1
+# MiB first segment, those syncs would begin within seconds of startup.
 FIRST_SEGMENT_BYTES: Final = 8 << 20
 # Bytes of zeros written and synced at a time (one slice). A concurrent WAL sync is delayed by one
 # slice's transfer time, about 0.2 ms at 1 GB/s.
 SLICE_BYTES: Final = 256 << 10
-# After each slice, the thread sleeps for the slice's duration multiplied by (REST_TIMES + WAL bytes
-# per second / REST_WAL_BYTES). An idle WAL gets its spare segment within two seconds. Under full
-# load, when zeroing would cost more disk time than it saves, few spares are created.
+# After writing each SLICE_BYTES of zeros, the thread sleeps for the time that this took, multiplied
+# by (REST_TIMES + WAL bytes per second / REST_WAL_BYTES). An idle WAL gets its spare segment within
+# two seconds. Under full load, writing zeros would cost more disk time than it saves, and the long
+# sleeps mean that few spare segments are completed.
 REST_TIMES: Final = 3
 REST_WAL_BYTES: Final = 1_000_000
 SPARE_NAME: Final = "0.tmp"
@@ -65,9 +66,10 @@ def write_zeros(file: File, start: int, end: int) -> None:
 class SpareSegment:
     """Preallocates the next segment. `step` does the work and `take` returns the finished file.
 
-    A lock allows `step` to run on another thread.
+    A lock allows `step` to run on a different thread than the other methods.
 
-    States: idle -> (wanted) -> filling -> ready -> (taken) -> idle.
+    The spare is idle until the WAL sets `wanted`. Calls of `step` then fill the file with zeros
+    until it is `ready`. `take` returns the spare to the idle state.
     """
 
     __slots__ = ("_directory", "_file", "_files", "_filled", "_lock", "_size", "failure", "wanted")

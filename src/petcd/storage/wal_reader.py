@@ -1,20 +1,22 @@
-"""Reads a WAL in one pass, from a snapshot's position to the end.
+"""Reads a WAL in one pass, from a snapshot's position (the start index) to the end.
 
 The replay rules are etcd's, except where noted:
 
 * An entry replaces the entry with the same index and all later entries (a new leader overwrote an
-  uncommitted tail). A gap between entries is corruption. petcd also applies this rule to entries at
-  or before the start index, so a tail that such an entry replaced is not returned. etcd 3.5 skips
-  those entries and so restores the replaced tail. The term of that etcd member's last entry is then
-  too old, and it may vote for a member that lacks committed entries.
+  uncommitted tail). A gap between entries is corruption. In petcd, an entry at or before the start
+  index also replaces all later entries that were read before it. etcd 3.5 skips such an entry, and
+  so brings back entries that a leader had overwritten. The term of that etcd member's last entry is
+  then too old, and the member may vote for a candidate that lacks committed entries.
 * The last hard state wins. The metadata must be identical in every segment.
 * The start position must have a snapshot record with the same index and term.
-* petcd only: if the WAL had a different entry at the start index, the snapshot came from a leader
-  and replaced the whole Raft log. Entries written before the snapshot record are then discarded.
+* petcd only: if the WAL's entry at the start index has a different term than the snapshot, the
+  snapshot came from a leader and replaced the whole Raft log. Entries written before the snapshot
+  record are then discarded.
 
-The CRC covers a record's data but not its type, and an entry without data is encoded like a hard
-state. A flipped bit in the type is therefore detected through Raft's invariants: terms start at 1
-and neither decrease nor jump implausibly, and hard states never go backwards.
+The CRC covers a record's data but not its type, and an entry without data has the same encoding as
+a hard state, so a flipped bit in the type can turn one into the other unnoticed. The reader detects
+this by checking Raft's invariants: entry terms start at 1 and neither decrease nor jump by more
+than 2**32, and the term and commit index of hard states never decrease.
 
 Reading modifies nothing, so tools can read the WAL of a running member. The caller chooses the
 start position and truncates any torn tail.
@@ -49,10 +51,10 @@ from petcd.storage.wal_segment import (
 from petcd.storage.wal_tail import corruption_at
 from petcd.wire.hot import DecodeError, parse_raft_entry
 
-# Terms count elections, so a term that jumps by this much is really a member ID (a 64-bit hash)
-# from a hard state that was misread as an entry.
+# A term grows by one per election, so no real term jumps by this much. Such a value is the vote (a
+# 64-bit member ID) of a hard state record that was misread as an entry.
 _TERM_JUMP: Final = 1 << 32
-# Greater than any index, so that no entry is retained.
+# A start index greater than any real index, so that the reader retains no entries.
 _BEYOND: Final = 1 << 64
 
 

@@ -48,8 +48,8 @@ SNAPSHOT: Final = 5
 FRAME_BYTES: Final = 8
 SIZE_MASK: Final = (1 << 56) - 1
 
-# A larger record is corrupt. The API limits entries to a few megabytes (1.5 MiB by default), and
-# etcd's hard limit is 1 GiB of protobuf.
+# A record larger than this is treated as corrupt. The API limits entries to a few megabytes (1.5
+# MiB by default), and etcd's hard limit is 1 GiB of protobuf.
 RECORD_BYTES_MAX: Final = 1 << 30
 
 pack_frame: Final = struct.Struct("<Q").pack
@@ -64,8 +64,9 @@ _COPIED_BYTES: Final = 4096
 _FRAME_FLAGS: Final = [0] + [(0x80 | 8 - i) << 56 for i in range(1, 8)]
 _PADDING: Final = [b""] + [bytes(8 - i) for i in range(1, 8)]
 _ENTRY_START: Final = bytes((0x08, ENTRY, 0x10))
-# Cached bytes that surround an entry in its record, by entry size, for five-byte CRCs: [before the
-# CRC, after the CRC, padding].
+# Cache of the bytes that surround an encoded entry in its record, keyed by the entry's size: [bytes
+# before the CRC, bytes between the CRC and the entry, padding]. The cached bytes are valid only if
+# the CRC is a five-byte varint.
 _framings: Final[dict[int, list[bytes]]] = {}
 
 
@@ -92,12 +93,13 @@ def _crc_varint(crc: int) -> bytes:
 
 
 def encode_entries(entries: list[Entry], crc: int, out: list[bytes]) -> int:
-    """Append the records of `entries` to `out` as byte strings to concatenate. Return the running
-    CRC.
+    """Encode `entries` as WAL records, and return the running CRC after the last record.
 
-    The entries of a batch almost always share type and term and have consecutive indexes. The
-    shared parts are encoded once: the prefix, the upper bits of the index, and the size-dependent
-    framing.
+    The records are appended to `out` as byte strings, which the caller must concatenate.
+
+    The entries of a batch almost always share type and term and have consecutive indexes. The parts
+    that consecutive entries share are encoded only once: the type and term fields, the upper bits
+    of the index, and the frame and length fields, which depend only on the entry's size.
     """
     kind = term = base = size = -1
     head = index_end = between = b""
@@ -140,7 +142,10 @@ def _framing(entry_bytes: int) -> list[bytes]:
 
 
 def _encode_entry(start: bytes, data: bytes, crc: int, out: list[bytes]) -> int:
-    """Encode any entry without copying `data`. `start` is the encoding of the earlier fields."""
+    """Append one entry's record to `out` without copying `data`, and return the running CRC.
+
+    `start` is the encoding of the entry's type, term and index fields.
+    """
     if data:
         start += b'"' + uvarint(len(data))
     crc = _extend(_extend(crc, start), data)

@@ -67,10 +67,11 @@ def list_segments(files: Files, directory: str) -> list[Segment]:
 
 
 def select_segments(segments: list[Segment], index: int, directory: str) -> list[Segment]:
-    """Return the segments to read for all entries after `index`. Raises WalNotFound.
+    """Return the segments to read for all entries after `index`.
 
-    Starts with the last segment whose first index is at most `index`. No later segment may be
-    missing. Earlier gaps are harmless leftovers of a purge.
+    The result starts with the last segment whose first index is at most `index`. Raises WalNotFound
+    if there is no such segment or a later segment is missing. Missing segments before the result
+    are ignored, because purging can leave such gaps.
     """
     for position in range(len(segments) - 1, -1, -1):
         if segments[position].index <= index:

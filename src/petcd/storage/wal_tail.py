@@ -11,16 +11,17 @@ anything is written after it. The WAL can therefore end in three ways:
 * Anything else is **corruption** of data that was written, and the WAL is rejected.
 
 If the disk lost a whole sector of synced records, the rules above would mistake that for a torn
-tail. The data after a torn position is therefore searched for records with a valid CRC chain: an
-entry, the hard state that ends its batch, and one more record. That last record can only have been
-written after the preceding batch was synced. If such records exist, the seemingly torn data was
-synced too, so the fault is corruption.
+tail. This module therefore searches the data after the seemingly torn record for consecutive
+records with matching running CRCs: an entry, the hard state that ends the entry's batch, and one
+more record. The third record belongs to a later batch, so it can only have been written after
+everything before it was synced. If such records exist, the seemingly torn record was synced too, so
+the fault is corruption.
 
-The caller does the truncating. In segments before the last, any fault is corruption, because a
-segment is synced before its successor is renamed into place.
+The caller truncates a torn tail. In segments before the last, any invalid record is corruption,
+because a segment is synced before its successor is renamed into place.
 
-Source: the rules for a clean end and a torn tail are etcd's, with 512-byte sectors. The search is
-petcd's addition.
+Source: the rules for a clean end and a torn tail are etcd's, with 512-byte sectors. The search for
+later records is petcd's addition.
 """
 
 from __future__ import annotations
@@ -72,7 +73,8 @@ def _is_torn(data: bytes, offset: int, content: int, is_unpadded: bool) -> bool:
     border = min(stop, start - start % SECTOR_BYTES + SECTOR_BYTES)
     if not any(data[start:border]):
         return True
-    # The next sector was written too, unless it is all zeros.
+    # The record's bytes in its first sector were written. Trust the bytes in the next sector too,
+    # unless that sector is all zeros.
     arrived = content if any(data[border : border + SECTOR_BYTES]) else border
     if not _may_start_record(data[start : min(arrived, content, start + _HEAD_BYTES)], size):
         return False
@@ -94,9 +96,10 @@ def _has_zero_sector(data: bytes, start: int, stop: int) -> bool:
 
 
 def _may_start_record(head: bytes, size: int) -> bool:
-    """Return whether `head`, the written prefix of a record, is consistent with `size` bytes.
+    """Return whether `head`, the first bytes of a record, can begin a record of `size` bytes.
 
-    The data length inside the record distinguishes a corrupt frame size from a truncated record.
+    `size` comes from the frame (the record's length prefix). If the data length field in `head`
+    contradicts `size`, the frame is corrupt. If the two agree, the record may merely be truncated.
     """
     if head[:1] != b"\x08" or head[2:3] not in (b"\x10", b""):
         return False
@@ -122,8 +125,10 @@ def _varint_end(head: bytes, pos: int) -> int:
 def _proof_of_sync(data: bytes, end: int, is_unpadded: bool) -> int:
     """Return the offset of a record that proves that offset `end` was synced, or 0 if none does.
 
-    While frames are intact they give the record boundaries, so a client's value cannot be mistaken
-    for WAL records. After the first missing frame, the record boundaries are unknown.
+    As long as the frames (length prefixes) are intact, the search follows them from record to
+    record, so a client's value cannot be mistaken for WAL records. After the first invalid frame
+    the record boundaries are unknown, so the search scans for bytes that look like the start of a
+    record.
     """
     while pos := _record_end(data, end, is_unpadded):
         if pos + FRAME_BYTES > len(data):
@@ -161,11 +166,12 @@ def _record_end(data: bytes, pos: int, is_unpadded: bool) -> int:
 def _follow_chain(data: bytes, pos: int, is_unpadded: bool) -> tuple[int, int]:
     """Verify consecutive records from `pos` by their running CRC.
 
-    The first record has no known predecessor, so it is valid only if the second record's CRC
-    matches.
+    The running CRC before the first record is unknown, so the first record counts as valid only if
+    the second record's CRC follows from the first record's CRC.
 
-    Returns two offsets: the start of a record that follows an entry and a hard state (0 if there is
-    none), and the end of the last verified record.
+    Returns two offsets. The first is the start of a valid record that follows an entry and a hard
+    state, and so proves that they were synced, or 0 if there is no such record. The second is the
+    offset that the verification reached.
     """
     crc, before, walked = -1, 0, 0
     entry_seen = state_seen = False

@@ -1,9 +1,10 @@
 """gRPC and HTTP on one port: sans-IO protocol engines, and the asyncio listener that drives them.
 
-An engine is the state machine of one connection. It takes bytes and the current time, and returns
-bytes. Its driver is the code that owns the socket and the timers.
+An engine is the state machine of one connection. It takes the received bytes and the current time,
+and returns the bytes to send. An engine's driver is the code that owns the socket and the timers.
 
-This package imports nothing, so that clients start quickly. Import each name from its module:
+This `__init__` module imports nothing, so that clients start quickly. Import each name from its
+module:
 
 | name | module | purpose |
 | --- | --- | --- |

@@ -2,8 +2,9 @@
 
 If an address refuses the connection, the next address is tried immediately. If an address does not
 respond, for example because a firewall drops packets, the attempt continues while the next address
-is tried in parallel. Such an address costs `STAGGER_S` instead of the whole timeout. Go's dialer
-races only the first address of each family, whereas this dialer races all addresses.
+is tried in parallel. An unresponsive address thus delays the connection by `STAGGER_S` instead of
+the whole timeout. Go's dialer runs only one IPv4 and one IPv6 attempt in parallel, whereas this
+dialer can try all addresses in parallel.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Creates the event loop of a petcd process: uvloop, with a precise clock.
 
-uvloop truncates its clock to whole milliseconds. An interval measured with that clock can be almost
-a millisecond shorter than it appears, so leases and tokens would expire early. The loop created
-here reads `time.monotonic` instead. Its timers can still fire up to 1.5 ms early, so a callback
-that must not run early has to compare `loop.time()` with its deadline.
+uvloop truncates its clock to whole milliseconds. That clock can overstate an elapsed time by almost
+a millisecond, so leases and tokens would expire early. The loop created here reads `time.monotonic`
+instead. Its timers can still fire up to 1.5 ms early, so a callback that must not run early has to
+compare `loop.time()` with its deadline.
 """
 
 import asyncio

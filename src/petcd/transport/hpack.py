@@ -1,14 +1,17 @@
 """HPACK (RFC 7541): a single-pass decoder and a stateless encoder for header blocks.
 
 `HpackDecoder` stores the peer's dynamic table as a list with the newest entry last, so resolving an
-index is one list lookup. `changes` increases whenever the table changes. Until the next change,
-identical blocks decode to identical fields, so a connection can cache whole blocks.
+index is one list lookup. The counter `HpackDecoder.changes` increases whenever the table changes.
+While the counter stays the same, identical blocks decode to identical fields, so a connection can
+cache the decoded fields of whole blocks.
 
 The encoder never uses the dynamic table. It writes static indices and literals without indexing, so
-both the sender and the receiver can cache its blocks.
+its blocks do not depend on the connection's state, and both the sender and the receiver can cache
+them.
 
-The table size, the number of fields and the decoded size are limited. A violation raises
-HpackError. The connection must then close, because the table may be out of sync.
+The decoder limits the table size, the number of fields and the decoded size, and raises HpackError
+if a block exceeds a limit. The connection must then close, because the decoder's dynamic table may
+no longer match the peer's.
 """
 
 from __future__ import annotations
@@ -99,8 +102,11 @@ class HpackDecoder:
         return pos
 
     def _literal(self, block: bytes, byte: int, pos: int, fields: list[Field]) -> int:
-        """Decode a field with a literal value, and return the position after it. The bit pattern
-        01xxxxxx also inserts the field into the table."""
+        """Decode a field with a literal value, and return the position after it.
+
+        If the field's first byte has the bit pattern 01xxxxxx (incremental indexing), the field is
+        also inserted into the dynamic table.
+        """
         mask = 0x3F if byte & 0x40 else 0x0F
         index = byte & mask
         if index == mask:

@@ -65,7 +65,10 @@ class HttpResponder(Protocol):
 
     @property
     def queued_bytes(self) -> int:
-        """Bytes that the client has not accepted yet. `on_drain` is called when few remain."""
+        """The number of response bytes that are buffered because the client has not read them.
+
+        `on_drain` is called when the buffer has shrunk enough for the handler to write more.
+        """
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
         """Send a complete response with a Content-Length."""
@@ -90,10 +93,10 @@ HttpHandler = Callable[[HttpRequest, HttpResponder], None]
 class RequestBudget:
     """Limits how many plain HTTP requests one connection serves per event-loop iteration.
 
-    The connection's HTTP engine calls `may_serve` before each request and increments `served`. Once
-    its output is written, the engine calls `ended` to learn whether deferred requests need another
-    iteration. At the start of an iteration, `begins` reports whether deferred requests can now be
-    served.
+    Requests over the limit are deferred to a later iteration. The connection's HTTP engine calls
+    `may_serve` before each request and increments `served`. Once the engine's output is written, it
+    calls `ended` to learn whether it must schedule another iteration for deferred requests. At the
+    start of an iteration, `begins` reports whether deferred requests can now be served.
     """
 
     __slots__ = ("_asked", "_waits", "served")
@@ -111,7 +114,11 @@ class RequestBudget:
         return False
 
     def ended(self) -> bool:
-        """End an iteration whose output is written. Return whether to request another iteration."""
+        """Reset the budget after this iteration's output has been written.
+
+        Returns True if requests were deferred and the caller must schedule another iteration for
+        them.
+        """
         self.served = 0
         if not self._waits or self._asked:
             return False
@@ -133,10 +140,10 @@ class RequestBudget:
 
 
 class BodySink(Protocol):
-    """Consumes a request body in chunks, so that the body need not fit in memory, and responds.
+    """Receives a request body in chunks, so that the body need not fit in memory.
 
-    If the sink responds before the body is complete, the rest is not read and the connection
-    closes.
+    The sink also sends the response. If it responds before the body is complete, the server does
+    not read the rest of the body and closes the connection.
     """
 
     @property

@@ -64,7 +64,10 @@ async def discovered(config: ServerConfig, log: Log) -> ServerConfig:
 
 
 async def discovered_by_proxy(config: ServerConfig, log: Log) -> ServerConfig:
-    """Return a proxy's configuration with the discovered cluster. A proxy does not register."""
+    """Return a proxy's configuration, with `initial_cluster` set to the discovered members.
+
+    Unlike a member, a proxy does not register itself with the discovery service.
+    """
     discovery = config.discovery
     if not is_wanted(discovery):
         return config

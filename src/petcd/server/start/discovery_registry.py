@@ -19,7 +19,8 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.initial_cluster import parse_initial_cluster
 
 EXPONENTIAL_RETRIES_MAX = 8
-"""The backoff doubles from 2 s up to 256 s and then stays constant, as in etcd."""
+"""The retry delay doubles from 2 s up to 256 s (2 to this power) and then stays there, as in etcd.
+"""
 
 SIZE_NOT_FOUND = "discovery: size key not found"
 BAD_SIZE = "discovery: size key is bad"
@@ -42,7 +43,10 @@ class DiscoveryFailed(ConfigError):
 
 
 class ClusterFull(DiscoveryFailed):
-    """The cluster is complete without this member. `initial_cluster` lists its members."""
+    """Other members have already registered for all places in the cluster.
+
+    `initial_cluster` lists those members in the format of --initial-cluster.
+    """
 
     def __init__(self, initial_cluster: str) -> None:
         super().__init__("discovery: cluster is full")
@@ -54,7 +58,11 @@ class ServiceUnavailable(Exception):
 
 
 class Entry(NamedTuple):
-    """A registered member. Entries are ordered by `created`."""
+    """A registered member.
+
+    `peers` is its `NAME=PEER URL,...` list. `created` is the v2 store index or v3 revision at which
+    it registered, which gives the order of registration.
+    """
 
     member_id: str
     peers: str
@@ -71,13 +79,13 @@ class Registry(Protocol):
         """Return the expected cluster size, as the stored text."""
 
     async def entries(self) -> tuple[list[Entry], int]:
-        """Return the registered members and the store index of the response."""
+        """Return the registered members, and the v2 store index or v3 revision of the read."""
 
     async def register(self, member_id: str, peers: str) -> bool:
         """Register a member. Return False if its ID is already registered."""
 
     async def changed_since(self, index: int) -> None:
-        """Wait until an entry has been created after `index`."""
+        """Wait until a member may have registered after `index`, which is from `entries`."""
 
 
 class DiscoverySession:
@@ -133,9 +141,9 @@ class DiscoverySession:
                 await self._back_off("waiting for other nodes", error)
 
     async def _read(self, member_id: str) -> tuple[int, list[Entry], int]:
-        """Return the cluster size, the entries (oldest first) and the store index.
+        """Return the expected cluster size, the entries (oldest first) and the index of the read.
 
-        Raises ClusterFull if other members have filled the cluster.
+        Raises ClusterFull if the expected number of members registered before `member_id` did.
         """
         while True:
             try:
@@ -168,7 +176,7 @@ class DiscoverySession:
             except ServiceUnavailable as error:
                 unsure = True
                 await self._back_off("register member itself", error)
-        if unsure:  # An attempt that got no response may have created the entry.
+        if unsure:  # A failed attempt may still have created this member's entry.
             _, entries, _ = await self._read(member_id)
             if any((entry.member_id, entry.peers) == (member_id, peers) for entry in entries):
                 return

@@ -30,8 +30,9 @@ async def srv_cluster(
 ) -> str:
     """Return the --initial-cluster value. Raises DiscoveryFailed if there are no usable records.
 
-    `advertised` are the local member's peer URLs. A proxy has none and does not resolve the
-    targets.
+    `advertised` are the local member's peer URLs. The hostnames in the SRV records are resolved to
+    IP addresses in order to find the record that matches these URLs. A proxy passes no URLs, and
+    then the hostnames are not resolved.
     """
     records = await asyncio.to_thread(_query, lookup, domain, srv_name)
     hosts = {target.host for _, target in records.targets}

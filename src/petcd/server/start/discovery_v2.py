@@ -1,7 +1,8 @@
 """A discovery registry at a v2 API URL: `http://HOST/v2/keys/_etcd/registry/TOKEN`.
 
-Any etcd or petcd can host the registry, also behind a service that exposes it as
-`http://HOST/TOKEN`. For https, the system's CAs are trusted.
+Any etcd or petcd can host the registry. The URL can also point to a frontend that exposes the
+registry as `http://HOST/TOKEN`. For https URLs, the server's certificate is verified against the
+system's CAs.
 """
 
 import asyncio
@@ -36,7 +37,10 @@ _FORM = (b"content-type", b"application/x-www-form-urlencoded")
 
 
 class V2Registry:
-    """A `discovery_registry.Registry` on the v2 API. Create it in a running loop and `close` it."""
+    """A `discovery_registry.Registry` on the v2 API.
+
+    Create the registry inside a running event loop, and call `close` when done.
+    """
 
     def __init__(self, *, url: str, http_proxy: str = "") -> None:
         """Raises DiscoveryFailed if `url` is invalid."""
@@ -87,7 +91,7 @@ class V2Registry:
                 response = await self._request("GET", f"{self._path}?{query}", 2 * WATCH_S)
         except TimeoutError:
             return
-        if not response.body:  # The service is shutting down.
+        if not response.body:  # An empty body means that the service is shutting down.
             raise ServiceUnavailable("the discovery service closed the watch")
         fields = _fields(response)
         if fields.get("errorCode") != INDEX_CLEARED:

@@ -48,7 +48,10 @@ class _StatusError(ServiceUnavailable):
 
 
 class V3Registry:
-    """A `discovery_registry.Registry` on the v3 API. Create it in a running loop and `close` it."""
+    """A `discovery_registry.Registry` on the v3 API.
+
+    Create the registry inside a running event loop, and call `close` when done.
+    """
 
     def __init__(
         self,
@@ -103,7 +106,11 @@ class V3Registry:
         return found, answer.header.revision if answer.header is not None else 0
 
     async def register(self, member_id: str, peers: str) -> bool:
-        """Put the member's key. As in etcd, this overwrites an entry from an earlier attempt."""
+        """Put the member's key and return True.
+
+        As in etcd, an existing key with this member ID is overwritten rather than reported as a
+        duplicate.
+        """
         key = f"{self._members_prefix}{member_id}".encode()
         request = PutRequest(key=key, value=peers.encode())
         await self._unary(methods.PUT, request, PutResponse)

@@ -1,4 +1,4 @@
-"""Reads an etcd member's data directory to find the positions of its database and WAL.
+"""Reads an etcd member's data directory to find the last Raft index in its database and its WAL.
 
 ::
 
@@ -9,7 +9,8 @@
     .snap --entries up to the consistent index--> membership as of the database
           --later entries--> applied by the next member that opens the directory
 
-etcd itself takes the membership from the .snap file and the WAL, not from the database.
+This module reconstructs the membership from the .snap file and the WAL, as etcd itself does,
+instead of reading the membership from the database.
 
 Data from etcd 3.6 and later is rejected because petcd cannot use it. Data from versions before 3.4
 is rejected because it is untested. This module modifies no files.
@@ -50,14 +51,14 @@ from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
 ETCD_ORIGINAL = "member.etcd"
-"""The name of etcd's original `member` directory after a take-over."""
+"""The name to which `--take-over` renames etcd's original `member` directory."""
 ETCD_ORIGINAL_WAL = ETCD_ORIGINAL + ".wal"
-"""The name of the copy of etcd's WAL after a take-over, if etcd used a separate --wal-dir."""
+"""The name of the copy of etcd's WAL that `--take-over` saves if etcd used a separate --wal-dir."""
 VERSIONS = ((3, 4), (3, 5))
 
 
 class TakeOverError(DataUnusable):
-    """petcd cannot take over this data. The message is one line and says what to do."""
+    """petcd cannot convert this etcd data directory. The one-line message says what to do."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,9 +82,10 @@ class EtcdMember:
 
 
 def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
-    """Return an etcd member's `member` and WAL directories, before or after a take-over.
+    """Return the paths of an etcd member's original `member` and WAL directories.
 
-    Raises TakeOverError if the data directory only has petcd's data.
+    If `--take-over` has already converted `data_dir`, these are the originals that the conversion
+    preserved. Raises TakeOverError if the data directory only has petcd's data.
     """
     member = os.path.join(data_dir, ETCD_ORIGINAL)
     if os.path.isdir(member):
@@ -148,8 +150,9 @@ def _read(member_dir: str, wal_dir: str) -> EtcdMember:
 def _database(snap_dir: str, snapshot: RaftSnapshot) -> tuple[str, int]:
     """Return the path and applied index of the database to resume from.
 
-    etcd stores a database received from the leader next to the old database until it installs the
-    new file, and may have crashed before doing so.
+    etcd saves a database received from the leader as `<index>.snap.db` and later renames that file
+    to `db`. If etcd crashed before the rename, `db` is older than `snapshot`, and the received file
+    is returned instead.
     """
     path = os.path.join(snap_dir, "db")
     applied = _applied(path)
@@ -229,10 +232,10 @@ def _apply_entry(membership: Membership, entry: Entry) -> None:
 
 
 def request_in(entry: Entry) -> tuple[int, bytes]:
-    """Return (field number, body) of the InternalRaftRequest in an entry.
+    """Return (field number, body) of the request in an entry's InternalRaftRequest.
 
-    The number is 0 if the entry has no request, and -1 for a v2 request that is not wrapped in an
-    InternalRaftRequest.
+    The protobuf field number identifies the request type. The number is 0 if the entry has no
+    request, and -1 for a v2 request that is not wrapped in an InternalRaftRequest.
     """
     if entry.type != EntryType.NORMAL or not entry.data:
         return 0, b""

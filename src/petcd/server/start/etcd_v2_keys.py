@@ -42,9 +42,10 @@ class V2Content(NamedTuple):
 
 
 def read_v2_keys(data_dir: str, wal_dir: str) -> V2Content:
-    """Return the v2 data of the etcd member that used `data_dir`, before or after a take-over.
+    """Return the v2 data of the etcd member that used `data_dir`.
 
-    Raises TakeOverError, StorageError, OSError.
+    If `--take-over` has already converted the directory, the data is read from etcd's preserved
+    original files. Raises TakeOverError, StorageError, OSError.
     """
     member, wal_path = places(data_dir, wal_dir)
     try:
@@ -67,11 +68,13 @@ def tree_of(member: str, wal_path: str) -> Tree:
     snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(wal_path))
     tree = Tree.from_json(snapshot.data) if snapshot.data else Tree()
     replay = read_wal(wal_path, (snapshot.index, snapshot.term))
-    # The last etcd version to run replayed the whole WAL, so its rules apply to every entry.
+    # The v2 rules differ between etcd versions. The etcd version that ran last replayed the whole
+    # WAL at its startup, so that version's rules apply to every entry.
     version = major_minor(_last_version(tree, replay.entries))
     tree.updates_directories = version is not None and version < (3, 5)
     for entry in replay.entries:
-        # In a single-member cluster, uncommitted entries cannot be overwritten.
+        # In a single-member cluster, also apply the entries after the commit index: no other leader
+        # can overwrite them, so they would commit on the next start.
         if entry.index <= replay.hard_state.commit or tree.members <= 1:
             with suppress(Rejected):
                 _apply_entry(tree, entry)
@@ -107,7 +110,10 @@ def _apply_entry(tree: Tree, entry: Entry) -> None:
 
 
 def _change_members(tree: Tree, change: ConfChange) -> None:
-    """Apply a membership change. Members are nodes in the tree, so this advances its index."""
+    """Apply a membership change to the tree.
+
+    etcd stores members as nodes of the v2 store, so a membership change advances the store index.
+    """
     member = f"{MEMBERS}/{format_id(change.node_id)}"
     file = Request(Val=change.context.decode(errors="replace"))
     if change.type == ConfChangeType.REMOVE_NODE:

@@ -1,10 +1,12 @@
 """A minimal model of etcd's v2 store, sufficient to determine which keys exist.
 
-A request's effect can depend on a node's modified index, so the model tracks everything that
-advances the store index. That includes members and the cluster version, which are stored under /0.
-Client keys are under /1. A request that etcd rejected changes nothing here either.
+A request's effect can depend on a node's modified index (`prevIndex`), so the model tracks every
+change that advances the store index. This includes changes to the members and the cluster version,
+which etcd stores under /0. Client keys are under /1. The WAL also contains requests that etcd
+rejected when it applied them. The model rejects those requests too, so they change nothing.
 
-The model has no watches or responses. `etcd_v2_keys` reads the files.
+The model has no watches or responses. The `etcd_v2_keys` module reads etcd's files and feeds their
+contents to the model.
 
 Source: the v2 store of etcd 3.4 and 3.5.
 """
@@ -28,11 +30,14 @@ _YEAR_2000_NS = 946_684_800 * 10**9
 
 
 class Rejected(Exception):
-    """etcd rejected the request."""
+    """etcd's v2 store would have rejected the operation, for example because a key is missing."""
 
 
 class Key(NamedTuple):
-    """A file, or a directory if `value` is None. `expires_ns` is Unix time, or 0 for never."""
+    """A v2 key with its value, or a v2 directory if `value` is None.
+
+    `expires_ns` is the expiration time in Unix nanoseconds, or 0 if the key never expires.
+    """
 
     path: str
     value: str | None
@@ -40,7 +45,10 @@ class Key(NamedTuple):
 
 
 class Node:
-    """A file, or a directory with `children`. `modified` is the store index of its last change."""
+    """A node of the v2 store: a key with a value (a "file"), or a directory with `children`.
+
+    `modified` is the store index of the node's last change.
+    """
 
     __slots__ = ("children", "expires_ns", "modified", "value")
 
@@ -61,7 +69,9 @@ class Tree:
         self.index = 0
         self.updates_directories = False
         self.root = Node("", True, 0, 0)
-        self._expiries: list[tuple[int, str]] = []  # Expiry heap. Stale items are skipped.
+        # Min-heap of (expiration time, path). An item is skipped if its node has since been removed
+        # or given another expiration time.
+        self._expiries: list[tuple[int, str]] = []
         for name in ("0", "1"):
             self._directory(self.root)[name] = Node("", True, 0, 0)
 

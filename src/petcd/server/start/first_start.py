@@ -1,13 +1,15 @@
 """Determines a member's identity on its first start: bootstrapping a cluster or joining one.
 
-* `new`: the IDs are derived from --initial-cluster and its token. The peers are asked whether this
-  member has run before, because a member that lost its disk may have forgotten a vote.
-* `existing`: the IDs are fetched from the peers and matched by peer URL. A member that the peers
-  know to have run before is rejected here too. (etcd admits such a member, which then panics or
-  votes again without its lost state.)
-* Restored by `snapshot restore` and not run since: checked like an initial member, because it
-  starts a new cluster. The IDs are derived from the URLs and the token, so they may equal those of
-  a running cluster, whose Raft log would then be applied on top of the restored data.
+* `--initial-cluster-state new`: the member IDs and the cluster ID are derived from
+  --initial-cluster and its token. The member asks its peers whether it has run before, and refuses
+  to start if so, because a member that lost its disk may have forgotten a vote.
+* `--initial-cluster-state existing`: the member fetches the IDs from its peers and finds its own ID
+  by peer URL. Here too, the member refuses to start if the peers report that it has run before.
+  (etcd admits such a member, which then panics or votes again without its lost state.)
+* Restored by `snapshot restore` and not run since: the member starts a new cluster, so it also asks
+  its peers whether it has run before. Its IDs are derived from the peer URLs and the token, so they
+  may equal the IDs of a cluster that is still running. Without the check, the member would apply
+  that cluster's Raft log on top of the restored data.
 
 As in etcd, hostnames in peer URLs are resolved before the URLs are compared.
 """
@@ -102,9 +104,10 @@ def remote_urls(members: Sequence[MemberInfo], local_name: str) -> list[str]:
 
 
 async def check_restored(opened: Opened, client: HttpClient) -> None:
-    """Raise ConfigError if a freshly restored member has already run in a live cluster.
+    """Raise ConfigError if this member was just restored, but its ID has run in a live cluster.
 
-    The peers are queried with a short timeout.
+    Does nothing unless the Raft log is exactly as `snapshot restore` wrote it. Each peer is queried
+    with the timeout BOOTSTRAP_TIMEOUT_S, and peers that do not respond are skipped.
     """
     backend, membership = opened.backend, opened.member.membership
     voters = load_conf_state(backend).voters

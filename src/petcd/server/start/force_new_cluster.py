@@ -36,9 +36,9 @@ def force_single_member(
 ) -> tuple[list[Entry], list[Entry], HardState]:
     """Rewrite the Raft log so that `local_id` becomes the only member.
 
-    `applied` is the database's applied index and Raft configuration. `peer_urls` are used if the
-    member is not in the configuration, as after a backup. Returns (all entries, the new entries to
-    write to the WAL, the hard state).
+    `applied` is the database's applied index and Raft configuration. If the local member is not in
+    that configuration, as in a directory created by `backup`, it is added with `peer_urls`. Returns
+    (all entries, the new entries to write to the WAL, the hard state).
     """
     kept = [entry for entry in entries if entry.index <= hard_state.commit]
     members, voters = _members_at(applied[1], (e for e in kept if e.index > applied[0]))
@@ -58,7 +58,11 @@ def force_single_member(
 def summarize_changes(
     before: Sequence[Entry], after: Sequence[Entry], added: Sequence[Entry]
 ) -> ForcedChanges:
-    """Compare the entries given to `force_single_member` with the two lists that it returned."""
+    """Return the members and the number of entries that `force_single_member` removed.
+
+    `before` are the entries passed to that function. `after` and `added` are the two lists that it
+    returned.
+    """
     removed = tuple(
         change.node_id
         for change in map(decode_conf_change, added)
@@ -89,10 +93,12 @@ def _changes(
     """Yield the configuration changes that leave only the local member.
 
     The local member is added or promoted first, because a configuration must always have a voter.
-    Its peer URLs are set last, because a removed member may have been using them.
+    If it has to be added, it gets a placeholder URL at first. Its real peer URLs are set last,
+    because peer URLs must be unique and one of the members being removed may have the same URLs.
 
-    `voters` are the voters recorded in the database. If a later entry already promoted the local
-    member, the redundant promotion is rejected on apply and changes nothing.
+    `voters` are the voters recorded in the database. If a committed entry that the database has not
+    applied yet already promotes the local member, the second promotion is rejected on apply and
+    changes nothing.
     """
     if local_id not in members:
         placeholder = f"http://{format_id(local_id)}.invalid:2380"
@@ -112,5 +118,9 @@ def _add(member_id: int, body: bytes) -> ConfChange:
 
 
 def _id_of(member_id: int) -> int:
-    """Return a request ID that no client waits for. It is never 0, which marks initial members."""
+    """Return the request ID for a configuration change about `member_id`.
+
+    No client waits for this ID. The ID is never 0, because 0 marks the entries that add the initial
+    members of a cluster.
+    """
     return member_id | 1

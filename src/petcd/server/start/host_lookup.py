@@ -1,7 +1,7 @@
 """Resolves hostnames to check whether two URLs refer to the same address.
 
-When a whole cluster starts at once, its names may appear in DNS later than the members start. Each
-lookup is therefore retried until it succeeds or times out. Source: etcd's netutil.
+When all members of a cluster start at once, their DNS records may not exist yet. Each lookup is
+therefore retried until it succeeds or times out. Source: etcd's netutil.
 """
 
 import asyncio
@@ -59,7 +59,11 @@ async def look_up_urls(urls: Collection[str], lookups: NameLookups, log: Log) ->
 
 
 def _host_to_resolve(url: str) -> str | None:
-    """Return the host to resolve, or None for Unix sockets and the machine-specific `localhost`."""
+    """Return the hostname of `url`, or None if the URL must be compared without resolving it.
+
+    Unix socket URLs and URLs without a port are not resolved. Neither is `localhost`, which refers
+    to a different machine on each member.
+    """
     parts = urlsplit(url)
     if parts.scheme.startswith("unix") or parts.port is None or parts.hostname == "localhost":
         return None

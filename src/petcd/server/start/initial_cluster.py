@@ -13,9 +13,9 @@ from petcd.wire.internal import Metadata
 
 
 def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
-    """Parse `name=URL,name=URL` into peer URLs by member name. A name may be repeated.
+    """Parse `name=URL,name=URL` into peer URLs by member name.
 
-    Raises ConfigError.
+    A member with several peer URLs is listed once per URL. Raises ConfigError.
     """
     found: dict[str, list[str]] = {}
     for part in filter(None, (piece.strip() for piece in text.split(","))):
@@ -75,7 +75,8 @@ def check_advertised(config: ServerConfig, local: Sequence[str]) -> None:
 def is_outdated(config: ServerConfig, members: Iterable[MemberInfo]) -> bool:
     """Return whether --initial-cluster differs from the peer URLs of the current members.
 
-    The flag only has an effect on the first start.
+    A difference is not an error, because a member takes the membership from the flag only on its
+    first start.
     """
     try:
         given = parse_initial_cluster(config.initial_cluster)
@@ -92,7 +93,11 @@ def identity_of(config: ServerConfig, members: Sequence[MemberInfo]) -> Metadata
 
 
 def bootstrap_members_of(config: ServerConfig, identity: Metadata) -> list[MemberInfo]:
-    """Return the initial members if the flags produce `identity`, or else an empty list."""
+    """Return the initial members from the flags, if this member bootstrapped the cluster.
+
+    Returns an empty list unless --initial-cluster-state is `new` and the member ID and cluster ID
+    derived from the flags equal `identity`.
+    """
     if config.initial_cluster_state != "new":
         return []
     members = bootstrap_members(config)

@@ -43,7 +43,7 @@ class Position:
 
 @dataclass(frozen=True, slots=True)
 class Tail:
-    """The entries after a `Position`, in order, and the commit index."""
+    """The Raft log entries that follow the last applied entry, in order, and the commit index."""
 
     entries: Sequence[Entry] = ()
     commit: int = 0
@@ -61,12 +61,12 @@ def write_member_dir(
     position: Position,
     tail: Tail = NO_TAIL,
 ) -> None:
-    """Create `data_dir`, or fill it if it is empty.
+    """Write a member's database and WAL into `data_dir`, which must be missing or empty.
 
     Args:
         wal_dir: The WAL directory, or "" for the default inside `data_dir`.
-        buckets: Rows by bucket, as from `storage.snapshot_file.read_buckets`. Their membership and
-            position are replaced by `records` and `position`.
+        buckets: Rows by bucket, as from `storage.snapshot_file.read_buckets`. The membership and
+            the applied index stored in these rows are replaced by `records` and `position`.
         identity: The member ID and cluster ID.
         tail: WAL entries to write after `position`.
 

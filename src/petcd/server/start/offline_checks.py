@@ -1,7 +1,7 @@
 """Offline checks of a stopped member's files and of saved snapshots.
 
-No data is modified: the databases opened here are never committed, and a snapshot is loaded into a
-database in the system's temporary directory.
+The checks modify no data: they never commit a write to a member's database, and they load a
+snapshot into a separate database in the system's temporary directory.
 """
 
 from __future__ import annotations
@@ -29,7 +29,8 @@ from petcd.storage.wal_reader import read_wal, valid_snapshots
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
-# Paths that etcd itself writes with v2 requests. etcd 3.6 still understands these requests.
+# Paths that etcd itself writes with v2 requests. etcd 3.6 can still apply these requests, so they
+# do not count as v2 client data.
 _MEMBERSHIP_PATHS: Final = re.compile(r"/0/members/[0-9a-f]{1,16}/attributes|/0/version")
 
 

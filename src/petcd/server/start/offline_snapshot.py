@@ -1,8 +1,8 @@
-"""Saves a stopped member's data as a snapshot file, in the format that a running member sends.
+"""Saves a stopped member's data as a snapshot file, in the format of `etcdctl snapshot save`.
 
-etcd can restore the file, so this converts petcd's data to etcd's without a running member. The
-file would lack WAL entries that are not yet in the database, so a member that was killed must first
-be started and stopped cleanly.
+etcd can restore the file, so this converts petcd's data to etcd's without a running member. Only
+the database is copied. If the WAL has committed entries that are not yet in the database, as after
+a member was killed, saving fails, and the member must first be started and stopped cleanly.
 """
 
 import hashlib

@@ -75,7 +75,8 @@ class Opened:
     Attributes:
         is_repaired: The database was just copied from the leader, and its hash has not been
             compared with the peers' yet.
-        unrepaired: Why the database was not repaired although the CORRUPT alarm names this member.
+        unrepaired: If the CORRUPT alarm names this member and its database could not be replaced
+            with the leader's, the reason for the failure. Otherwise "".
         forced: What --force-new-cluster removed, or None if the flag is not set.
     """
 
@@ -91,7 +92,11 @@ class Opened:
 
 
 class Opening:
-    """Builds `Member` objects. `progress` receives the rows read while the key index is built."""
+    """Builds `Member` objects.
+
+    While the key index is loaded from the database, `progress` is called repeatedly with a count of
+    the rows read.
+    """
 
     def __init__(
         self,
@@ -110,7 +115,10 @@ class Opening:
         identity: Metadata,
         members: Sequence[MemberInfo],
     ) -> Opened:
-        """Build an initial member of a new cluster. `members` must match on every member."""
+        """Build an initial member of a new cluster.
+
+        All initial members must be started with the same `members`.
+        """
         member, quota = self._assemble(backend, MemoryStorage(), identity)
         bootstrap(member, members)
         return Opened(member, wal, backend, quota, 0, True)
@@ -130,9 +138,10 @@ class Opening:
     ) -> Opened:
         """Build a member that has run before.
 
-        `start` is (index, term) of the snapshot record at which `replay` begins. `members` is
-        called if the process died before writing its first entries. It returns the initial members,
-        or nothing if this member joined an existing cluster.
+        `start` is (index, term) of the snapshot record at which `replay` begins. The callback
+        `members` is called only if the previous process died before writing any entry to the WAL.
+        The callback returns the initial members, or an empty sequence if this member joined an
+        existing cluster.
 
         Raises DataUnusable.
         """
@@ -147,8 +156,9 @@ class Opening:
         storage = MemoryStorage()
         conf_state = load_conf_state(backend)
         identity = Metadata.decode(replay.metadata)
-        # A change of the commit index alone is not synced, so the WAL's value can be lower than the
-        # database's applied index. Every applied entry was committed.
+        # The WAL is not synced when only the commit index changes, so the commit index in the WAL
+        # can be lower than the database's applied index. Every applied entry was committed, so use
+        # the higher of the two.
         held = replay.hard_state
         commit = max(held.commit, applied_index)
         entries, hard_state = replay.entries, _with_last_entry_term(held, replay.entries, commit)
@@ -165,8 +175,8 @@ class Opening:
         storage.append(entries)
         storage.set_hard_state(hard_state)
         member, quota = self._assemble(backend, storage, identity)
-        # Write only now, so that the WAL (including a torn tail) stays untouched if the database
-        # turns out to be unreadable.
+        # Write to the WAL only after the database has been loaded, so that the WAL (including a
+        # torn tail) stays untouched if the database turns out to be unreadable.
         if self._config.force_new_cluster or hard_state.term > held.term:
             # The term must be durable before this member votes or acknowledges entries in it.
             wal.save(hard_state, added)
@@ -236,11 +246,11 @@ class Opening:
 
 
 def _with_last_entry_term(held: HardState, entries: Sequence[Entry], commit: int) -> HardState:
-    """Return the hard state, with its term raised to that of the last entry if necessary.
+    """Return `held` with `commit`, and with its term raised to the last entry's term if lower.
 
-    A torn write can leave entries of a new term without the hard state that followed them. The
-    member cannot have voted or acknowledged anything in that term, because it syncs the hard state
-    first.
+    A torn write can leave entries of a new term in the WAL without the hard state record that was
+    written after them. The member cannot have voted or acknowledged anything in that term, because
+    it syncs the hard state before it sends a vote or an acknowledgement.
     """
     if entries and entries[-1].term > held.term:
         return HardState(entries[-1].term, 0, commit)
@@ -248,9 +258,11 @@ def _with_last_entry_term(held: HardState, entries: Sequence[Entry], commit: int
 
 
 def wal_start(backend: Backend, directory: str, files: Files | None = None) -> tuple[int, int]:
-    """Return (index, term) of the newest WAL snapshot record that the backend has reached.
+    """Return (index, term) of the snapshot record from which to replay the WAL.
 
-    Raises the errors of `valid_snapshots`.
+    This is the record that the backend names as the start of the WAL. If the backend names none, it
+    is the newest record at or below the backend's applied index. Raises the errors of
+    `valid_snapshots`.
     """
     noted = load_wal_start(backend)
     if noted is not None:

@@ -9,23 +9,27 @@ Why this preserves Raft's safety:
   are in the WAL, not in the database. If the WAL is corrupt, the member may have forgotten a vote
   or an entry that counted toward a commit, and no copy can restore that. Such a member must never
   vote again and has to be replaced under a new ID.
-* A **torn tail** of the WAL was never synced, so nothing in it was acknowledged. However, a crash
-  cannot corrupt the database unless the disk loses synced writes. If the database is corrupt and
-  the WAL is torn, the disk may also have lost acknowledged writes, so the member has to be
-  replaced. The torn tail is truncated only after the database has been read successfully, so that
-  every start attempt sees it.
+* A **torn tail** (an incomplete write at the end of the WAL) is normally harmless: it was never
+  synced, so nothing in it was acknowledged. However, a crash cannot corrupt the database unless the
+  disk loses synced writes. If the database is corrupt and the WAL is torn, the disk may also have
+  lost acknowledged WAL writes, so the member has to be replaced. Startup truncates a torn tail only
+  after reading the database successfully, so restarting the member cannot hide the torn tail from
+  this check.
 * A WAL that ends before the database's **applied index** has lost entries, whether or not it is
-  torn. This check is impossible only if corrupt pages make the applied index unreadable.
-* The **database is the result of applying the committed entries**. The leader's database is that
-  result at an index that a majority has just confirmed. If the local WAL has the same entry at that
-  index, the member continues from there, as after any restart.
-* If the local WAL ends before that index or has a different entry there, none of its later entries
-  can have been committed. The WAL then restarts at that index, as for a snapshot sent by the
-  leader. The snapshot record is synced before the database is replaced, so a crash in between only
-  causes another repair.
-* The leader's database could be the corrupt one. Therefore **a majority that includes the leader
-  must have the same hash**. If the hashes differ or too few members are running, nothing is
-  changed.
+  torn, so the member has to be replaced. This check is skipped only if corrupt pages make the
+  applied index unreadable.
+* A **database is the result of applying the committed entries** up to its applied index. The leader
+  sends its database only after a quorum has confirmed its leadership, so the copy reflects every
+  entry committed up to then. If the local WAL has an entry with the copy's applied index and term,
+  the member continues from that entry, as after any restart.
+* Otherwise the local WAL ends before the copy's applied index or has an entry of another term
+  there, so no local entry after that index can have been committed. The WAL then restarts at that
+  index, as for a snapshot sent by the leader. The member syncs a snapshot record for that index to
+  the WAL before it replaces the database, so a crash between the two steps only causes another
+  repair.
+* The leader's database could itself be corrupt. Therefore **a majority of the voters, including the
+  leader, must report the same key-value hash**. If the hashes differ or too few members are
+  running, the repair fails and changes no files.
 
 `storage.lmdb_pages` and `server.corruption_check` detect corruption, and `etcdctl member replace`
 replaces members. etcd members cannot send a database for repair, but their hashes count toward the
@@ -72,18 +76,20 @@ from petcd.wire.maintenance import AlarmType
 STATE_PATH: Final = "/members/state"
 """The path on the peer port that serves the database (`server.state_for_repair`)."""
 
-# Retry, because the peers may be electing a leader or repairing another member.
+# The download is tried this many times, because the peers may be electing a leader or repairing
+# another member.
 TRIES: Final = 10
 PAUSE_S: Final = 1.0
-# Stop retrying after this time if the CORRUPT alarm is the only evidence. The member may be
-# healthy, and it is unavailable to the cluster in the meantime.
+# Stop retrying the download after this time if the CORRUPT alarm is the only evidence of
+# corruption. The database may in fact be intact, and the member is unavailable to the cluster while
+# it retries.
 ALARM_RETRY_TIMEOUT_S: Final = 30.0
 # Hashing a history of millions of revisions takes a member several seconds.
 HASH_TIMEOUT_S: Final = 60.0
 # The download fails if no data arrives for this long.
 STALL_S: Final = 60.0
-# Multiple of STALL_S allowed between the response headers and the first body byte, while the leader
-# writes the whole snapshot to its disk.
+# The wait between the response headers and the first body byte may last this many times STALL_S,
+# because the leader first writes the whole snapshot to its own disk.
 PREPARING_STALLS: Final = 30
 
 
@@ -104,7 +110,11 @@ class NamedByAlarm(Exception):
 
 
 class IntactWal(NamedTuple):
-    """An intact WAL, read after `start`, the (index, term) of its newest snapshot record."""
+    """The contents of a WAL that has lost no data.
+
+    `start` is (index, term) of the WAL's newest snapshot record, and `replay` holds the records
+    after it.
+    """
 
     start: tuple[int, int]
     replay: Replay
@@ -178,10 +188,11 @@ async def repair(
 ) -> str:
     """Replace the database with the leader's, and return the new path of the corrupt file.
 
-    `alarm` is given if the database is structurally intact but named by the CORRUPT alarm.
+    `alarm` is given if the database is structurally intact but the CORRUPT alarm names this member.
 
-    Raises RepairFailed if nothing has been changed. StorageFailed or OSError means that files may
-    have changed, and they must not be used until the next start has recovered them.
+    Raises RepairFailed if the repair failed before changing the WAL or the database. StorageFailed
+    or OSError means that these files may have changed, so the caller must not use them until the
+    next start has recovered them.
     """
     intact = read_intact_wal(data_dir.wal_path, alarm.applied_index if alarm else 0)
     others = sorted({*(alarm.peer_urls if alarm else ()), *known_urls(config, intact)})
@@ -341,10 +352,13 @@ async def _download(client: HttpClient, url: str, own: Metadata, path: str) -> N
 
 
 def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
-    """Convert the downloaded snapshot at `path` to a staged database, and align the WAL with it.
+    """Prepare the downloaded snapshot at `path` to replace the database.
+
+    Converts the snapshot to an LMDB file under a temporary name (STAGED). If the WAL lacks the last
+    entry that the snapshot has applied, restarts the WAL at that entry's index.
 
     Raises RepairFailed for any failure before the WAL is modified, including a full disk. Raises
-    StorageFailed after that.
+    StorageFailed for a failure while the WAL is being modified.
     """
     staged = os.path.join(data_dir.snap_path, STAGED)
     try:
@@ -360,9 +374,10 @@ def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
 
 
 def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int, int]]:
-    """Record in the staged database where to start reading the WAL.
+    """Record in the staged database from which snapshot record the WAL must be replayed.
 
-    Returns the database's position and that starting point. Raises RepairFailed, StorageError.
+    Returns the database's last applied position and (index, term) of that snapshot record. Raises
+    RepairFailed, StorageError.
     """
     backend = LmdbBackend(staged)
     try:
@@ -372,7 +387,8 @@ def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int
         is_there = intact.has(position.index, position.term)
         start = intact.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)
-        # The sender already records which keys are v2 directory markers, so no backfill is needed.
+        # The leader's database already records which keys stand for v2 directories. Mark it so, to
+        # skip the scan that adds these records to older databases.
         mark_noted(backend)
         backend.commit()
     finally:
@@ -396,8 +412,9 @@ def _restart_wal_at(directory: str, intact: IntactWal, position: Position) -> No
 def put_in_place(data_dir: DataDir) -> str:
     """Atomically replace the database with the staged one, and return the corrupt file's path.
 
-    Only the first corrupt database is retained. Otherwise a faulty disk and a supervisor that keeps
-    restarting the member would fill the disk.
+    The corrupt database is saved as `db.damaged-<time>`. If such a file exists from an earlier
+    repair, no second file is saved and the existing file's path is returned. Otherwise a faulty
+    disk and a supervisor that keeps restarting the member would fill the disk with copies.
     """
     kept = glob(f"{escape(data_dir.db_path)}.damaged-*")
     moment = datetime.now(UTC).strftime("%Y%m%dT%H%M%SZ")

@@ -1,10 +1,11 @@
 """`snapshot restore`: creates the data directory of one member of a new cluster from a snapshot.
 
-The members and their IDs are derived from `--initial-cluster` and the token, as when bootstrapping.
-The membership stored in the snapshot is discarded. A member restored with a different token can
-never talk to the old cluster by mistake. With the same token it has the old IDs, so its first start
-checks whether that cluster is still running (`first_start`). Members restored with the same flags,
-each under its own name, start as one cluster at the same Raft log position.
+The members and their IDs are derived from `--initial-cluster` and `--initial-cluster-token`, as
+when bootstrapping. The membership stored in the snapshot is discarded. A member restored with a
+token that differs from the old cluster's gets a new cluster ID, so it can never talk to the old
+cluster by mistake. With the old token and peer URLs the member gets the old IDs, so its first start
+checks whether the old cluster is still running (see `first_start`). Members restored with the same
+flags, each under its own name, start as one cluster at the same Raft log position.
 
 Source: the rules of etcdutl 3.5.
 """
@@ -84,7 +85,10 @@ def _read_snapshot(path: str) -> Iterator[Iterator[Bucket]]:
 
 
 def _is_new(wal_dir: str) -> bool:
-    """Return whether `wal_dir` is missing or empty, like the mount point of a dedicated disk."""
+    """Return whether `wal_dir` is missing or empty.
+
+    `lost+found` is ignored, so that the mount point of a dedicated disk counts as empty.
+    """
     try:
         return set(os.listdir(wal_dir)) <= {"lost+found"}
     except FileNotFoundError:

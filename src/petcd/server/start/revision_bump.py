@@ -24,7 +24,8 @@ from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, row_key, unpack_row
 from petcd.storage.snapshot_file import Bucket
 
 REVISION_MAX = (1 << 63) - 1
-# Leaves headroom before the revision overflows. No cluster reaches this in normal use.
+# The highest revision allowed after a bump. It leaves half of the int64 range for later writes. No
+# cluster reaches this revision in normal use.
 BUMPED_MAX = REVISION_MAX >> 1
 
 
@@ -43,7 +44,7 @@ def bump_revision(buckets: Iterator[Bucket], bump: int) -> Iterator[Bucket]:
 
     BumpTooLarge is raised only when iteration reaches the end of the key bucket.
     """
-    bumped = bump + 1  # The result for an empty store.
+    bumped = bump + 1  # The bumped revision if the snapshot has no keys.
 
     def longer(chunks: Iterator[list[Row]]) -> Iterator[list[Row]]:
         nonlocal bumped

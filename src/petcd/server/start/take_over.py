@@ -2,20 +2,22 @@
 
 ::
 
-    <data dir>/member/snap/db   --rows unchanged-------> .member.part/snap/db      then the two
-    <data dir>/member/wal       --byte for byte--------> .member.part/wal          are swapped
-    <data dir>/member.etcd      etcd's original, unmodified
+    <data dir>/member/snap/db   --rows unchanged-------> .member.part/snap/db
+    <data dir>/member/wal       --byte for byte--------> .member.part/wal
+    <data dir>/member           --renamed, unmodified--> member.etcd
+    <data dir>/.member.part     --renamed--------------> member
 
 petcd uses etcd's WAL format, so the WAL is simply copied from the newest snapshot on. The member
 keeps its IDs, term and vote. The first start applies the WAL entries that are not yet in the
 database.
 
-`member` holds etcd's data until the conversion is complete and synced, and petcd's data afterwards.
-An interrupted take-over restarts from the beginning, and etcd may run in between. A WAL in a
-separate `--wal-dir` stays in place and is used by petcd. A copy of the original is saved as
-`member.etcd.wal`.
+The `member` directory holds etcd's data until the conversion is complete and synced, and petcd's
+data afterwards. If a take-over is interrupted, the next attempt starts from the beginning, so it is
+safe to run etcd on the directory between the two attempts. A WAL in a separate `--wal-dir` stays in
+place and is used by petcd. A copy of that WAL as etcd left it is saved as `member.etcd.wal`.
 
-etcd stores v2 keys separately, and they are not converted. `etcdctl import` migrates them.
+etcd stores v2 keys separately from its database, and the take-over does not convert them. Migrate
+them with `etcdctl import`.
 """
 
 import fcntl
@@ -45,7 +47,8 @@ from petcd.storage.name_swap import exchange
 from petcd.storage.snapshot_file import read_buckets
 from petcd.storage.wal_segment import list_segments, select_segments
 
-# Temporary name of the copy of a separate WAL, until `member` holds petcd's data.
+# Temporary name for the copy of a WAL in a separate --wal-dir. The copy is renamed to
+# ETCD_ORIGINAL_WAL once the `member` directory holds petcd's data.
 _WAL_COPY = UNFINISHED + ".wal"
 _COPY_BYTES = 1 << 20
 
@@ -67,7 +70,11 @@ class Plan:
 
 
 def needs_take_over(data_dir: str) -> bool:
-    """Return whether the directory holds etcd's data. Recovers from an interrupted take-over."""
+    """Return whether the directory holds etcd's data.
+
+    If a take-over was interrupted during its final renames, first undoes or completes those
+    renames.
+    """
     member, kept = os.path.join(data_dir, "member"), os.path.join(data_dir, ETCD_ORIGINAL)
     if not os.path.exists(member) and has_etcd_database(kept):
         os.rename(kept, member)
@@ -191,7 +198,10 @@ def _new_file(directory: str, path: str) -> int:
 
 
 def _chown_tree(directory: str, owner: os.stat_result) -> None:
-    """Change the owner of all files to the user that etcd ran as, when running as root instead."""
+    """Give `directory` and everything in it the owner of etcd's `member` directory (`owner`).
+
+    This matters when the take-over runs as root but the member runs as another user.
+    """
     if os.geteuid() == owner.st_uid:
         return
     for path, _, names in os.walk(directory):
@@ -200,7 +210,11 @@ def _chown_tree(directory: str, owner: os.stat_result) -> None:
 
 
 def _is_leftover(path: str) -> bool:
-    """Return whether an interrupted take-over left this directory under a temporary name."""
+    """Return whether `path` holds petcd's converted data rather than etcd's original.
+
+    `_swap_into_place` briefly stores the converted data under the name ETCD_ORIGINAL, where an
+    interrupted take-over can leave it. Only petcd's data has a `format` file.
+    """
     return os.path.exists(os.path.join(path, "format"))
 
 

@@ -1,10 +1,12 @@
 """Compatibility rules for member and cluster versions.
 
-The cluster version is major.minor.0 of the oldest member. A member can run in clusters from
-`CLUSTER_VERSION_MIN` up to its own version. Source: etcd 3.5.
+The cluster version is major.minor.0 of the member with the lowest version. A member can run in a
+cluster whose version is between `CLUSTER_VERSION_MIN` and the member's own version. Source: etcd
+3.5.
 
 Starting with 3.6, etcd records a storage version in its database once all members run that version.
-Older versions cannot know what else has changed in such a database.
+petcd follows etcd 3.5 and does not know the later storage formats, so it rejects a database that
+has a storage version.
 """
 
 import re
@@ -15,7 +17,7 @@ from petcd.version import CLUSTER_VERSION
 
 CLUSTER_VERSION_MIN = "3.0.0"
 MEMBER_VERSION_MIN = (3, 5)
-"""The oldest etcd members whose cluster a new petcd member can join."""
+"""A new petcd member can join a cluster only if all etcd members have at least this version."""
 _STORAGE_VERSION = b"storageVersion"
 _VERSION = re.compile(r"(\d{1,9})\.(\d{1,9})\.\d{1,9}(?:[-+].{0,64})?")
 

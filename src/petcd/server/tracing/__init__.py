@@ -21,7 +21,11 @@ class Tracing(Tracer, Protocol):
     """A tracer that exports its spans."""
 
     def stop(self) -> None:
-        """Flush the remaining spans. Call it in a thread: the collector may not respond."""
+        """Flush the remaining spans.
+
+        Call this in a worker thread, because it blocks for seconds if the collector does not
+        respond.
+        """
 
 
 def start_tracing(config: TracingConfig, log: LogLines) -> Tracing:

@@ -72,7 +72,11 @@ class TracedCall:
         return getattr(self.call, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Forward attributes to the wrapped call. `on_cancel` is chained to end the span first."""
+        """Set the attribute on the wrapped call.
+
+        A callback assigned to `on_cancel` is wrapped so that the span ends before the callback
+        runs.
+        """
         setattr(self.call, name, partial(self._left, value) if name == "on_cancel" else value)
 
     def _left(self, close: Callable[[], Any] | None = None) -> None:
@@ -104,11 +108,11 @@ class TracedCall:
 
     def end(self, code: int, message: str) -> None:
         """End the span, then abort the call with a status."""
-        self.ended(code, message)  # first, because `call.end` triggers `on_cancel`
+        self.ended(code, message)  # Before `call.end`, which would end the span via `on_cancel`.
         self.call.end(code, message)
 
     def ended(self, code: int, message: str) -> None:
-        """End the span. Later calls have no effect."""
+        """End the span with a status. Does nothing if the span has already ended."""
         span = self._span
         if span is not None:
             object.__setattr__(self, "_span", None)

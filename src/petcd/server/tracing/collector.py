@@ -27,7 +27,8 @@ _VARINT, _FIXED64, _LENGTH = 0, 1, 2
 class Collector(SpanExporter):
     """The span exporter. Only OpenTelemetry's export thread calls it.
 
-    Once `is_ending` is set for shutdown, nothing more is sent after a failure.
+    `is_ending` is set when the member shuts down. From then on, if the previous export failed, the
+    remaining batches are dropped so that an unreachable collector does not delay the shutdown.
     """
 
     def __init__(self, address: str, log: LogLines) -> None:
@@ -76,7 +77,7 @@ def _span(span: ReadableSpan) -> bytes:
         _field(3, context.trace_state.to_header().encode()),
         _field(4, span.parent.span_id.to_bytes(8, "big") if span.parent is not None else b""),
         _field(5, span.name.encode()),
-        _number(6, span.kind.value + 1),  # in OTLP, 0 means unspecified
+        _number(6, span.kind.value + 1),  # OTLP's span kinds start at 1, the SDK's at 0
         _time(7, span.start_time or 0),
         _time(8, span.end_time or 0),
         _attributes(9, span.attributes or {}),

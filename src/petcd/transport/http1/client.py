@@ -1,16 +1,18 @@
 """An HTTP/1.1 client for requests to members, with a connection pool.
 
-* `fetch` makes a short request and returns the whole response.
-* `open` starts a GET whose response streams into a sink indefinitely.
+* `fetch` makes a request and returns the whole response, which must be small enough to buffer.
+* `open` starts a GET and passes the response to a `ResponseSink` as it arrives, without a timeout.
 * `post` sends a body that is produced in chunks.
-* `begin` sends a request that is already encoded, and leaves the rest to the caller.
+* `begin` sends a request that is already encoded and returns the connection. The caller handles the
+  response and any timeout.
 
 An idle connection is reused for at most `IDLE_MAX_S`, because a peer port closes idle connections
 after five seconds. As in etcd, `unix://PATH` and `unixs://PATH` name a Unix socket, even if the
 path looks like `127.0.0.1:2380`.
 
 The client follows no redirects and uses no proxies. DNS lookups count toward the dial timeout. For
-TLS, pass an `ssl.SSLContext`, or a `ClientTls`, which reloads its files when they change.
+TLS, pass an `ssl.SSLContext` or a `ClientTls`. A `ClientTls` reloads its certificate files when
+they change.
 """
 
 from __future__ import annotations
@@ -33,11 +35,15 @@ from petcd.transport.tls.handshake_errors import reason_of
 IDLE_MAX_S = 4.5
 """A connection that has been idle for longer is not reused."""
 IDLE_CONNECTIONS_MAX = 128
-"""The most idle connections kept per address. A member forwards lease renewals to the leader over
-these connections. Many are needed, because each carries one renewal at a time and the leader's
-network or disk latency may be 100 ms."""
+"""The maximum number of idle connections kept per address.
+
+The limit is high because a member forwards lease renewals to the leader over these connections.
+Each connection carries one renewal at a time, and a renewal may take 100 ms if the leader's network
+or disk is slow.
+"""
 RESPONSE_BYTES_MAX = 16 << 20
-"""The largest response to a short request. Member lists and errors take hundreds of bytes."""
+"""The largest response body that `fetch` and `post` accept. Member lists and errors take only
+hundreds of bytes."""
 KEEPALIVE_S = 30
 """TCP keepalive period for quiet watches and streams, as in etcd."""
 SOCKET_BUFFER_BYTES = 256 << 10
@@ -52,7 +58,7 @@ class Unreachable(ExchangeFailed):
 
 
 class Response:
-    """The complete response to a short request."""
+    """A complete, buffered response, as returned by `fetch` and `post`."""
 
     __slots__ = ("_head", "body", "duration_s")
 
@@ -73,7 +79,7 @@ class Response:
 
 
 class _BufferingSink:
-    """A sink that buffers a short response."""
+    """A response sink that buffers the whole body, up to RESPONSE_BYTES_MAX."""
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self.done: asyncio.Future[tuple[ResponseHeaders, bytes]] = loop.create_future()
@@ -167,8 +173,11 @@ class HttpClient:
         body: bytes = b"",
         timeout_s: float = 5.0,
     ) -> Response:
-        """Send a request and return the whole response, which must be short. Raises
-        `ExchangeFailed` or `OSError` if no response arrives within `timeout_s`."""
+        """Send a request and return the whole response, whose body must fit in RESPONSE_BYTES_MAX.
+
+        Raises `ExchangeFailed` or `OSError` if the request fails or no complete response arrives
+        within `timeout_s`.
+        """
         length = [(b"content-length", b"%d" % len(body))] if body or method == "POST" else []
         request = _request_head(method, url, target, [*headers, *length]) + body
         sink = _BufferingSink(self.loop)
@@ -211,7 +220,7 @@ class HttpClient:
             connection.begin(_request_head("POST", url, target, announced), sink)
             async with aclosing(pieces):
                 async for piece in pieces:
-                    if sink.done.done():  # rejected, or the connection was lost
+                    if sink.done.done():  # the server responded early, or the connection was lost
                         break
                     connection.write(piece)
                     async with asyncio.timeout(stall_s):
@@ -221,7 +230,7 @@ class HttpClient:
         except ConnectionLost:
             if not sink.done.done():
                 raise
-            head, answer = sink.done.result()  # the server rejected the body before its end
+            head, answer = sink.done.result()  # the server responded before the body ended
         except TimeoutError:
             raise Unreachable(f"{url} stopped reading the request or did not respond") from None
         finally:
