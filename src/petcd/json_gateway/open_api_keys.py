@@ -1,4 +1,8 @@
-"""OpenAPI description of /v3/keys: the parameters of `key_requests` and responses of `keys`."""
+"""The OpenAPI description of the /v3/keys paths.
+
+It covers the parameters that the `key_requests` module parses and the responses that the `keys`
+module sends.
+"""
 
 from __future__ import annotations
 

@@ -21,7 +21,8 @@ from urllib.parse import urlsplit
 from petcd.transport.http import Header, HttpRequest
 
 ANY: Final = "*"
-# IP addresses, single-label names, and suffixes that cannot be publicly registered.
+# Matches the hosts that DNS rebinding cannot use, which are therefore always allowed: IP addresses,
+# single-label names, and names whose suffix cannot be publicly registered.
 _OWN_HOST: Final = re.compile(
     r"[\d.]+|\[[\da-f:.%]+\]|[^.]+\.?|.*\.(localhost|local|internal|svc|test)\.?", re.IGNORECASE
 )
@@ -52,10 +53,11 @@ class OriginPolicy:
         self._hosts = frozenset(host.lower() for host in hosts)
 
     def admit(self, request: HttpRequest, more: Sequence[Header]) -> list[Header]:
-        """Check a request and return the response headers. Raises `OriginError` if it is denied.
+        """Check a request's host and origin, and return the headers to add to its response.
 
-        `more` lists the headers that the response would otherwise get. Its CORS headers are kept
-        only for allowed cross-origin requests.
+        `more` lists the headers that the response would get without this check. The CORS headers
+        among them are returned only if all origins are allowed or the request comes from a listed
+        origin. Raises `OriginError` if the request is denied.
         """
         host = (request.header(b"host") or b"").decode("latin-1")
         if host and not self._is_ours(host):
@@ -75,7 +77,7 @@ class OriginPolicy:
                 return [*more, *_MORE]
         elif (
             request.header(b"sec-fetch-site") not in _OTHER_SITES
-            or request.header(b"sec-fetch-mode") == b"navigate"  # the page cannot read the response
+            or request.header(b"sec-fetch-mode") == b"navigate"  # page cannot read the response
         ):
             return own
         raise OriginError(403, "cross-origin request denied: add the origin to --cors")

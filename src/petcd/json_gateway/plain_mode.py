@@ -44,7 +44,10 @@ _OFF: Final = ("false", "0")
 
 
 class PlainMode:
-    """Handles all requests under /v3/. `router` must be the router that `gateway` uses."""
+    """Dispatches each request under /v3/ to the etcd-compatible gateway or to a petcd extension.
+
+    `router` must be the router that `gateway` uses.
+    """
 
     def __init__(self, gateway: JsonGateway, router: Router, origin_policy: OriginPolicy) -> None:
         self._gateway = gateway

@@ -58,7 +58,11 @@ class InvalidMessage(ValueError):
 
 
 class OddNumber:
-    """The source text of a JSON number that is not an integer or is too long to parse."""
+    """A JSON number that was not converted to `int`, stored as its source text.
+
+    Either the number is not an integer, or the JSON contains an integer that is too long for Python
+    to parse.
+    """
 
     __slots__ = ("text",)
 
@@ -149,7 +153,7 @@ def _encode_message(shape: Shape, value: Any) -> bytes:
     oneof, oneof_at = "", 0
     for _, row, inner in found:
         if row.oneof:
-            if row.oneof == oneof:  # the members of a oneof have adjacent field numbers
+            if row.oneof == oneof:  # fields of a oneof are adjacent, so the last one wins
                 del out[oneof_at:]
             oneof, oneof_at = row.oneof, len(out)
         if row.is_list:
@@ -228,7 +232,7 @@ def _truth_of(value: Any) -> bool:
 
 
 def _integer(row: Row, value: Any) -> int:
-    """Return the value of an integer or enum field."""
+    """Convert the JSON value of an integer or enum field to an `int`, and check its range."""
     if type(value) is str:
         text: str = value
         if row.kind == ENUM:

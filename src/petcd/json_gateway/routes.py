@@ -1,7 +1,7 @@
 """Maps each gateway path to its gRPC method and message types.
 
-A path is served only if the router has its method. Source: the gateway paths in etcd's rpc.proto,
-v3lock.proto and v3election.proto.
+A path is served only if the path's gRPC method is registered with the router. Source: the gateway
+paths in etcd's rpc.proto, v3lock.proto and v3election.proto.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from petcd.wire.codec import Message
 from petcd.wire.watch import WatchRequest, WatchResponse
 
 PREFIX: Final = "/v3/"
-# The prefix that etcd 3.3 used for the same paths.
+# The prefix that etcd 3.3 used instead of /v3/.
 OLD_PREFIX: Final = "/v3beta/"
 
 # Method name, request type, response type.

@@ -1,11 +1,11 @@
-"""Describes the JSON form of each message class, derived from the field tables of `wire`.
+"""Describes the JSON form of each message class, derived from the field tables of `petcd.wire`.
 
 Such a description is called a shape. Fields are named as in the .proto file, and requests may also
 use lowerCamelCase. The `reading` and `writing` modules work from shapes, so no message needs its
 own conversion code.
 
-Each message has two shapes. One matches etcd. The other is for plain mode, where bytes are text
-(see `plain_text`) and zero or empty fields are included.
+Each message has two shapes. The first describes the JSON of etcd's gateway. The second is for plain
+mode, where bytes are written as text (see `plain_text`) and zero or empty fields are included.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from petcd.wire.maintenance import AlarmAction, AlarmType, DowngradeAction
 from petcd.wire.walking import BOOL, BYTES, ENUM, INT64, MESSAGE, PACKED, REPEATED, UINT64
 from petcd.wire.watch import FilterType
 
-# The enum names that appear in Go's error messages.
+# The full protobuf name of each enum. Error messages quote it, to match those of etcd's gateway.
 _ENUM_NAMES: Final[dict[type[EnumType], str]] = {
     SortOrder: "etcdserverpb.RangeRequest.SortOrder",
     SortTarget: "etcdserverpb.RangeRequest.SortTarget",
@@ -83,9 +83,11 @@ class Row:
             self.enum_name = _ENUM_NAMES[field.enum]
 
     def zero(self) -> bytes:
-        """Return the JSON for this field's zero value.
+        """Return the JSON for this field's zero value, which plain mode writes if the field is
+        absent.
 
-        Return empty bytes for oneof members and nested messages, where absent does not mean zero.
+        For a oneof field or a nested message, return `b""` so that nothing is written, because an
+        absent field of these types is not equivalent to a zero value.
         """
         if self.is_list:
             return b"[]"

@@ -56,9 +56,11 @@ def open_socket(
     loop: AbstractEventLoop,
     message_bytes_max: int,
 ) -> JsonStream | None:
-    """Perform the WebSocket handshake.
+    """Perform the WebSocket handshake and start serving `route` on the connection.
 
-    Return the streaming call, or None if the method is unary or the handshake is rejected.
+    `more` lists the CORS headers for the request. If it is empty, only same-origin requests are
+    accepted. Return the streaming call, or None if the method is unary or the handshake is
+    rejected.
     """
     key = request.header(b"sec-websocket-key")
     if request.method != "GET" or not key or request.header(b"sec-websocket-version") != _VERSION:
@@ -88,7 +90,11 @@ def _token(request: HttpRequest) -> bytes | None:
 
 
 class _Socket:
-    """One WebSocket connection. Implements `Lines`, and is the responder of a unary call."""
+    """One WebSocket connection, which carries a single gRPC call.
+
+    A streaming call writes to it through the `Lines` protocol. A unary call uses it in place of an
+    HTTP responder.
+    """
 
     __slots__ = (
         "_has_request",

@@ -1,6 +1,7 @@
-"""Presents an HTTP request to a streaming gRPC handler, independent of the response format.
+"""Adapts an HTTP request to the call interface that streaming gRPC handlers expect.
 
-The interface is defined in `petcd.transport.http2.call`.
+That interface is defined in `petcd.transport.http2.call`. This module holds the part of the adapter
+that does not depend on the response format.
 """
 
 from __future__ import annotations
@@ -88,7 +89,7 @@ class StreamCall(GatewayCall):
             self._close(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """Close the stream on behalf of the server and notify the handler."""
+        """Close the stream from the server's side, and cancel the call to notify the handler."""
         self.finish(code, message)
         self.cancel()
 

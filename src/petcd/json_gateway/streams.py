@@ -1,10 +1,11 @@
-"""Presents a JSON request to the handler of a streaming gRPC method as a `Call`.
+"""Adapts a JSON request to the `Call` interface that streaming gRPC handlers expect.
 
-    a sequence of JSON values       -> on_message
-    send                            -> {"result":{...}}, one line per message
-    finish                          -> end of the response, with an error line on failure
+    each JSON value in the request  -> one call of the handler's `on_message`
+    the handler calls `send`        -> {"result":{...}}, one line per message
+    the handler calls `finish`      -> end of the response, with an error line on failure
 
-The lines are sent in a streamed HTTP response or over a WebSocket (`Lines`).
+The lines are sent in a streamed HTTP response or over a WebSocket. Both transports implement the
+`Lines` protocol.
 """
 
 from __future__ import annotations
@@ -180,10 +181,10 @@ class JsonStream(StreamCall):
             self._lines.resume_reading()
 
     def _next(self) -> bytes | None:
-        """Return the next encoded request, or None if there is none.
+        """Return the next buffered request as encoded protobuf, or None if there is none.
 
-        A malformed request ends the input. It is reported to the client only if it is the first
-        request.
+        After a malformed request, all further input is ignored. The client gets an error for a
+        malformed request only if it is the first request of the stream.
         """
         start = skip_space(self._text, self._pos)
         if start == len(self._text):

@@ -59,7 +59,10 @@ _header: Final = _Header()
 
 
 def write_message(shape: Shape, data: bytes) -> bytes:
-    """Convert an encoded message to a JSON object. The message must come from a trusted service."""
+    """Convert an encoded message to a JSON object.
+
+    The encoding is not validated, so the message must come from a trusted service.
+    """
     size = len(data)
     if 2 < size < 128 and data[1] == size - 2 and not shape.is_plain:  # e.g. a PutResponse
         row = shape.by_tag.get(data[0])
@@ -113,7 +116,7 @@ class _Field:
         self.is_list = row.is_list and not row.is_packed
         self.parts = [row.label, b"["] if self.is_list else [row.label]
         self.joined = 0
-        """The number of leading parts that are already joined."""
+        """The number of items at the start of `parts` that `join` does not need to join again."""
 
     def join(self) -> None:
         """Join the parts added since the last call. Joining millions of parts only at the end would
@@ -184,7 +187,7 @@ def _write_header(shape: Shape, data: bytes, start: int, end: int) -> bytes:
 
 
 def _remember_header(encoded: bytes) -> None:
-    """Cache the cluster and member ID of this header, which the next header will repeat."""
+    """Cache the cluster ID and member ID of this header, because later headers repeat them."""
     header = ResponseHeader.decode(encoded)
     if header.cluster_id and header.member_id:
         _header.encoded = header_prefix(header.cluster_id, header.member_id)

@@ -14,7 +14,7 @@ The caller decides what a deadline means and supplies the current time.
 
 import heapq
 
-# The heap is rebuilt when it has more than this many stale entries plus one per deadline.
+# The heap is rebuilt when its stale entries outnumber the current deadlines by more than this.
 STALE_ENTRIES_MIN = 64
 
 

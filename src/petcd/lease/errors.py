@@ -2,7 +2,11 @@
 
 
 class LeaseError(Exception):
-    """Base class of lease errors. Except for NotPrimary, they are identical on every member."""
+    """Base class of lease errors.
+
+    Every member raises the same error for the same request. The exception is NotPrimary, which
+    depends on whether the member is the leader.
+    """
 
 
 class LeaseNotFound(LeaseError):

@@ -1,6 +1,6 @@
 """The lessor: tracks the leases, the keys attached to them, and their expiry times.
 
-It holds two separate kinds of state:
+As in etcd, the leader's lessor is called the primary. A lessor holds two separate kinds of state:
 
     replicated    ID, granted TTL, checkpointed remaining TTL, attached keys
                   Changed only by applied log entries (grant, revoke, checkpoint, attach, detach)
@@ -18,11 +18,13 @@ Invariants:
 * A lease never expires before its TTL has elapsed, on the primary's clock, since the grant or the
   last renewal. A new primary gives every lease its full TTL (or its checkpointed remaining TTL)
   plus one election timeout.
-* An expired lease cannot be renewed. Either it is revoked, or a later primary restarts its TTL.
-* A renewal does not update the heap. A queued deadline may be too early but is never too late, and
-  it is corrected when it becomes due. A renewal therefore takes O(1), and a grant or revoke takes
-  O(log n). `promote` and `demote` take O(1), because leases get their new expiry lazily: on first
-  access, or in batches in `expired`.
+* An expired lease cannot be renewed. Either the lease is revoked, or the leader changes first and
+  the new primary restarts its TTL.
+* A renewal does not update the heap that orders the leases by expiry. A lease's deadline in the
+  heap may therefore be earlier than its real expiry, but never later. `expired` corrects the
+  deadline when it becomes due. A renewal thus takes O(1), and a grant or revoke takes O(log n).
+* `promote` and `demote` do not compute an expiry for each lease. After a promotion, a lease gets
+  its new expiry lazily: on first access, or in batches in `expired`.
 
 The lessor does not propose entries, delete keys or read a clock; times are parameters, in monotonic
 seconds. The caller must confirm that this member is still the leader before it proposes a
@@ -60,8 +62,9 @@ RETRY_INTERVAL_S = 3.0
 # As in etcd, the leader checkpoints a lease's remaining TTL to the Raft log at this interval, if
 # the TTL is longer than the interval.
 CHECKPOINT_INTERVAL_S = 300.0
-# Maximum leases examined per call of `expired` or `checkpoints_due`, besides those returned. Each
-# costs 2 to 4 us when there are 100,000 leases.
+# Bounds the work of one call of `expired` or `checkpoints_due`: the maximum number of leases that
+# the call examines without returning them. Examining one lease takes 2 to 4 us when there are
+# 100,000 leases.
 EXAMINED_MAX = 1_000
 
 _NEVER = float("inf")
@@ -81,7 +84,11 @@ def ttl_s_min(election_ticks: int, heartbeat_ms: int) -> int:
 
 
 class _Lease:
-    """One lease. `expiry_s` is valid only if `epoch` equals the lessor's promotion count."""
+    """One lease.
+
+    `expiry_s` is valid only if it was computed after the lessor's latest `promote`. In that case,
+    `epoch` equals the lessor's count of promotions.
+    """
 
     __slots__ = ("checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "ttl_s")
 
@@ -99,7 +106,11 @@ class _Lease:
 
 
 class Lessor:
-    """Manages all leases on one member. It is not the primary until `promote` is called."""
+    """Manages all leases on one member.
+
+    Only the primary (the leader's lessor) renews and expires leases. A lessor becomes the primary
+    when `promote` is called.
+    """
 
     def __init__(
         self,
@@ -125,7 +136,8 @@ class Lessor:
         # Whether the last call of `expired` reached its work limit before it had examined every
         # lease that might be due.
         self.unfinished = False
-        # Leases from which a key was detached. The applier drains this set after each entry.
+        # The IDs of leases from which a key was detached. After each Raft entry, the applier
+        # empties this set and revokes the v2 API's leases that no longer have a node.
         self.with_detached_keys: set[int] = set()
         self._backend = backend
         self._ttl_s_min = ttl_s_min
@@ -249,7 +261,7 @@ class Lessor:
     def __len__(self) -> int:
         return len(self._leases)
 
-    # -- expiry and renewal on the primary ---------------------------------------------------------
+    # -- expiry and renewal on the primary (the leader's lessor) -----------------------------------
 
     @property
     def primary(self) -> bool:
@@ -280,8 +292,9 @@ class Lessor:
     def renew(self, lease_id: int, now_s: float) -> int:
         """Renew a lease and return its TTL, or 0 if it is unknown or has expired.
 
-        If the lease `is_checkpointed`, the caller must first commit a checkpoint of 0. Otherwise
-        the next leader could expire the lease earlier than this renewal promises. Raises
+        If `is_checkpointed` is true for the lease, the caller must first clear the checkpoint by
+        committing a remaining TTL of 0 through Raft. Otherwise the next leader would use the old
+        checkpoint, and could expire the lease earlier than this renewal promises. Raises
         NotPrimary.
         """
         lease = self._with_expiry(lease_id)
@@ -327,9 +340,9 @@ class Lessor:
     def expired(self, now_s: float, limit: int) -> list[int]:
         """Return up to `limit` expired leases to propose for revocation, earliest first.
 
-        A lease is returned again only if it still exists after the retry interval. Each call does a
-        bounded amount of work; if `unfinished` is true afterwards, call again soon. The result is
-        empty if this member is not the primary.
+        A returned lease is returned a second time only if it has not been revoked within the retry
+        interval. Each call does a bounded amount of work; if `unfinished` is true afterwards, call
+        again soon. The result is empty if this member is not the leader.
         """
         self._assign_expiries(EXAMINED_MAX)
         self.unfinished = bool(self._without_expiry)
@@ -411,9 +424,10 @@ class Lessor:
         self._checkpoints.clear()
 
     def _with_expiry(self, lease_id: int) -> _Lease | None:
-        """Return the lease, or None, first giving it an expiry if it has none since `promote`.
+        """Return the lease with a valid `expiry_s`, or None if the lease does not exist.
 
-        Raises NotPrimary.
+        The expiry is computed now if that has not happened since the last `promote`. Raises
+        NotPrimary.
         """
         if not self._primary:
             raise NotPrimary

@@ -22,10 +22,14 @@ class ExpirySpread:
         assert per_second_max > 0, per_second_max
         self._per_second_max = per_second_max
         self._counts: dict[int, int] = {}
-        self._later: dict[int, int] = {}  # a full second -> a later second that may not be full
+        self._later: dict[int, int] = {}  # full second -> next second to try for spare capacity
 
     def place(self, expiry_s: float) -> float:
-        """Count and return an expiry, delayed by whole seconds if its second is at the limit."""
+        """Reserve a time for one lease's expiry, and return that time.
+
+        The result is `expiry_s`, delayed by whole seconds until it falls in a second that has fewer
+        than `per_second_max` expiries.
+        """
         wanted = int(expiry_s)
         second = self._first_not_full(wanted)
         count = self._counts.get(second, 0) + 1

@@ -128,10 +128,10 @@ class Applier:
         }
 
     def begin_batch(self, now_s: float) -> None:
-        """Record the time and the quota headroom for a batch of entries.
+        """Record the time and the quota headroom before a batch of entries is applied.
 
-        The backend size is read once per batch. Each write in the batch then subtracts its own
-        cost.
+        The backend size is read only here, once per batch. Each write in the batch then subtracts
+        its estimated size from the headroom.
         """
         self.now_s = now_s
         self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
@@ -139,7 +139,9 @@ class Applier:
     def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
         """Apply consecutive puts without a lease or options in bulk, from `entries[start]` on.
 
-        Returns (request ID, outcome) for each put or batch of puts (see the `put_runs` module).
+        Returns (request ID, outcome) for each put. Puts that this member proposed as one batch
+        share a single outcome (see the `put_runs` module). If the list is empty, nothing was
+        applied, and the caller must pass the entry to `apply`.
         """
         if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
             return []
@@ -181,7 +183,7 @@ class Applier:
         return request_id, outcome
 
     def _bare(self, request: Request) -> tuple[int, Outcome]:
-        """Apply a v2 request from an etcd member that is not an InternalRaftRequest."""
+        """Apply a v2 request that was written to the log without an InternalRaftRequest wrapper."""
         known = apply_bare_request(request, self.membership)
         return request.ID, None if known else NotSupported(0)
 
@@ -214,11 +216,12 @@ class Applier:
         return self.store.delete_range(request)
 
     def remember(self, request_id: int, body: bytes, request: TxnRequest) -> None:
-        """Cache a decoded transaction that this member proposes, to avoid decoding it again.
+        """Cache a decoded transaction that this member proposes, to avoid decoding it on apply.
 
         The cached transaction is used only if the committed entry has the same request ID and
-        bytes, so this member gets the same result as members that decode the entry. A size limit
-        evicts requests that are never committed.
+        bytes, so this member gets the same result as members that decode the entry. The cache is
+        cleared when it reaches its size limit, so requests that are never committed do not
+        accumulate.
         """
         size = REMEMBERED_OVERHEAD_BYTES + len(body)
         self._decoded_bytes += size

@@ -5,13 +5,13 @@ etcd members publish their attributes and the cluster version with such requests
     PUT /0/members/<id in hexadecimal>/attributes   {"name":"...","clientURLs":["..."]}
     PUT /0/version                                   3.5.0
 
-Up to 3.5, etcd writes these to the Raft log as bare requests, whereas petcd wraps them in an
-InternalRaftRequest. Other bare requests come from clients of etcd's v2 API and change a store that
-only etcd members have. All petcd members ignore them.
+Up to 3.5, etcd writes these two updates to the Raft log as bare requests, whereas petcd wraps them
+in an InternalRaftRequest. Any other bare request comes from a client of etcd's v2 API and changes
+etcd's separate v2 store. petcd members have no such store and ignore those requests.
 
 etcd members before 3.5 only understand the bare form and crash on the wrapped form. In a cluster
-with such members, petcd therefore writes the bare form too. It adds the JSON field `petcdVersion`,
-which etcd ignores.
+with such members, petcd therefore publishes its own attributes in the bare form. petcd adds the
+field `petcdVersion` to the JSON, and etcd ignores that field.
 
 Source: etcd 3.5's apply_v2.go.
 """
@@ -31,7 +31,7 @@ _PETCD_VERSION = "petcdVersion"
 
 
 def request_id_of(data: bytes) -> int:
-    """Return an entry's request ID, with or without the InternalRaftRequest wrapper.
+    """Return an entry's request ID, whether or not the entry is an InternalRaftRequest.
 
     Raises DecodeError.
     """

@@ -43,7 +43,10 @@ class TimedOutByConnectionLoss(TimedOut):
 
 
 class ResponseLost(Exception):
-    """A write was applied, but a snapshot replaced the store before its response was complete."""
+    """A write was applied, but its response cannot be built.
+
+    The member installed a snapshot, which replaced the store, before the response was complete.
+    """
 
 
 class NotLeader(RequestError):
@@ -91,10 +94,12 @@ class V2NotWritable(RequestError):
 
 
 class MemberTooOld(RequestError):
-    """A member is too old for authentication: it would apply writes that others reject.
+    """A member's version is too old for a cluster with authentication enabled.
 
-    `version` is the old member's version, or "" if it does not respond. `is_found` means that
-    authentication is already enabled, so the local member must exit.
+    Such a member skips permission checks on apply, so it would apply writes that the other members
+    reject. `version` is the old member's version, or "" if it does not respond. `is_found` is true
+    if the old member was discovered when authentication was already enabled, in which case the
+    local member must exit.
     """
 
     def __init__(self, name: str, version: str, *, is_found: bool = False) -> None:

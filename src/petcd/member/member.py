@@ -89,8 +89,9 @@ class Member:
         self._first_commit_term = 0
         self._was_leader = False
         self.leader_changes = 0
-        # Counts the applied entries, except puts that were applied in bulk. The counted entries can
-        # change any state.
+        # Counts the applied entries, except puts that were applied in bulk. Bulk puts change only
+        # keys, so while this count is unchanged, no entry has changed leases, users, alarms or
+        # membership.
         self.others_applied = 0
         # The time at which this member learned of the current leader. While there is no leader, it
         # keeps the value for the previous leader.
@@ -149,7 +150,9 @@ class Member:
     def propose_conf_change(self, change: ConfChange) -> None:
         """Propose a Raft configuration change. Raises NoLeader.
 
-        As in etcd's Raft, a change that cannot be proposed now is silently dropped.
+        As in etcd's Raft, a change is dropped without an error if another change is still pending.
+        The leader also drops a change if the voters have changed since the change was checked for
+        quorum safety.
         """
         if self._is_outdated(change.context):
             return
@@ -168,9 +171,10 @@ class Member:
         self.node.step(message)
 
     def _is_outdated(self, change: bytes) -> bool:
-        """Return whether the leader must drop a membership change as outdated.
+        """Return whether this member is the leader and must drop a membership change as outdated.
 
-        A change is outdated if the voters have changed since its quorum check.
+        Before a change is proposed, a member checks that the cluster would keep its quorum. The
+        change is outdated if the set of voters has changed since that check.
         """
         return self.is_leader and is_outdated(change, self.membership.members())
 
@@ -212,7 +216,10 @@ class Member:
         return messages
 
     def take_read_states(self) -> list[ReadState]:
-        """Take the confirmed read indexes since the last Ready, without waiting for the WAL."""
+        """Take the read indexes that Raft has confirmed since the last Ready.
+
+        Linearizable reads can thus proceed without waiting for the current WAL write to finish.
+        """
         raft = self.node.raft
         states, raft.read_states = raft.read_states, []
         return states

@@ -1,7 +1,7 @@
 """The message that publishes a petcd member's attributes: etcd's message plus one field.
 
-etcd ignores the extra field and never writes it. Members can thus tell which of their peers run
-petcd, and therefore store v2 and v3 data together.
+etcd ignores the extra field and never writes it, so the field shows which members run petcd. This
+matters because petcd keeps v2 and v3 data in one store, whereas etcd keeps them separate.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Applies consecutive plain puts (puts without a lease or options) in the Raft log in bulk.
 
-Such a sequence is called a run. A run ends at the first entry that is not a plain put, overwrites a
-key that has a lease, or would reach the quota. The effect equals calling `Applier.apply` on each
-entry, regardless of where runs begin and end. A test verifies this.
+Such a sequence is called a run. A run ends before the first entry that is not a plain put,
+overwrites a key that has a lease, or would reach the quota. Applying a run has the same effect as
+calling `Applier.apply` on each entry, so members get the same data even if they split the log into
+different runs. A test verifies this.
 
 Alarms and permissions are not checked here. `Applier` uses runs only when no alarm is active and
 authentication is disabled.
@@ -21,8 +22,9 @@ PUT_TAG: Final = 0x22  # Protobuf tag of InternalRaftRequest.put.
 # The cache of parsed puts is keyed by the entry's bytes. Entries longer than this take more time to
 # hash than to parse, so they are not cached.
 KNOWN_BYTES_MAX: Final = 1024
-# Limits of the caches of parsed puts, enough for several batches of proposals. A full cache is
-# cleared, which drops proposals that were never committed.
+# Size limits of the two caches of parsed puts: the number of single puts, and the bytes of batched
+# puts. Each limit is enough for several batches of proposals. A full cache is cleared, so proposals
+# that are never committed do not accumulate.
 KNOWN_MAX: Final = 10_000
 BATCHED_BYTES_MAX: Final = 8 << 20
 
@@ -34,7 +36,8 @@ PlainPut = tuple[Any, ...]
 class Revisions:
     """The outcome of a batch of puts, which got consecutive revisions starting at `first`.
 
-    It is reported once, with the request ID of the batch's first put.
+    The whole batch has this single outcome, which is reported under the request ID of its first
+    put.
     """
 
     def __init__(self, first: int) -> None:
@@ -124,9 +127,10 @@ class PutRuns:
         return outcomes, headroom_bytes
 
     def _take_batch(self, entries: list[Entry], start: int) -> _Batch | None:
-        """Return the cached batch of puts that begins at `entries[start]`, or None.
+        """Remove the batch of puts that begins at `entries[start]` from the cache, and return it.
 
-        The batch is returned only if its entries are consecutive and none of its keys has a lease.
+        Returns None if no such batch is cached, if the log does not contain all of the batch's puts
+        consecutively, or if one of the batch's keys has a lease.
         """
         batch = self._batches.pop(entries[start].data, None)
         if batch is None:

@@ -1,7 +1,8 @@
 """Handlers for the Raft entries that change users and roles.
 
-The constants are field numbers of InternalRaftRequest. The read-only requests (1013, 1102, 1106,
-1107, 1202) have no handler: they change nothing and matter only to the member that proposed them.
+The constants are field numbers of InternalRaftRequest. The read-only requests (fields 1013, 1102,
+1106, 1107 and 1202), which etcd also writes to the log, have no handler. They change nothing, and
+only the member that proposed them needs their result.
 """
 
 from collections.abc import Callable

@@ -9,26 +9,30 @@ older rows and index records are deleted::
                3 put   4 tombstone   9 put            keeps 9
 
 Reads below C are rejected as soon as the compaction is applied. The rows are deleted afterwards, in
-time slices. Two keys in the meta bucket record the progress: ``scheduledCompactRev`` is written
-when the compaction is applied, and ``finishedCompactRev`` when the last row is deleted. If the two
-differ after a crash, the compaction resumes at the next start. A new compaction that arrives while
-one is running raises the target revision of the running one.
+time slices of a few milliseconds. Two keys in the meta bucket record the progress:
+``scheduledCompactRev`` is written when the compaction is applied, and ``finishedCompactRev`` when
+the last row is deleted. If the two differ after a crash, the compaction resumes at the next start.
+If a new compaction is applied while an earlier one is still deleting rows, the earlier one
+continues up to the new revision.
 
-The key index's queues of superseded revisions and of tombstones serve as the work list, so the cost
-depends on the number of deleted rows, not on the number of keys. A key's rows are deleted oldest
-first, so a crash never leaves an old value without its tombstone.
+The key index keeps queues of superseded revisions and of tombstones. A compaction finds the rows to
+delete in these queues, so its cost depends on the number of deleted rows, not on the number of
+keys. A key's rows are deleted oldest first, so a crash never leaves an old value without its
+tombstone, which would bring a deleted key back.
 
-If the previous compaction has finished, a compaction first hashes the history between the two
-compact revisions. etcd members compute this hash too, to compare their data with each other.
-``Compactor.hashes`` holds the last ten hashes. Hashing reads every row up to C once;
-``hash_compactions=False`` disables it.
+Before it deletes rows, a compaction hashes the history between the previous compact revision and C.
+The hash is skipped if the previous compaction is still running. etcd members compute this hash too,
+to compare their data with each other. ``Compactor.hashes`` holds the last ten hashes. Hashing reads
+every row up to C once; ``hash_compactions=False`` disables it.
 
-Invariant: trimming never goes past ``space.trim_revision()``, so a reader that has pinned a
-revision is safe. A pin delays a compaction only until the reader releases it.
+Invariant: a compaction never deletes a row that a read in progress still needs. Such a read pins
+its revision, and rows are deleted only up to ``space.trim_revision()``, which is at most the lowest
+pinned revision. The compaction continues when the reader releases the pin.
 
-A failed call of ``Compactor.step`` leaves rows that are no longer in the index. Every later call
-therefore raises the same error. Otherwise the error could be lost in whichever caller happened to
-run the step, such as a hash request.
+A failed call of ``Compactor.step`` leaves rows in the backend that are no longer in the index.
+Every later call therefore raises the same error. Otherwise only the caller that happened to run the
+failing step, such as a HashKV request, would see the error, and the member would continue with the
+leftover rows.
 
 The caller decides when to call ``step``. Compaction does not return disk space to the file system.
 
@@ -56,10 +60,12 @@ from petcd.mvcc.revision import (
     row_key,
 )
 
-# Work per time slice, counted as queue entries plus rows. Each costs 2 to 4 us.
+# Limits the work of one `Compactor.step`: the number of index queue entries that it processes plus
+# the rows that it deletes. Each entry or row costs 2 to 4 us.
 SLICE_WORK: Final = 400
-# Maximum rows of one key deleted per compaction queue entry. The limit leaves no rows behind,
-# because each row has its own queue entry.
+# The maximum number of one key's rows that are deleted for one entry of the compaction's work
+# queue. The queue has an entry for every row to delete, so later entries delete the key's remaining
+# rows.
 KEY_ROWS_MAX: Final = 64
 # The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10
@@ -107,11 +113,11 @@ class Compactor:
         space.index.turnover.forget(revision)
 
     def step(self) -> bool:
-        """Run one time slice of the compaction. Return False if no work is left.
+        """Run the compaction for about 2 ms. Return False if no work is left.
 
-        While a reader has pinned the revisions to be deleted, this returns True without making
-        progress. If the backend raises an exception, every later call raises it again; only a
-        restart retries the work.
+        While a read in progress still needs the rows to be deleted, this returns True without
+        making progress. If the backend raises an exception, every later call raises that exception
+        again. The compaction is then retried only after the member restarts.
         """
         if self._failure is not None:
             raise self._failure
@@ -164,7 +170,10 @@ class Compactor:
             work += 1 + self._drop(tombstones.pop(), until)
 
     def _drop(self, key: bytes, until: int) -> int:
-        """Delete some of the key's oldest rows and return how many were deleted."""
+        """Delete up to ``KEY_ROWS_MAX`` of the key's rows that a compaction at ``until`` discards.
+
+        The oldest rows are deleted first. Returns the number of deleted rows.
+        """
         delete = self._space.backend.delete
         dropped = self._space.index.trim(key, until, KEY_ROWS_MAX)
         for main, sub, is_tombstone in dropped:

@@ -2,7 +2,8 @@
 
 The classes have no user-facing text: the API layer translates them into etcd's status codes and
 messages. The errors depend only on the request and the replicated state, so every member raises the
-same error for the same log entry. No error is raised after a write has begun.
+same error for the same log entry. The store raises them before it starts writing, so a rejected
+request changes nothing.
 """
 
 from __future__ import annotations
@@ -13,7 +14,11 @@ class MvccError(Exception):
 
 
 class Compacted(MvccError):
-    """The requested revision is below the compact revision (for a compaction: at or below it)."""
+    """The requested revision has been compacted.
+
+    A read fails if its revision is below the compact revision. A compaction request also fails if
+    its revision equals the compact revision.
+    """
 
     def __init__(self, requested: int, compacted: int) -> None:
         super().__init__(requested, compacted)

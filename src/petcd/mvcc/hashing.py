@@ -9,9 +9,10 @@ excluded, so that the hash does not depend on whether a member has finished comp
 * A tombstone exactly at C, which older etcd versions delete and newer versions retain.
 
 The hash is a pure function of the rows in the key bucket. It is computed in time slices and may run
-on a database snapshot in another thread. The bucket must contain all rows up to R and none of the
-rows that the compaction at C deletes. The bucket is scanned twice: first the rows above C, to find
-the rewritten keys, and then all rows.
+on a database snapshot in another thread. The caller must ensure that the compaction at C has
+deleted all its rows, and that no other row up to R is missing from the bucket. The bucket is
+scanned twice. The first scan covers the rows above C, to find the keys that were written again. The
+second scan covers all rows up to R and computes the hash.
 
 The Hash RPC, which covers all buckets, is implemented elsewhere.
 
@@ -89,10 +90,11 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
 
 
 def _rewritten(rows: list[tuple[bytes, bytes]], compacted: int) -> list[bytes]:
-    """Return the keys of the rows that may supersede a row at or below ``compacted``.
+    """Return the keys for which a row in ``rows`` may supersede a row at or below ``compacted``.
 
-    A put cannot do so if its key was created after ``compacted``. A tombstone, whose create
-    revision is 0, always may.
+    A put is skipped if its create revision is above ``compacted``, because it cannot overwrite such
+    an old row. A tombstone does not store a create revision (the field is 0), so its key is always
+    returned.
     """
     metas = [decode_kv_key_meta(kv) for _, kv in rows]
     return [meta[0] for meta in metas if meta[1] <= compacted]

@@ -3,17 +3,17 @@
     revisions   key -> the revisions of its hidden rows, ascending
     live        sorted list of the keys whose current value is hidden
 
-Hidden rows remain in the key bucket, in hashes and in snapshots, because those must be identical on
-members that do not hide rows. They are omitted only from responses: ranges, counts, events and
-previous values. Comparisons and deletes do see hidden rows, because their effects must be the same
-on every member.
+Hidden rows remain in the key bucket, in hashes and in snapshots, because that data must match the
+data of members that do not hide rows, such as etcd members. The rows are omitted only from
+responses: ranges, counts, events and previous values. Transaction comparisons and deletes do see
+hidden rows, because a write must have the same effect on every member.
 
 Invariants: a hidden row is a put, or the tombstone that directly follows a hidden put. A put is
 visible unless ``hide`` is called for it, even if it overwrites a hidden value. If there are no
-hidden rows, the only cost is a check for an empty dictionary.
+hidden rows, this feature costs reads and writes only a check for an empty dictionary.
 
-The v2 API layer (``petcd.member.v2``) decides which rows to hide, and hides them again after a
-restart.
+Which rows are hidden is tracked only in memory. The v2 API layer (``petcd.member.v2``) decides
+which rows to hide, and hides them again after a restart.
 """
 
 from __future__ import annotations
@@ -65,7 +65,11 @@ class HiddenRows:
         self.live.add(key)
 
     def hide_loaded(self, index: KeyIndex, key: bytes, main: int) -> None:
-        """Hide the put at ``main`` unless it was compacted. Calls may come in any order."""
+        """Hide the key's put at revision ``main``, which was loaded from the backend.
+
+        If that value was later deleted, its tombstone is hidden too. Nothing happens if the put was
+        compacted. The caller may hide a key's revisions in any order.
+        """
         found = index.at(key, main)
         if found is None or found[0] != main or self.has(key, main):
             return

@@ -1,8 +1,9 @@
 """Reads past changes from the key bucket, and the previous value of a changed key.
 
 Rows are append-only, so a scan may pause for any length of time and resume after the last row it
-read. A scan does not notice when a compaction deletes rows ahead of it. A caller that needs the
-complete history must compare its position with ``compact_revision``.
+read. A scan does not notice when a compaction deletes rows that it has not reached yet. A caller
+that needs the complete history must therefore check, after each pause, that its next revision is
+not below ``compact_revision``.
 
 The watch modules decide which changes a watcher receives.
 """
@@ -34,7 +35,7 @@ def read_history(space: KeySpace, start: int, end: int, with_prev: bool) -> Iter
     low, high = main_bound(start), main_bound(end)
     for rows in space.backend.scan_chunks(KEY_BUCKET, low, high, CHUNK_ROWS):
         for row, kv in rows:
-            if kv:  # a placeholder from --bump-revision is empty (see the `loading` module)
+            if kv:  # skip the empty row that `snapshot restore --bump-revision` writes
                 yield _change(space, row, kv, with_prev)
 
 
@@ -50,7 +51,10 @@ def _change(space: KeySpace, row: bytes, kv: bytes, with_prev: bool) -> Change:
 
 
 def prev_kv(space: KeySpace, change: Change) -> bytes | None:
-    """Return the encoded KeyValue before a change, or None if it is absent, hidden or compacted."""
+    """Return the encoded KeyValue that a changed key had before the change.
+
+    Returns None if the key did not exist, or if that value is compacted or hidden from v3 clients.
+    """
     prev = change.prev_revision
     if prev is None or change.revision - 1 < space.compact_revision:
         return None

@@ -15,18 +15,19 @@ Invariants:
 * ``history[key]`` holds all retained revisions of the key except the live one, in ascending order.
   All are older than the live revision. The last record of a deleted key is a tombstone.
 * ``ordered`` = sorted(live) and ``dead`` = sorted(history - live).
-* The garbage collector tracks no per-key object. Entries are bytearrays, or tuples of ints and
-  bytes, which the collector untracks on its first pass. The fifth element of a ``live`` tuple is
-  the dict's own key object, so that all other structures can share that object. The extra element
-  is free: tuples of four and five elements both take 80 bytes.
+* Python's garbage collector does not have to scan any per-key object. Entries are bytearrays, which
+  it never tracks, or tuples of ints and bytes, which it stops tracking after its first pass.
+* The fifth element of a ``live`` tuple is the same bytes object as the dict's key, so that all
+  other structures can share that object instead of holding copies. The extra element costs no
+  memory: tuples of four and five elements both take 80 bytes.
 * ``superseded`` lists (main, key) for each revision that was superseded at ``main``, and
-  ``tombstones`` lists (main, key) for each tombstone, both in revision order. A compaction at C
-  therefore finds its work without scanning other keys: the revisions superseded at or below C, and
-  the tombstones below C.
+  ``tombstones`` lists (main, key) for each tombstone, both in revision order. A compaction at
+  revision C therefore does not scan all keys. It takes the entries at or below C from
+  ``superseded``, and the entries below C from ``tombstones``.
 
 A read at a revision uses the newest record at or below that revision. If the record is a tombstone,
-the key did not exist. This is correct for all revisions at or above the one to which the index has
-been trimmed.
+the key did not exist. This lookup is correct for every revision at or above the highest revision
+that was passed to ``trim``.
 
 The index does not read or write rows, track leases or decide when to trim.
 
@@ -82,7 +83,11 @@ class RevisionQueue:
         return self._mains[self._head]
 
     def newest(self) -> int:
-        """Return the highest main revision, counting recently popped entries, or 0 if none."""
+        """Return the main revision of the last entry that was pushed.
+
+        That entry may already have been popped. Returns 0 if nothing was pushed, or if all entries
+        were popped and their memory was freed.
+        """
         return self._mains[-1] if self._mains else 0
 
     def pop(self) -> bytes:
@@ -131,10 +136,11 @@ class KeyIndex:
             self._succeed_tombstone(key, main)
 
     def _succeed_tombstone(self, key: bytes, main: int) -> None:
-        """Record that a put at ``main`` supersedes the key's tombstone.
+        """Queue the key's tombstone for compaction if the key is put again in the same revision.
 
-        This matters only if the delete and the put share a main revision. An older tombstone needs
-        no queue entry, because any compaction that reaches the put already deletes that tombstone.
+        A compaction at ``main`` normally retains a tombstone at ``main``, but must delete this one,
+        because the put supersedes it. An older tombstone needs no extra queue entry, because any
+        compaction that reaches the put already deletes that tombstone.
         """
         records = self.history[key]
         if _unpack_from(records, len(records) - RECORD_BYTES)[0] == main:
@@ -187,9 +193,9 @@ class KeyIndex:
         self.dead = SortedKeys(key for key in self.history if key not in self.live)
 
     def finish_load_steps(self) -> Generator[None, None, None]:
-        """Build the sorted key lists in time slices, which takes longer than ``finish_load``.
+        """Build the sorted key lists like ``finish_load``, but yield every few milliseconds.
 
-        Each time slice lasts a few milliseconds.
+        This takes longer in total than ``finish_load``, but lets other work run in between.
         """
         self.ordered, self.dead = SortedKeys(), SortedKeys()
         for count, key in enumerate(self.live, 1):
@@ -262,9 +268,10 @@ class KeyIndex:
 
         If keys are created or deleted during the iteration, yield None and stop.
 
-        Dict order roughly matches the order in memory, so the CPU can prefetch the keys. In key
-        order, nearly every key is a cache miss. A dict iterator detects a change of size, but not
-        an equal number of insertions and deletions, so this method also checks for new tombstones.
+        Dict order is faster than sorted order. It roughly matches the order of the keys in memory,
+        so the CPU can prefetch them, whereas in sorted order nearly every key is a cache miss. A
+        dict iterator detects a change of size, but not an equal number of insertions and deletions,
+        so this method also checks for new tombstones.
         """
         keys, newest = iter(self.live), self.tombstones.newest()
         while self.tombstones.newest() == newest:

@@ -2,17 +2,18 @@
 
 ``KeySpace`` holds the replicated state of the key-value store. The range, txn, compaction and
 hashing modules operate on it, and ``Store`` is its external interface. A write updates the row in
-the backend, the index, the lessor and the list of changes for watchers. A write never fails,
-because the request has already been checked.
+the backend, the index, the lessor and the list of changes for watchers. The write methods never
+reject a request, because the caller has already checked it.
 
 Invariants:
 
-* The (main, sub) of every live entry and every history record has a row in the key bucket.
+* For every revision (main, sub) in the index, current or older, the key bucket has a row.
 * ``lease_of[key]`` is the lease of the key's current value. Keys without a lease are absent.
 * ``revision`` is the newest completed revision. Writes in progress use main = revision + 1.
-* The index is never trimmed past ``compact_revision`` or past the lowest revision in ``pins``. An
-  incremental read pins its revision, and so finds every key's index record and row at that revision
-  regardless of later writes and compactions.
+* Compaction removes only data that no read at ``compact_revision`` or at a revision in ``pins``
+  needs. A read that spans several event-loop iterations adds its revision to ``pins``. It therefore
+  finds every key's index record and row at that revision, regardless of later writes and
+  compactions.
 
 The callers advance ``revision``, check requests and implement transactions.
 """
@@ -122,7 +123,8 @@ class KeySpace:
     def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
         """Put each key at its own revision, starting at revision ``first``.
 
-        The keys must not currently have a lease, and none is attached.
+        The caller must ensure that none of the keys currently has a lease. The new values are
+        written without a lease.
         """
         index, changes, hidden = self.index, self.changes, self.hidden.revisions
         live, encoder = index.live, self._encoder
@@ -210,5 +212,8 @@ class KeySpace:
         self.pins.remove(revision)
 
     def trim_revision(self) -> int:
-        """Return the revision up to which the index and the rows may be trimmed now."""
+        """Return the highest revision up to which compaction may delete old versions now.
+
+        This is the compact revision, or the revision of a read in progress if that is lower.
+        """
         return min([self.compact_revision, *self.pins])

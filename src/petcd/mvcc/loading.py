@@ -5,10 +5,11 @@ key, create revision, version and lease of each KeyValue are decoded.
 
 `snapshot restore --bump-revision` writes a row with an empty value as a placeholder for the store's
 starting revision. As in etcd, that row is indexed under the empty key, which no client can request.
-The row therefore survives compaction, and hashes match etcd's.
+No write can supersede the row, so it survives compaction as it does in etcd, and the hashes match.
 
-The store's revision is that of the last row, but never lower than a scheduled compaction. The
-newest rows may be tombstones that were compacted away, and a revision must never be reused.
+The store's revision is set to the revision of the last row, or to the compact revision if that is
+higher. The compact revision can be higher because the newest rows may have been tombstones that the
+compaction deleted. Their revisions must not be assigned again.
 
 The caller resumes an interrupted compaction, using the compaction revisions read here.
 """
@@ -24,11 +25,13 @@ from petcd.mvcc.revision import KEY_BUCKET, META_BUCKET, ROW_BYTES, unpack_row
 from petcd.mvcc.turnover import Turnover
 from petcd.wire.hot import decode_kv_key_meta
 
-# Keys in the meta bucket, as in etcd. Their values are row keys with sub revision 0.
+# The keys under which etcd stores the revisions of the last scheduled and the last finished
+# compaction, in the meta bucket. Each revision is encoded like a key of the key bucket, with sub
+# revision 0.
 SCHEDULED_COMPACT: Final = b"scheduledCompactRev"
 FINISHED_COMPACT: Final = b"finishedCompactRev"
 
-# Rows read between two progress reports, which takes 1 to 3 ms.
+# The number of rows that `load_steps` reads between two yields. Reading them takes 1 to 3 ms.
 CHUNK_ROWS: Final = 500
 
 
@@ -103,9 +106,9 @@ def created_key(kv: bytes, varint_bytes: int) -> bytes:
     length of the mod revision's varint. The result is also b"" for keys of 128 bytes or more and
     for values of 16 KiB or more.
     """
-    # A create revision whose varint is shorter than the mod revision's cannot be mistaken for an
-    # equal one. The check for the tag 0x18 then falls inside the mod revision's varint, where every
-    # byte but the last is above 127.
+    # The offsets below assume that the create revision's varint is as long as the mod revision's.
+    # If it is shorter, the check for the mod revision's tag (0x18) reliably fails: that check then
+    # reads a byte inside the mod revision's varint, where every byte but the last is above 127.
     if not kv:
         return b""
     create = kv[1] + 3  # offset of the create revision (field 2), if the key is short

@@ -12,21 +12,21 @@ any other revision      look up every live or deleted key of the range at that r
 
 ``range_steps`` is a generator that returns the result. It yields after every ``SLICE_KEYS`` keys (1
 to 2 ms of work), or after fewer keys if the values are large. Keys may be written, deleted or
-compacted between two time slices. The result is still consistent, because:
+compacted while the generator is paused. The result is still consistent, because:
 
 1. The revision R is fixed before the first yield and stays pinned until the end, so compaction does
    not remove the index records or rows that R needs.
 2. Rows are immutable, and each key's (main, sub) comes from an index lookup at R, whose result does
    not change while R is pinned.
-3. The scan resumes after the last key it saw and covers both live and deleted keys. A key that
-   exists at R stays in one of those two lists until R is unpinned.
+3. The scan resumes after the last key it saw, and covers the index's lists of both live and deleted
+   keys. A key that exists at R stays in one of those two lists until R is unpinned.
 
-A generator that is closed or dropped before the end releases its pin.
+A generator that is closed or garbage-collected before the end releases its pin.
 
 Limit, filter and sort are applied in the same order as in etcd. With a sort order or a filter, the
-limit applies to the filtered and sorted result. With a sort target but no sort order, the first
-``limit + 1`` keys are sorted and then truncated. Ties stay in key order (etcd leaves their order
-unspecified).
+limit applies to the filtered and sorted result. With a sort target but no sort order or filter,
+only the first ``limit + 1`` keys in key order are sorted, and the result is then truncated to
+``limit``. Ties stay in key order (etcd leaves their order unspecified).
 
 Linearizability, permissions, request validation (``validation``) and response headers are handled
 elsewhere.
@@ -62,9 +62,9 @@ class RangeResult:
     """The result of a range request.
 
     Attributes:
-        kvs: The encoded KeyValues. If the caller requested a framed result, each element holds
-            several KeyValues with
-            their RangeResponse tags and lengths, so the elements can be copied into the response.
+        kvs: The encoded KeyValues, one per element. If the caller passed ``framed=True``, each
+            element instead holds several KeyValues, each prefixed with its protobuf tag and length,
+            so that the elements can be copied directly into a RangeResponse.
         more: Whether the limit truncated the result.
         count: The number of keys in the whole range.
         revision: The store's current revision.
@@ -134,7 +134,8 @@ def range_later(
 ) -> Steps:
     """Read a range in time slices, prefixing each KeyValue with ``tag`` and its length.
 
-    The first ``next`` only pins the revision, which protects it from compaction.
+    The first ``next`` reads no values; it only protects the revision from compaction. The caller
+    can therefore start the generator now and finish the read later.
     """
     revision = resolve_revision(request.revision, current, space.compact_revision)
     space.pin(revision)
@@ -149,14 +150,20 @@ def range_later(
 def pinned_range_steps(
     space: KeySpace, request: RangeRequest, revision: int, current: int, framed: bool
 ) -> Steps:
-    """Read a range in time slices, at a revision that the caller has resolved and pinned."""
+    """Read a range at ``revision`` in time slices.
+
+    The caller must have checked that ``revision`` is readable, and must protect it from compaction
+    with ``space.pin`` until the read ends.
+    """
     return _Reader(space, request, revision, current, RANGE_KVS if framed else b"").steps()
 
 
 def walk(space: KeySpace, start: bytes, end: bytes, revision: int) -> Iterator[list[Entry]]:
-    """Yield the entries in [start, end) at a pinned revision, ``SLICE_KEYS`` keys at a time.
+    """Yield the index entries in [start, end) at ``revision``, ``SLICE_KEYS`` keys at a time.
 
-    Entries from the history have only their (main, sub); their create revision and version are 0.
+    The caller must keep ``revision`` pinned against compaction. If a key was overwritten or deleted
+    after ``revision``, its entry has 0 as create revision and version, because the index stores
+    these fields only for current values.
     """
     after = False
     while True:
@@ -170,7 +177,8 @@ def walk(space: KeySpace, start: bytes, end: bytes, revision: int) -> Iterator[l
 def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]:
     """Return the index entries of the given keys that exist at ``revision``.
 
-    Entries from the history have only their (main, sub); their create revision and version are 0.
+    If a key was overwritten or deleted after ``revision``, its entry has 0 as create revision and
+    version, because the index stores these fields only for current values.
     """
     index = space.index
     live = index.live
@@ -187,7 +195,11 @@ def entries_at(space: KeySpace, keys: list[bytes], revision: int) -> list[Entry]
 
 
 def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
-    """Encode a live entry as a KeyValue without its value. Return b"" for any other entry."""
+    """Encode an index entry as a KeyValue without a value, without reading the backend.
+
+    Returns b"" if the entry is not the key's current version, because the index then lacks some
+    fields.
+    """
     create, version, main, _, key = entry
     if space.index.live.get(key) is not entry:
         return b""
@@ -195,11 +207,12 @@ def kv_from_memory(space: KeySpace, entry: Entry) -> bytes:
 
 
 class _Reader:
-    """Executes one range request. ``_kvs`` and ``_read`` grow with each time slice.
+    """Executes one range request.
 
-    For a read at the latest revision, the constructor sets ``_count`` to the number of keys in the
-    range. For an older revision or a single key, ``_count`` is -1. ``_hides`` is true if that range
-    contains hidden keys.
+    ``_kvs`` collects the encoded result, and ``_read`` counts the KeyValues in it. For a read at
+    the latest revision, the constructor sets ``_count`` to the number of keys in the range. For an
+    older revision or a single key, ``_count`` is -1. ``_hides`` is true if the constructor counted
+    the range and found keys in it that are hidden from v3 clients.
     """
 
     __slots__ = (
@@ -218,7 +231,10 @@ class _Reader:
     def __init__(
         self, space: KeySpace, request: RangeRequest, revision: int, current: int, tag: bytes
     ) -> None:
-        """`tag` is the protobuf tag that frames each KeyValue, or empty for an unframed result."""
+        """`tag` is the protobuf tag to write, with a length, before each KeyValue in the result.
+
+        If `tag` is empty, the KeyValues get no tag or length.
+        """
         self._space = space
         self._request = request
         self._revision = revision
@@ -272,10 +288,12 @@ class _Reader:
         return (yield from self._by_walk())
 
     def _by_turnover(self) -> Generator[None, None, RangeResult | None]:
-        """Read a recent revision in key order, using the recently created and deleted keys.
+        """Read a range at a recent revision, in key order.
 
-        Returns None without yielding if ``index.turnover`` does not reach back to that revision, or
-        if any rows are hidden from v3 clients.
+        The keys at that revision are the current keys, minus those created since, plus those
+        deleted since. Returns None without yielding if ``index.turnover``, which records these
+        creations and deletions, does not reach back to the revision, or if any rows are hidden from
+        v3 clients.
         """
         request, index = self._request, self._space.index
         start, end = request.key, open_end(request.range_end)
@@ -316,7 +334,10 @@ class _Reader:
         return self._result(False, 1)
 
     def _by_rank(self, low: int, high: int, wanted: int) -> list[Entry]:
-        """Return the first (or, if descending, last) ``wanted`` entries of ranks [low, high)."""
+        """Return the entries of the first ``wanted`` live keys at sorted positions [low, high).
+
+        For a descending sort, return the last ``wanted`` entries instead, in reverse order.
+        """
         index = self._space.index
         if self._request.sort_order == SortOrder.DESCEND:
             keys = index.ordered.by_rank(high - wanted, high)[::-1]
@@ -326,7 +347,7 @@ class _Reader:
         return [live[key] for key in keys]
 
     def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
-        """Read the first ``wanted`` keys of the range, which has at least that many."""
+        """Read the first ``wanted`` keys of the range. The range must have at least that many."""
         for entries in self._walk():
             yield from self._emit(entries[: wanted - self._read])
             if self._read == wanted:
@@ -382,7 +403,7 @@ class _Reader:
         return picked, count
 
     def _complete(self, entries: list[Entry]) -> Generator[None, None, list[Entry]]:
-        """Fill in the create revision and version of history entries by reading their rows."""
+        """Fill in the create revision and version of entries for old values, from their rows."""
         completed: list[Entry] = []
         left = SLICE_BYTES
         for entry in entries:

@@ -1,12 +1,13 @@
 """Reads a range one chunk at a time, at the client's pace, for RangeStream.
 
-Each chunk is read in a single time slice, so no write or compaction can interleave with it. Nothing
-is pinned between chunks, so a slow client does not hold up compaction. All chunks are read at the
-same revision. If that revision is compacted in the meantime, the next read raises Compacted, as in
-etcd.
+Each chunk is read without yielding to the event loop, so no write or compaction can interleave with
+it. All chunks are read at the same revision. That revision is not protected from compaction between
+chunks, so a slow client does not delay compaction. If the revision is compacted in the meantime,
+the next read raises Compacted, as in etcd.
 
 Each chunk resumes after the last key that the previous chunk examined. The caller enforces the
-limit of the whole stream and counts the omitted keys. Sorting and filters are not supported.
+request's ``limit`` across all chunks, and counts the keys beyond that limit. Sorting and filters
+are not supported.
 """
 
 from __future__ import annotations
@@ -29,8 +30,9 @@ from petcd.wire.varint import uvarint
 class RangeChunk:
     """One chunk of a streamed range.
 
-    ``kvs`` holds ``count`` KeyValues, each with its RangeResponse tag and length. The next chunk
-    starts after ``last_key``, which is empty at the end of the range.
+    ``kvs`` holds ``count`` encoded KeyValues, each prefixed with the protobuf tag of
+    RangeResponse.kvs and its length. The next chunk starts after ``last_key``, which is empty at
+    the end of the range.
     """
 
     __slots__ = ("count", "kvs", "last_key")

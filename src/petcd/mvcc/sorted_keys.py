@@ -1,5 +1,8 @@
 """A sorted set of keys with rank queries. New keys are sorted lazily, when they are first read.
 
+The keys are stored in blocks of adjacent keys, called runs. The keys that separate the runs are
+called bounds, and keys that were added to a run but are not sorted yet are called fresh.
+
     bounds         b1        b2              run n holds the keys in [bound n, bound n + 1)
     runs     [keys]    [keys]    [keys]      sorted
              [fresh]   [fresh]   [fresh]     in insertion order
@@ -25,11 +28,11 @@ from typing import Final
 # size takes about 0.3 ms.
 RUN_KEYS: Final = 512
 GROUP_RUNS: Final = 32
-# Up to this many newly added keys are inserted by binary search, because a sort reads every key of
-# the run.
+# If a block has at most this many unsorted new keys, each is inserted by binary search. That is
+# cheaper than sorting the block, which reads all of its keys.
 FEW_KEYS: Final = 32
-# A prime that staggers the sizes at which runs split. Otherwise runs that grow at the same rate
-# would all be sorted in the same event-loop iteration.
+# A prime that gives each block of keys a different size at which it is split. Otherwise blocks that
+# grow at the same rate would all be split, and therefore sorted, in the same event-loop iteration.
 _SCATTER: Final = 197
 
 
@@ -120,7 +123,7 @@ class SortedKeys:
         return found
 
     def following(self, start: bytes) -> Iterator[bytes]:
-        """Iterate over the keys from ``start`` on, for callers without a known limit."""
+        """Iterate over the keys from ``start`` on. Unlike ``first``, this needs no limit."""
         for n in range(bisect_right(self._bounds, start), len(self._runs)):
             keys = self._runs[n].in_order()
             for at in range(bisect_left(keys, start), len(keys)):
@@ -165,9 +168,10 @@ class SortedKeys:
             at = stop
 
     def _next_of_one_run(self, keys: list[bytes], at: int) -> tuple[int, int]:
-        """Return the number of the run that ``keys[at]`` belongs to, and a position in ``keys``.
+        """Find the consecutive keys from ``keys[at]`` on that belong to one block (``Run``).
 
-        The position is that of the first key that belongs to a later run.
+        Returns the index of that block, and the position in ``keys`` of the first key that belongs
+        to a later block, or ``len(keys)`` if there is none.
         """
         bounds = self._bounds
         n = bisect_right(bounds, keys[at])

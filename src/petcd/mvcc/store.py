@@ -68,8 +68,8 @@ class DeleteOutcome:
     """The result of a delete.
 
     ``revision`` is the store's revision after the delete. ``prevs`` holds the deleted KeyValues,
-    encoded, if they were requested. If there are too many to read in one time slice, ``unread`` is
-    a generator that reads them later.
+    encoded, if they were requested. If reading them would block the event loop for too long,
+    ``prevs`` is empty and ``unread`` is a generator that reads them later.
     """
 
     __slots__ = ("deleted", "prevs", "revision", "unread")
@@ -137,10 +137,10 @@ class Store:
         return space
 
     def adopt(self, space: KeySpace) -> None:
-        """Switch to a keyspace that `read_steps` loaded.
+        """Switch to a keyspace that `read_steps` loaded from another backend.
 
-        This store's backend and lessor must already hold the keys and leases of the backend that
-        `space` was loaded from. Incremental reads in progress fail with StoreReplaced.
+        The caller must first replace the contents of this store's backend and lessor with the keys
+        and leases of that other backend. Incremental reads in progress fail with StoreReplaced.
         """
         space.backend = self._space.backend
         space.counts = self._space.counts
@@ -223,7 +223,7 @@ class Store:
         return self._space.index.ordered.first(start, end, limit)
 
     def keys_in_memory(self, count: int) -> Iterator[list[bytes] | None]:
-        """Yield all keys, ``count`` at a time. They are unsorted, which is faster.
+        """Yield all keys, ``count`` at a time, in arbitrary order, which is faster than key order.
 
         If keys are created or deleted during the iteration, yield None and stop. Some keys may then
         have been missed.
@@ -238,8 +238,8 @@ class Store:
     def first_level(self, prefix: bytes, start: bytes, limit: int) -> list[bytes]:
         """Return the first ``limit`` keys of one directory level, from ``start`` on.
 
-        ``prefix`` ends with a slash. The result contains the keys under ``prefix`` that have no
-        further slash, and the first key of each subdirectory.
+        ``prefix`` names the directory and must end with a slash. The result contains the keys under
+        ``prefix`` that have no further slash, and the first key of each subdirectory.
         """
         ordered, size = self._space.index.ordered, len(prefix)
         found: list[bytes] = []
@@ -266,12 +266,11 @@ class Store:
     def range_steps(self, request: RangeRequest, framed: bool = False) -> Steps:
         """Read a range in a generator that yields about every 2 ms and returns the RangeResult.
 
-        With ``framed``, each KeyValue already has its RangeResponse tag and length (see
-        ``RangeResult``), so the caller does not have to loop over a large result without yielding.
-
-        The result reflects the store at the first ``next``, regardless of later writes.
-        FutureRevision and Compacted are raised by the first ``next``, which also completes a small
-        range.
+        With ``framed``, each KeyValue is already prefixed with its protobuf tag and length for a
+        RangeResponse (see ``RangeResult``), so the caller does not block the event loop by adding
+        them to a large result. The result reflects the store at the first ``next``, regardless of
+        later writes. FutureRevision and Compacted are raised by the first ``next``. A small range
+        is read completely by that first call.
         """
         return self._while_current(range_steps(self._space, request, self._space.revision, framed))
 
@@ -286,7 +285,11 @@ class Store:
         return self._backend_get(KEY_BUCKET, row_key(main, sub))
 
     def prev_kv(self, change: Change) -> bytes | None:
-        """Return the encoded KeyValue before a change, or None if absent, hidden or compacted."""
+        """Return the encoded KeyValue that a changed key had before the change.
+
+        Returns None if the key did not exist, or if that value is compacted or hidden from v3
+        clients.
+        """
         return prev_kv(self._space, change)
 
     def prev_revision(self, change: Change) -> tuple[int, int] | None:
@@ -298,9 +301,10 @@ class Store:
     ) -> Iterator[Change]:
         """Yield the changes with ``start_revision <= revision < end_revision``, in order.
 
-        Rows are read in chunks, so writes may happen between two ``next`` calls. The history is
-        complete only from ``compact_revision`` on, which the caller must check before it uses each
-        batch. If ``with_prev`` is false, every ``prev_revision`` is None, which is cheaper.
+        Rows are read in chunks, so writes may happen between two ``next`` calls. Compacted changes
+        are skipped without an error. After each pause, the caller must therefore check that its
+        next revision is not below ``compact_revision``. If ``with_prev`` is false, every
+        ``prev_revision`` is None, which saves an index lookup per change.
         """
         return read_history(self._space, start_revision, end_revision, with_prev)
 
@@ -315,7 +319,10 @@ class Store:
         return main
 
     def put_each(self, keys: list[bytes], values: list[bytes]) -> None:
-        """Call `put_plain` for each of one or more keys, none of which currently has a lease."""
+        """Put each key at its own revision, like repeated calls of `put_plain`.
+
+        `keys` must not be empty, and none of the keys may currently have a lease.
+        """
         space = self._space
         space.put_each(keys, values, space.revision + 1)
         space.revision += len(keys)
@@ -448,7 +455,7 @@ class Store:
     def compact_step(self) -> bool:
         """Delete compacted rows for about 2 ms. Return False once all are deleted.
 
-        Returns True without making progress while an incremental read has pinned the rows.
+        Returns True without making progress while a read in progress still needs the rows.
         """
         return self._compactor.step()
 
@@ -460,9 +467,10 @@ class Store:
     def hash_kv_steps(self, revision: int) -> Generator[None, None, tuple[HashKV, int]]:
         """Compute HashKV up to ``revision`` (0 for the current revision), in time slices.
 
-        Returns the hash and the store's revision at the time of the call. If a compaction at
-        exactly ``revision`` has a cached hash, that hash is returned, with the previous compact
-        revision. The first ``next`` may raise Compacted or FutureRevision.
+        Returns the hash and the store's revision at the time of the call. If a recent compaction at
+        exactly ``revision`` computed a hash, that cached hash is returned. Its ``compact_revision``
+        is then the revision of the compaction before that one. The first ``next`` may raise
+        Compacted or FutureRevision.
         """
         return self._while_current(self._hash_kv_steps(revision))
 
@@ -484,8 +492,9 @@ class Store:
     def hash_job_steps(self, revision: int) -> Generator[None, None, HashJob]:
         """Prepare a job for ``hashing.hash_steps``, after finishing any running compaction.
 
-        The caller must open its database snapshot immediately after this generator returns. The
-        first ``next`` may raise Compacted or FutureRevision.
+        The caller must open the database snapshot that it will hash immediately after this
+        generator returns, before another compaction can delete rows. The first ``next`` may raise
+        Compacted or FutureRevision.
         """
         space = self._space
         current, compacted = space.revision, space.compact_revision
@@ -498,8 +507,8 @@ class Store:
         try:
             while not self._compactor.is_trimmed(compacted):
                 if not self._compactor.step():
-                    # The compaction has already finished, so the remaining rows indicate
-                    # corruption, which the hash will reveal.
+                    # The compaction is recorded as finished, yet rows that it should have deleted
+                    # remain. The data is corrupt, so compute the hash, which will reveal that.
                     break
                 yield
             exists_any = yield from exists_any_steps(space, revision)

@@ -1,11 +1,12 @@
 """Records recently created and deleted keys, to serve ranges at recent revisions cheaply.
 
 Kubernetes paginates a list at the revision of its first page, and each page reports how many keys
-remain. Without this record, every page would have to look up every live and deleted key of the
-range.
+remain. Without these records, counting the remaining keys would require a lookup of every live and
+deleted key of the range, for every page.
 
-Invariant: the records are in revision order and are complete after the revision of the first
-record, which may be a placeholder with an empty key.
+Invariant: the records are in revision order, and include every creation and deletion after the
+revision of the first record. The first record may be a placeholder with an empty key, which only
+marks that revision.
 
 Overwrites of existing keys are not recorded, and the records are not persisted.
 """
@@ -34,7 +35,7 @@ class Turnover:
         self._records.append((main, key, is_created))
 
     def forget(self, revision: int) -> None:
-        """Drop the records up to `revision`, because older revisions are no longer readable."""
+        """Drop the records up to the compact revision `revision`, which no read needs anymore."""
         records = self._records
         if records[0][0] <= revision:
             while records and records[0][0] <= revision:

@@ -9,26 +9,31 @@
 3. **Execute** the operations in order. Reads see earlier writes of the same transaction. Each
    change gets the next sub revision.
 
-The headers of the inner responses contain only a revision. A put reports the new revision. A range
-or delete reports the revision visible after it, which is the old revision until the first change.
-The header of a nested transaction is present but empty. The response is built directly as bytes,
-because the KeyValues in it are already encoded.
+The header of each operation's response contains only a revision. A put reports the transaction's
+new revision. A range or delete reports the old revision if the transaction has changed nothing up
+to and including that operation, and the new revision otherwise. The header of a nested transaction
+is present but empty. The response is built directly as bytes, because the KeyValues in it are
+already encoded.
 
 A read-only transaction runs in time slices (``read_steps``). It may read any amount of data, and
 sees the state at the moment its comparisons were evaluated.
 
-Every member applies a write transaction without yielding. Applying it reads at most one time slice
-of data; longer ranges are read afterwards, for the response (see the ``txn_response`` module).
+Every member applies a write transaction without yielding to the event loop. It therefore reads only
+about 2 ms worth of data while applying. Longer ranges are deferred: their revision is protected
+from compaction, and they are read afterwards for the response (see the ``txn_response`` module).
 Three kinds of reads cannot be deferred and, as in etcd, are limited only by the size of the store.
-The times are for 100 values of 1 MB::
+The times are for 100 values of 1 MB:
 
-    value comparisons over a range   0.05 s   they decide which branch runs
-    ranges between two changes        0.6 s   a pinned revision would show both changes
-    previous values of a delete       0.8 s   only after another change, for the same reason
+* Value comparisons over a range (0.05 s), because they decide which branch runs.
+* A range between two writes (0.6 s). Both writes share one revision, so a deferred read could not
+  see the first write without also seeing the second.
+* The previous values of a delete that follows another write (0.8 s), because no revision shows the
+  state between the two writes.
 
-Because of gaps in the duplicate-key rule (see the ``validation`` module), a put with ``ignore_*``
-can name a key that an earlier operation of the same transaction deletes. The transaction then fails
-in step 2 with KeyNotFound, as for a missing key. etcd panics in this case.
+Request validation misses some conflicts between a put and a delete of the same key (see the
+``validation`` module). A put with ``ignore_*`` can therefore name a key that an earlier operation
+of the same transaction deletes. The transaction then fails in step 2 with KeyNotFound, as for a
+missing key. etcd panics in this case.
 
 The callers validate the request, check permissions and decide whether the transaction must go
 through Raft.
@@ -91,7 +96,10 @@ _HEADER_REVISION: Final = b"\x18"
 
 
 class Branch:
-    """The chosen operations of a transaction. ``inner`` has the nested branches, by position."""
+    """The operations that a transaction's comparisons selected.
+
+    If ``ops[i]`` is a nested transaction, ``inner[i]`` is the branch selected for it.
+    """
 
     __slots__ = ("inner", "ops", "succeeded")
 
@@ -165,7 +173,8 @@ def read_steps(space: KeySpace, request: TxnRequest) -> Generator[None, None, Tx
     for revision in pinned:
         space.pin(revision)
     try:
-        # Create all readers now: they can count their keys cheaply only until the store changes.
+        # Create all readers before the first yield. A reader can count the keys in its range
+        # cheaply only while its revision is still the store's latest.
         readers = [
             pinned_range_steps(space, each, revision, current, True)
             for each, revision in zip(ranges, pinned, strict=True)
@@ -288,8 +297,8 @@ def _deletes(delete: DeleteRangeRequest, key: bytes) -> bool:
 def _check_ranges(space: KeySpace, ops: list[RequestOp]) -> None:
     """Raise FutureRevision or Compacted if one of the ranges would fail.
 
-    Outside a transaction, a negative revision means the current revision. Here it is compared with
-    the compact revision, which is -1 until the first compaction.
+    Outside a transaction, a negative revision means the current revision. In a transaction, it
+    raises Compacted if it is below the compact revision, which is -1 until the first compaction.
     """
     for op in ops:
         if op.request_range is None or op.request_range.revision == 0:
@@ -330,7 +339,7 @@ class _Run:
         self.budget_keys = SLICE_KEYS
         self.main = space.revision + 1
         self.sub = 0
-        # The response to a put without a previous value, which is identical for all puts.
+        # Every put of this transaction that returns no previous value has this same response.
         self._put_response = put_response(_HEADER_REVISION + uvarint(self.main), None)
 
     def revision(self) -> int:
@@ -449,7 +458,11 @@ def read_prev_kvs(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
 
 
 def defer_prev_kvs(space: KeySpace, request: DeleteRangeRequest) -> Steps:
-    """Pin the current revision and return a generator that reads the keys about to be deleted."""
+    """Return a generator that later reads the KeyValues that ``request`` is about to delete.
+
+    Call this before the delete. The current revision is protected from compaction until the
+    generator finishes.
+    """
     same_range = RangeRequest(key=request.key, range_end=request.range_end)
     steps = range_later(space, same_range, space.revision, _PREV_KVS)
     next(steps)

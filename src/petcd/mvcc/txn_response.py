@@ -6,10 +6,10 @@
         delete       bytes, or an Unread until `steps` has read the previous values
         txn          a nested TxnResponse
 
-A transaction is applied without yielding, but its response can be as large as the store. Only short
-reads therefore happen while it is applied. For longer reads, the revision is pinned and the data is
-read later in time slices. Only the member that received the request does so; the other members
-discard the response.
+A transaction is applied without yielding to the event loop, but its response can be as large as the
+store. Only short reads therefore happen while it is applied. For longer reads, the revision is
+protected from compaction and the data is read later in time slices. Only the member that received
+the request performs these deferred reads; the other members discard the response.
 
 The ``txn`` module decides which reads can be deferred.
 """
@@ -30,9 +30,10 @@ _DELETED: Final = b"\x10"
 
 
 class Unread:
-    """A deferred range read. Dropping the object releases its pinned revision.
+    """A range read that is deferred until after the transaction has been applied.
 
-    `parts` builds the response from the header and the result of the read.
+    The revision to read is protected from compaction until the read finishes or this object is
+    garbage-collected. `parts` builds the response from the header and the result of the read.
     """
 
     __slots__ = ("found", "header", "parts", "steps")
@@ -77,7 +78,10 @@ def joined(tag: bytes, pieces: list[Piece]) -> Piece:
 
 
 def range_parts(header: bytes, found: RangeResult) -> list[bytes]:
-    """Return the parts of an encoded RangeResponse. ``found.kvs`` must have tags and lengths."""
+    """Return the parts of an encoded RangeResponse.
+
+    Each KeyValue in ``found.kvs`` must already be prefixed with its protobuf tag and length.
+    """
     return [range_response(header, [], found.more, found.count), *found.kvs]
 
 

@@ -1,7 +1,7 @@
 r"""Request validation: the checks that do not depend on the contents of the store.
 
 Each check is a pure function that returns None or raises an exception from ``petcd.mvcc.errors``.
-The checks run in the same order as in etcd, because clients see the first failure. For a
+The checks run in the same order as in etcd, because a client sees only the first error. For a
 transaction, the order is: list lengths, each operation's keys and options, duplicate keys in
 ``success``, and duplicate keys in ``failure``.
 
@@ -9,10 +9,11 @@ The duplicate-key rule: a branch may not put a key twice, or put a key that it a
 delete also conflicts with the puts of transactions nested in its branch. The two branches of a
 nested transaction are mutually exclusive, so both may put the same key.
 
-etcd's rule has two gaps, which petcd reproduces because the log of a mixed cluster contains
-whatever the etcd members accepted. First, an unbounded delete (range end ``\0``) is not considered
-to overlap anything. Second, a put in a nested transaction is not compared with the deletes of a
-*later* nested transaction. The store executes such transactions in order.
+etcd's check of this rule misses two cases. petcd accepts these cases too, because in a mixed
+cluster it must apply every transaction that an etcd member accepted. First, an unbounded delete
+(range end ``\0``) is not considered to overlap anything. Second, a put in a nested transaction is
+not compared with the deletes of a *later* nested transaction. The store executes the conflicting
+operations of such a transaction in their listed order.
 
 Unknown sort options are rejected, as in etcd 3.6. etcd 3.5 either crashes on them or ignores them.
 

@@ -1,10 +1,11 @@
 """Sorts index entries by their values, with a merge sort that runs in time slices.
 
-    entries --(read one time slice at a time)--> sorted runs --(k-way merge)--> sorted entries
+    entries --(read and sort one batch per time slice)--> sorted runs --(k-way merge)--> result
 
-The merge reads the values again instead of retaining them. Memory holds only the values of one time
-slice and the first value of each run. For small values this is negligible. The largest values form
-runs of only one or two entries, so up to all of them are in memory, as in etcd.
+To save memory, the merge reads the values from the backend again instead of retaining them. Memory
+holds only the values of one batch and the first value of each sorted run. For small values this is
+negligible. If the values are very large, each run has only one or two entries, so up to all values
+are in memory at once, as they are in etcd.
 
 The caller selects the entries and reads their rows for the response.
 """

@@ -57,10 +57,11 @@ class EventEncoder:
         self._with_prev: dict[int, bytes] = {}
 
     def parts(self, hits: list[int], options: int) -> Iterator[Part]:
-        """Yield the events at the indexes ``hits`` that pass the filters, one response at a time.
+        """Yield the events for the changes at the indexes ``hits``, grouped into responses.
 
-        Parts are yielded oldest first. They are built lazily, because building one may read
-        previous values from the backend.
+        Changes that the NO_PUT or NO_DELETE bit in ``options`` filters out are skipped. Each
+        ``Part`` holds the events of one response, and the oldest is yielded first. Parts are built
+        lazily, because building one may read previous values from the backend.
         """
         part: Part | None = None
         size = 0

@@ -5,16 +5,18 @@
       ranges  [start, end) -> Topic     see watch_ranges
 
 A topic is the set of a group's watchers that watch exactly the same key or range. Within a topic,
-watchers are grouped by their options, so that a response is encoded once for all of them.
+watchers are grouped by their options, so that a response is encoded once for all watchers with the
+same options.
 
 Invariants:
 
-* Every watcher in a group has been sent all its events below the group's position (its next
-  revision), and none at or above it. Delivery therefore needs no per-watcher revision check.
+* A group's position is the next revision to deliver to it. Every watcher in the group has been sent
+  all its events below that revision, and none at or above it. Delivery therefore needs no
+  per-watcher revision check.
 * A watcher belongs to at most one group (`watcher.group`), in the topic for its range.
 * A topic's `hits` list is empty except between `match` and the following delivery.
 
-The hub sends responses, reads history and moves watchers between groups.
+`WatchHub` (in `watch_hub`) sends responses, reads history and moves watchers between groups.
 """
 
 from __future__ import annotations
@@ -56,9 +58,11 @@ class Outlet:
     """The sending side of a watch stream.
 
     Attributes:
-        blocked: The sink was not ready. No events are sent until it has drained.
+        blocked: True from the moment that the sink reports that it is not ready until it has
+            drained. No events are sent during that time.
         out: Responses not yet passed to the sink. Empty except during a delivery.
-        parked: The watchers that have missed events since the outlet became blocked.
+        parked: The watchers that had events while the stream was blocked. They catch up from the
+            store's history after the sink has drained.
     """
 
     __slots__ = ("blocked", "out", "parked", "sink")
@@ -151,7 +155,10 @@ class Topic:
 
 
 class WatcherGroup:
-    """Watchers that are at the same revision, indexed by key. The hub sets ``position``."""
+    """Watchers that have all received their events up to the same revision, indexed by key.
+
+    ``position`` is the next revision to deliver to them. ``WatchHub`` maintains it.
+    """
 
     __slots__ = ("_exact", "_ranges", "position", "prev_kv_count", "size")
 
@@ -200,10 +207,12 @@ class WatcherGroup:
         return [w for topic in topics for same in topic.members.values() for w in same]
 
     def match(self, changes: list[Change], deliveries_max: int) -> tuple[list[Topic], int]:
-        """Match changes to topics. Return (topics with hits, first unprocessed revision or 0).
+        """Find the watchers of each change, and append the change's index to their topic's `hits`.
 
-        Matching stops at a revision boundary once the number of deliveries (matching changes times
-        watchers) exceeds `deliveries_max`. An unwatched change costs one dictionary lookup.
+        Returns the topics that got hits, and the first revision that was not processed, or 0 if all
+        changes were processed. Matching stops at a revision boundary once the number of deliveries
+        (matching changes times watchers) exceeds `deliveries_max`. If the group watches only single
+        keys, an unwatched change costs one dictionary lookup.
         """
         exact = self._exact
         ranges = self._ranges if len(self._ranges) else None

@@ -5,9 +5,9 @@
                         (sink not ready)     v                        |     v  (sink not ready)
                                            parked ----(drained)-------'   parked
 
-    synced    the group that has all events up to the notified revision; `notify` serves it
+    synced    watchers that have all events up to `notified_revision`; `notify` sends them new ones
     cohorts   groups of unsynced watchers, each at one older revision; `catch_up_step` reads the
-              history once per cohort, and merges a cohort that reaches the next one
+              history once per cohort, and merges two cohorts when they reach the same revision
     parked    watchers whose stream is blocked; each stores only its next revision
     future    watchers whose start revision does not exist yet
 
@@ -15,12 +15,13 @@ These invariants implement etcd's watch guarantees (ordered, unique, reliable, a
 bookmarkable):
 
 * A watcher is in exactly one of these states, or has been cancelled.
-* A watcher has been sent exactly the events below its position, which is the revision after the
-  notified one, its cohort's position or its own `next_revision`. The position never decreases, and
-  it is preserved when the watcher changes state.
+* Each watcher has a position, and has been sent exactly its events below that revision. The
+  position is `notified_revision + 1` for a synced watcher, the cohort's `position` for a watcher in
+  a cohort, and the watcher's own `next_revision` otherwise. The position never decreases, and it is
+  preserved when the watcher changes state.
 * All changes reach `notify` in order and without gaps, unless `skip_to` announces a gap.
-* If events are compacted before a watcher receives them, the watcher is cancelled with a response.
-  Events are never skipped silently.
+* If events are compacted before a watcher receives them, the watcher is cancelled with a response
+  that reports the compact revision. Events are never skipped silently.
 * The hub buffers no events, so memory use depends on the number of watchers, not on their lag.
 * One `catch_up_step` reads at most SLICE_CHANGES changes, rounded up to a complete revision, and
   delivers at most about DELIVERIES_MAX events.
@@ -55,8 +56,9 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import watch_response
 
-# Changes read per `catch_up_step`, which takes 1 to 3 ms. The number is lower than
-# history.CHUNK_ROWS, so that each call reads the backend only once.
+# The number of changes that one `catch_up_step` reads, which takes 1 to 3 ms. The number is lower
+# than history.CHUNK_ROWS (the rows per backend read), so that each call reads the backend only
+# once.
 SLICE_CHANGES: Final = 250
 # Deliveries (events times watchers) per `catch_up_step`. A delivery costs 0.1 to 0.3 us.
 DELIVERIES_MAX: Final = 10_000
@@ -155,7 +157,7 @@ class WatchHub:
         self._wake_future(0, revision)
 
     def catch_up_step(self) -> bool:
-        """Send one time slice of history to one cohort. Return whether work remains.
+        """Send the next batch of missed events to one cohort. Return whether work remains.
 
         A cohort is a group of unsynced watchers at the same revision. Cohorts are served
         round-robin, so a cohort that lags far behind does not delay the others.
@@ -243,7 +245,11 @@ class WatchHub:
     # ------------------------------------------------------------ watcher states ------------------
 
     def _place_one(self, watcher: Watcher, position: int) -> None:
-        """Add a watcher to `_future`, `_synced` or `_cohorts`, depending on `position`."""
+        """Add a watcher whose next revision to receive is `position`.
+
+        The watcher goes to `_future` if it must wait for that revision, to `_synced` if that is the
+        next revision to be notified, and to `_cohorts` if it must catch up from history.
+        """
         watcher.next_revision = position
         if position > self._notified + 1:
             self._future.setdefault(position, {})[watcher] = None
@@ -257,7 +263,11 @@ class WatchHub:
             self._signal()
 
     def _place(self, group: WatcherGroup, position: int) -> None:
-        """Merge an unassigned group into the synced group or the cohort at `position`."""
+        """Put a group of watchers back into the hub, with `position` as its next revision.
+
+        If the group has caught up, it is merged into the synced watchers. Otherwise it is stored in
+        `_cohorts`, merged with any other unsynced group at that revision.
+        """
         if position > self._notified:
             group.position = self._synced.position
             self._synced = merged(self._synced, group)
@@ -296,7 +306,7 @@ class WatchHub:
     # ------------------------------------------------------------ catching up
 
     def _advance(self, cohort: WatcherGroup) -> None:
-        """Deliver one time slice of history to a group that was just taken out of `_cohorts`."""
+        """Send the next batch of missed events to a group that was just taken out of `_cohorts`."""
         limit = self._notified + 1
         if self._cohorts:
             index = self._cohorts.bisect_right(cohort.position)
@@ -312,7 +322,11 @@ class WatchHub:
             self._place(cohort, cohort.position)
 
     def _read(self, cohort: WatcherGroup, limit: int) -> tuple[list[Change], int]:
-        """Read complete revisions in [cohort.position, limit). Also return the next position."""
+        """Read one batch of changes from `cohort.position` on, stopping before revision `limit`.
+
+        The batch contains only complete revisions. Returns the changes and the next revision to
+        read.
+        """
         changes: list[Change] = []
         left = SLICE_BYTES
         for change in self._store.history(cohort.position, limit, cohort.prev_kv_count > 0):

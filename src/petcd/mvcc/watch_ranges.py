@@ -3,13 +3,13 @@
 The index combines two structures:
 
     prefixes   one dict per prefix length: {7: {b"/nodes/": ...}, ...}
-               a query costs one slice and one lookup per *length*, not per range
+               a query truncates the key and looks it up once per *length*, not per range
     others     an AVL interval tree ordered by (start, end); each node stores the highest end in
                its subtree
 
-Nearly all watched ranges are prefixes. A prefix goes into the tree only if PREFIX_LENGTHS_MAX other
-lengths are already in use, so that a client cannot slow down every put by watching prefixes of
-thousands of different lengths.
+Nearly all watched ranges are prefixes. The dicts cover at most PREFIX_LENGTHS_MAX different
+lengths, and a prefix of any further length goes into the tree. A client therefore cannot slow down
+every put by watching prefixes of thousands of different lengths.
 
 Invariants: a query takes O(log n + hits), adding and removing take O(log n), and memory use is
 O(n). No two entries have the same range. The values are opaque to the index.
@@ -21,7 +21,8 @@ from __future__ import annotations
 
 from typing import Final, Generic, TypeVar
 
-# One dict lookup takes about 0.1 us, and a search of a small tree 1 to 2 us.
+# The maximum number of different prefix lengths that get their own dict. Each length adds a dict
+# lookup of about 0.1 us to every query, whereas a search of a small tree takes 1 to 2 us.
 PREFIX_LENGTHS_MAX: Final = 16
 
 T = TypeVar("T")

@@ -6,13 +6,15 @@
 
 Invariants:
 
-* Control responses and events go to the same sink, in the order in which they occur. A watch sends
-  nothing before its "created" response or after its "canceled" response.
+* Control responses ("created", "canceled" and progress notifications) and events are sent on the
+  stream in the order in which they occur. A watch sends nothing before its "created" response or
+  after its "canceled" response.
 * An ID belongs to a watch from its creation until the client cancels it. As in etcd, a watch that
   was cancelled by a compaction keeps its ID until the client cancels it too.
 * A progress notification guarantees that all events up to its revision have been sent.
 
-The caller handles gRPC, timers and permissions; it passes in the reason if a watch is denied.
+The caller handles gRPC, timers and permissions. To deny a watch, the caller passes the reason as
+the `refusal` argument of `receive` or `create`.
 
 Source: etcd 3.5.33, server/etcdserver/api/v3rpc/watch.go and server/mvcc/watcher.go.
 """
@@ -145,9 +147,10 @@ class WatchStream:
         return watch_id
 
     def ranges(self) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield (ID, key, range end as in a request) for each active watch.
+        """Yield (watch ID, key, range end) for each active watch.
 
-        The caller may cancel watches during the iteration.
+        The range end has the format of WatchCreateRequest: empty for a single key, and a zero byte
+        for no upper bound. The caller may cancel watches during the iteration.
         """
         for watcher in list(self._watchers.values()):
             if not watcher.ended:

@@ -3,9 +3,10 @@
     self     recvAppendRequestCnt, recvPkgRate, recvBandwidthRate, and their send equivalents
     leader   for each follower: latency (ms) and counts (fail, success)
 
-As in etcd, latency is the time to write a message, not the time until its response. Rates cover the
-last `SAMPLES_MAX` writes or reads, each of which may hold several messages. A rate is omitted if
-the newest sample is more than a second old. Source: etcd's v2stats package.
+As in etcd, latency is the time to write a message to the connection, not the time until its
+response. Rates are computed from the last `SAMPLES_MAX` samples. A sample is one write to or read
+from a connection, and may cover several messages. A rate is omitted if the newest sample is more
+than a second old. Source: etcd's v2stats package.
 """
 
 from __future__ import annotations

@@ -59,7 +59,11 @@ class Timeouts:
 
     @property
     def probe_s(self) -> float:
-        """The interval between probes, short enough to keep a reused connection from timing out."""
+        """The interval between health probes of a peer.
+
+        It is shorter than the read timeout, so that the connection that the probes reuse does not
+        time out between two probes.
+        """
         return max(self.read_s - 1, self.read_s / 2)
 
 
@@ -80,8 +84,8 @@ class Context:
     """Called when a peer reports that this member was removed from the cluster."""
     timeouts: Timeouts = DEFAULT_TIMEOUTS
     removal_is_logged: bool = False
-    """Whether this member's removal from the cluster has been logged. The removal is logged only
-    once, although every peer reports it on every dial."""
+    """Whether this member has already logged its own removal from the cluster. Every peer reports
+    the removal on every connection attempt, but it is logged only once."""
 
     def received(self, message: Message) -> bool:
         """Deliver a peer's message to the member. Return False if the message is rejected.

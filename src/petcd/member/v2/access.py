@@ -1,6 +1,7 @@
 """The permissions that v2 requests need when authentication is enabled.
 
-Permissions are key ranges (`petcd.auth`). An operation on a path needs them on these keys:
+Permissions are granted on key ranges (`petcd.auth`). For each operation on a path, the table shows
+the keys on which the user needs permission:
 
     read a file, watch a path        its key
     list or watch a directory        all keys under it, even without `recursive`: values are shown
@@ -13,7 +14,8 @@ Permissions are key ranges (`petcd.auth`). An operation on a path needs them on 
 A directory's marker is the key `<path>/` that represents it in the store. Requests without
 credentials have no user and get the permissions of the `guest` role.
 
-Members run these checks on apply, so the result depends only on the entry and the replicated state.
+Every member checks a write when it applies the Raft entry, so the result of the check depends only
+on the entry and the replicated state.
 """
 
 from __future__ import annotations
@@ -80,7 +82,9 @@ class V2Access:
     def as_watcher(self, who: Identity, event: Event) -> Event:
         """Return a watch event, without its values if the user may not read them.
 
-        This matters when a file takes the place of a recursively watched directory.
+        A recursive watch on `/a` needs permission only for the keys under `/a/`. If a file `/a`
+        later replaces the directory, the watcher gets events for a key that it may not be allowed
+        to read.
         """
         node, prev = event.node, event.prev
         if node.is_dir or self._may_read_now(who, node.path):
@@ -130,9 +134,9 @@ class V2Access:
 
 
 def keys_below(directory: bytes) -> tuple[bytes, bytes]:
-    """Return the key range of a directory, including its own key, `<path>/`.
+    """Return a directory's key range, including the key `<path>/` that represents the directory.
 
-    The root directory has no key of its own.
+    The root directory has no such key, so its range excludes the key `/`.
     """
     prefix = paths.below(directory)
     return b"/\0" if directory == paths.ROOT else prefix, prefix[:-1] + b"0"

@@ -6,7 +6,10 @@ when the request was evaluated.
 
 
 class V2Rejected(Exception):
-    """Base class of v2 rejections. A rejected request changes nothing and uses no revision."""
+    """Base class of v2 rejections.
+
+    A rejected request changes nothing and does not increment the store's revision.
+    """
 
     def __init__(self, cause: str, index: int) -> None:
         super().__init__(cause)

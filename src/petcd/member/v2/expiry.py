@@ -1,11 +1,13 @@
-"""Tracks the absolute expiration times of v2 nodes, by lease.
+"""Tracks the absolute expiration times of v2 nodes, indexed by the ID of each node's lease.
 
 Each node with a TTL is attached to its own lease, so that v3 clients see a lease and snapshots
 include that lease. The lease does not trigger the expiry, and is granted for longer than the node's
-TTL. As in etcd, a SYNC entry with the leader's time expires the node. All members thus remove the
+TTL. Instead, as in etcd, the leader proposes a SYNC entry that carries its current time, and
+applying that entry deletes every node that has expired by that time. All members thus remove the
 same nodes in the same order, and a leader change does not extend any TTL.
 
-Invariant: this is replicated state, identical on all members. Ties are broken by lease ID.
+Invariant: the expiration times are replicated state, identical on all members. Nodes with equal
+expiration times expire in the order of their lease IDs.
 """
 
 import heapq
@@ -23,7 +25,11 @@ EXPIRATION_NS_MIN: Final = 946_684_800 * _NS_PER_S
 
 
 def lease_ttl_s(expiration_ns: int, requested_ns: int) -> int:
-    """Return the TTL for a node's lease. `requested_ns` is the request time, or 0 if unknown."""
+    """Return the lease TTL for a v2 node: the node's remaining lifetime plus `LEASE_GRACE_S`.
+
+    `requested_ns` is the Unix time at which the request was made. If it is 0 (unknown), the lease
+    gets the maximum TTL.
+    """
     if requested_ns <= 0:
         return LEASE_TTL_S_MAX
     left_s = -((requested_ns - expiration_ns) // _NS_PER_S)

@@ -1,19 +1,21 @@
-"""Backfills the v2 metadata that older data lacks, using the store's history.
+"""Backfills the v2 metadata that data from older petcd versions lacks, using the store's history.
 
-A directory marker is an empty key that ends in a slash and represents a v2 directory. Every
-revision that writes markers has a note (a v2 metadata record, see the `notes` module), which shows
-that the v2 API wrote them. Older data can contain markers without a note, written by a plain `set`
-that created parent directories:
+A directory marker is a key that ends in a slash, has an empty value, and represents a v2 directory.
+Every revision that writes markers has a note (a v2 metadata record, see the `notes` module), which
+shows that the v2 API wrote them. Older versions wrote no note when a `set` without options created
+parent directories. Such a revision is recognized by this pattern of keys and values:
 
     /a/        ""        each key is a prefix of the next; all but the last are new and empty;
     /a/b/      ""        none has a lease, and no other key has this revision
     /a/b/file  value
 
-A note is written once for each such revision, and `meta/petcdNoted` records that this was done. A
-marker whose file was later overwritten and compacted can no longer be recognized. It stays visible
-to v3 clients, like any key that a v3 client might have put.
+The backfill writes a note for each such revision. It runs only once, and the key `petcdNoted` in
+the `meta` bucket records that it has run. If the file was later overwritten and its original
+version compacted, the pattern no longer matches. The markers of that revision then stay visible to
+v3 clients, like any key that a v3 client might have put.
 
-Revisions that already have a note are skipped. The store, not this module, hides the markers.
+Revisions that already have a note are skipped. This module only writes notes; the store hides the
+markers from v3 clients.
 """
 
 from __future__ import annotations
@@ -47,7 +49,8 @@ def note_old_markers(store: Store, notes: Notes, backend: Buckets) -> None:
 def mark_noted(backend: Buckets) -> None:
     """Record that the backend needs no backfill of v2 metadata records (notes).
 
-    This also holds for a snapshot from a member that writes those records.
+    A backend needs none after the backfill has run, or if it was installed from the snapshot of a
+    member that already writes those records.
     """
     backend.put(META, NOTED, b"1")
 

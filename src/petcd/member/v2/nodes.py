@@ -18,8 +18,9 @@ class Node:
     """A file or directory at one point in time.
 
     `value` is None for directories and removed nodes. `expiration_ns` is Unix time in nanoseconds,
-    or 0 for never. Both indexes are 0 for the root and for directories that are only implied by v3
-    keys.
+    or 0 if the node never expires. `modified` and `created` are the v2 API's modifiedIndex and
+    createdIndex. Both are 0 for the root, and for a directory that exists only because v3 clients
+    wrote keys under its path.
     """
 
     __slots__ = ("created", "expiration_ns", "is_dir", "modified", "path", "value")

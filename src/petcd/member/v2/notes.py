@@ -3,15 +3,19 @@
     bucket `v2`    key: main revision, 8 bytes big endian
                    value: action, 1 byte | flags, 1 | created index, 8 | expiration ns, 8 | path
 
-Most revisions need no note. By default, a put is a `set` whose created index is its revision, and a
-delete is a `delete`. A note records anything else: another action, that the node is a directory,
-its expiration time, the created index that an update preserved, or that watchers are not notified.
-A note also shows that the v2 API, not a v3 client, wrote the directory markers (empty keys that end
-in a slash) in its revision. Every revision with markers therefore has a note. The `markers` module
-backfills notes for older data.
+Most revisions need no note. Without a note, v2 reports a put as the action `set`, with the put's
+revision as createdIndex, and reports a delete as the action `delete`. A note records any deviation
+from these defaults: a different action, that the node is a directory, the node's expiration time,
+the createdIndex that an update preserved, or that the write is a TTL refresh, of which watchers are
+not notified.
 
-Invariants: a note describes the single event of its revision. It is committed in the same batch as
-the revision's rows, and is retained as long as any of those rows can be read or watched.
+A note also shows that the v2 API, not a v3 client, wrote the directory markers (keys that end in a
+slash and have an empty value) in its revision. Every revision with markers therefore has a note.
+The `markers` module backfills notes for older data.
+
+Invariants: a revision with a note produces at most one v2 event, which the note describes. The note
+is committed in the same backend transaction as the revision's rows, and is retained as long as any
+of those rows can be read or watched.
 """
 
 from __future__ import annotations
@@ -26,7 +30,7 @@ from petcd.member.v2 import nodes, paths
 from petcd.mvcc.store import Store
 
 BUCKET: Final = b"v2"
-# The positions are stored on disk, so new actions must be appended.
+# An action is stored on disk as its position in this tuple, so add new actions only at the end.
 ACTIONS: Final = (
     *(nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP),
     *(nodes.DELETE, nodes.COMPARE_AND_DELETE, nodes.EXPIRE),
@@ -42,7 +46,8 @@ SLICE_NOTES: Final = 200
 class Note:
     """The v2 metadata of one revision.
 
-    A `created` of 0 means the revision itself. An `expiration_ns` of 0 means no expiration.
+    `created` is the node's createdIndex, or 0 if that index equals the revision of this note. An
+    `expiration_ns` of 0 means that the node does not expire.
     """
 
     __slots__ = ("action", "created", "expiration_ns", "is_dir", "path", "refresh")
@@ -79,7 +84,10 @@ class Note:
 
     @property
     def differs_from_default(self) -> bool:
-        """Whether the note differs from the defaults for a revision without a note."""
+        """Whether this metadata must be stored, because it is more than a plain `set` or `delete`.
+
+        A revision without stored metadata is read as a `set` or `delete` of a file without a TTL.
+        """
         return bool(
             self.action not in (nodes.SET, nodes.DELETE)
             or self.is_dir
@@ -119,7 +127,8 @@ class Notes:
         self._trimmed = 0  # Compact revision at the last `trim_steps` in this process.
 
     def load(self) -> None:
-        """Find the newest note, so that lookups of later revisions can skip the backend."""
+        """Find the newest revision that has v2 metadata, so that `get` can return None for later
+        revisions without reading the backend."""
         self._newest = 0
         for rows in self._backend.scan_chunks(BUCKET, b"", None):
             self._newest = int.from_bytes(rows[-1][0], "big")
@@ -132,10 +141,10 @@ class Notes:
         return None if data is None else Note.decode(data)
 
     def put(self, revision: int, note: Note, proves: bool = False) -> None:
-        """Write the note for a revision, unless the note has only default values.
+        """Store a revision's v2 metadata, unless the metadata has only default values.
 
-        With `proves`, always write it, because it shows that the v2 API wrote the revision's
-        directory keys.
+        If `proves` is true, the metadata is stored in any case. Its presence then shows that the v2
+        API, not a v3 client, wrote the revision's directory keys (`<path>/`).
         """
         if proves or note.differs_from_default:
             self._newest = max(self._newest, revision)
@@ -147,9 +156,11 @@ class Notes:
             yield int.from_bytes(key, "big"), Note.decode(data)
 
     def trim_steps(self, store: Store) -> Generator[None, None, None]:
-        """Delete the notes whose rows have been compacted, yielding periodically.
+        """Delete the v2 metadata of revisions whose rows have been compacted, yielding
+        periodically.
 
-        A key-value pair that is still current at the compacted revision keeps its note.
+        Compaction retains each key's latest version at the compacted revision. The metadata of the
+        revision that wrote such a version is retained too.
         """
         compacted = store.compact_revision
         if compacted <= self._trimmed:

@@ -76,7 +76,11 @@ def is_shown(path: bytes) -> bool:
 
 
 def is_hidden_from(watched: bytes, path: bytes) -> bool:
-    """Return whether a component of `path` under `watched` begins with an underscore."""
+    """Return whether a watcher of the ancestor `watched` must not see events on `path`.
+
+    In the v2 API, a node is hidden if its name begins with an underscore. Only the components of
+    `path` below `watched` are checked.
+    """
     return b"/_" in path[0 if watched == ROOT else len(watched) :]
 
 

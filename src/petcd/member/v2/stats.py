@@ -9,7 +9,7 @@ from petcd.member.v2.errors import V2Rejected
 
 T = TypeVar("T")
 
-# In the order of the response's fields.
+# The operations, in the order in which /v2/stats/store lists their counters.
 OPERATIONS: Final = (
     *("gets", "sets", "delete", "update", "create"),
     *("compareAndSwap", "compareAndDelete"),

@@ -1,23 +1,26 @@
-"""The v2 view: reads nodes from the store and applies v2 requests to it, one revision each.
+"""The v2 view: reads v2 nodes from the v3 store and applies v2 requests to that store.
 
-    Raft entry -> Request -> checks on the tree -> store rows + note -> Event
+    Raft entry -> Request -> checks on the tree -> store rows + v2 metadata -> Event
                                    |
                                V2Rejected
 
-    createdIndex, modifiedIndex   file: the revisions of the last `set` or `create` and of the
-                                  last write; directory: the revision that created its marker
-    X-Etcd-Index                  the store's revision
+    createdIndex    file: the revision of the last `set` or `create`
+    modifiedIndex   file: the revision of the last write
+    both indexes    directory: the revision that created its marker (see below)
+    X-Etcd-Index    the store's revision
 
 How v2 and v3 interact (docs/reference/v2.md):
 
-* A key written through v3 is read as if `set` had written it.
-* A key that is also a prefix of other keys is a file. The keys under it can be read by their own
-  paths, but are not listed, and v2 cannot write there.
-* A directory created through v2, including an implicit parent, has a marker (an empty key
-  `<path>/`) and so outlives its children. Other directories disappear with their last key.
+* v2 reads a key that was written through v3 as if a v2 `set` had written it.
+* If both `/a` and `/a/b` exist as keys, `/a` is a file. v2 can still read `/a/b` by its own path,
+  but does not list it and cannot create or set keys under `/a`.
+* A directory created through v2, including an implicit parent, has a marker (the key `<path>/` with
+  an empty value), so it still exists after its children are deleted. A directory without a marker
+  disappears when the last key under it is deleted.
 
 Invariants: the result depends only on the entry and the replicated state. A rejected request
-changes nothing. Each request that changes something uses one revision and sends watchers one event.
+changes nothing. Each request that changes something creates one revision and sends watchers one
+event.
 
 The view does not handle HTTP, check permissions or read a clock. Source: etcd 3.5's v2 store.
 """
@@ -59,7 +62,8 @@ from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.v2hot import parse_plain_set
 from petcd.wire.v2request import Request
 
-# An unsupported method is returned as an outcome, so that all members treat it alike.
+# For an unsupported method, `apply` returns this error instead of raising it, so that every member
+# rejects the entry and continues.
 _UNKNOWN_METHOD: Final = "v2 method {} is not served"
 
 
@@ -94,7 +98,7 @@ class V2View:
                 self.expiries.add(lease, note.expiration_ns)
 
     def trim_step(self) -> bool:
-        """Delete the v2 metadata of compacted revisions for a few milliseconds.
+        """Spend a few milliseconds deleting the v2 metadata of compacted revisions.
 
         Returns False when nothing is left to delete.
         """
@@ -167,9 +171,11 @@ class V2View:
     # -- applying -----------------------------------------------------------------------------
 
     def apply(self, body: bytes, now_s: float) -> object:
-        """Apply an encoded Request. Return its Event, or None for SYNC.
+        """Apply an encoded v2 Request. Return its Event, or None for a SYNC request.
 
-        `now_s` is used only by the leader's lessor. Raises V2Rejected, DecodeError.
+        An unsupported path or method returns a ValueError as the result. `now_s` is the monotonic
+        time from which the leader computes the expiry of a new lease; it does not affect replicated
+        state. Raises V2Rejected or DecodeError.
         """
         self._now_s = now_s
         plain = parse_plain_set(body)
@@ -379,16 +385,19 @@ class V2View:
     def end_lease(self, lease: int, own_keys_only: bool) -> None:
         """Apply a LeaseRevoke of a v2 node's lease: the node and its children expire now.
 
-        With `own_keys_only`, only the lease's own keys are deleted, as etcd members do.
+        If `own_keys_only` is true, only the keys attached to the lease are deleted, and a
+        directory's children remain. etcd members apply the entry in that way, so a cluster with
+        etcd members needs this option to stay consistent.
         """
         self.expiries.discard(lease)
         self._expire(lease, own_keys_only)
 
     def expiry_requests_for_etcd(self, cutoff_ns: int) -> Iterator[TxnRequest | LeaseRevokeRequest]:
-        """Yield v3 requests that expire the due nodes in a cluster with etcd members.
+        """Yield v3 requests that delete the v2 nodes that have expired by `cutoff_ns`.
 
-        etcd members do not apply SYNC to the v3 store, but v3 requests have the same effect on all
-        members. The requests are idempotent.
+        A cluster with etcd members needs these requests instead of a v2 SYNC entry. etcd members do
+        not apply SYNC to the v3 store, whereas v3 requests have the same effect on all members. The
+        requests are idempotent.
         """
         for lease in self.expiries.due(cutoff_ns):
             for key in self._owned_keys(lease):
@@ -404,7 +413,8 @@ class V2View:
     def revoke_orphaned_leases(self) -> None:
         """Revoke the v2 leases whose node was deleted or overwritten. Call after each change.
 
-        A lease to which v3 clients attached keys becomes an ordinary v3 lease and expires normally.
+        If v3 clients have attached other keys to such a lease, it is not revoked. It becomes an
+        ordinary v3 lease and expires normally.
         """
         with_detached_keys = sorted(self._lessor.with_detached_keys)
         self._lessor.with_detached_keys.clear()
@@ -430,7 +440,7 @@ class V2View:
         self.stats.expire_count += 1
 
     def _owned_keys(self, lease: int) -> list[bytes]:
-        """Return the keys that v2 attached to its lease, excluding any that v3 clients attached."""
+        """Return the keys that the v2 API attached to `lease`, but not those of v3 clients."""
         return [key for key in self._lessor.keys(lease) if self._own_lease(key) == lease]
 
     # -- helpers -----------------------------------------------------------------------------------
@@ -486,7 +496,10 @@ class V2View:
 
 
 def path_in_log(path: str) -> bytes | None:
-    """Convert a path in a Raft entry to a client path. Return None for etcd's internal paths."""
+    """Convert a path in a Raft entry to the client's path, by removing etcd's `/1` prefix.
+
+    Return None for a path without that prefix, which etcd uses for internal data.
+    """
     prefix = paths.LOG_PREFIX
     if path != prefix and not path.startswith(prefix + "/"):
         return None

@@ -1,22 +1,26 @@
 """v2 watchers: derives events from the store's changes, live or from any retained revision.
 
-    changes of one revision + note --> one Event --> the watchers of its path
-    lagging watcher --(reads history in slices, up to the last notified revision)--> live
+    changes of one revision + its v2 metadata --> one Event --> the watchers of the event's path
+    lagging watcher --(reads history in batches until it has caught up)--> live watcher
 
 An event goes to:
 
 * watchers of its path,
-* recursive watchers of an ancestor, unless a component in between begins with an underscore,
-* all watchers under a directory, if that directory was removed.
+* recursive watchers of an ancestor, unless a path component below that ancestor begins with an
+  underscore,
+* all watchers of paths under a directory, if the event removed that directory.
 
-A v3 put is reported as `set` and a v3 delete as `delete`. A directory's own key produces an event
-only if the revision's note (its v2 metadata) names that directory. Refreshes produce no events.
+A v3 put is reported as `set` and a v3 delete as `delete`. A change to the key `<path>/`, which
+represents a directory, produces an event only if the revision's note (its v2 metadata) names that
+directory. TTL refreshes produce no events.
 
-History comes from the store, so a watcher can start at any revision above the compacted revision
-(whose previous values are gone). etcd retains only 1000 events.
+Past events are rebuilt from the store's history, whereas etcd retains only the last 1000 events. A
+watcher can therefore start at any revision above the compacted revision. It cannot start at the
+compacted revision itself, because events include the previous values, which compaction removed.
 
-Invariants: a watcher receives every event from its start index exactly once, complete and in order,
-or else it is closed. Each `catch_up_step` reads a bounded number of changes.
+Invariants: a watcher receives every event from its start index exactly once, complete and in order.
+If that is impossible, the watcher is closed. Each `catch_up_step` reads a bounded number of
+changes.
 
 This module does not handle HTTP and stores no events. Source: etcd's v2 store (watcher hub, event
 history).
@@ -72,16 +76,21 @@ class V2Watch:
         self.ended = False
         # Events below this revision were not requested or have been delivered.
         self.next_revision = since
-        # The number of events of `next_revision` that were already delivered. After a long poll has
+        # A v3 transaction can produce several events in one revision. This is the number of events
+        # of `next_revision` to skip because the client already has them. After a long poll has
         # received its event, this is instead the number of events delivered from that event's
-        # revision, or 0 if the revision cannot have more events.
+        # revision, so that the client's next poll can skip them. It is 0 if that revision cannot
+        # have more events for this watcher.
         self.told = told
         self.history: Iterator[tuple[int, Iterator[Change]]] | None = None
         self.history_end = 0  # The revision at which `history` ends, exclusive.
         self.who = NOBODY  # The user whose permissions apply.
 
     def wants(self, path: bytes, directory_gone: bool) -> bool:
-        """Return whether this watcher should receive an event on `path`."""
+        """Return whether this watcher should receive an event on `path`.
+
+        `directory_gone` is true if the event removed a directory.
+        """
         watched = self.path
         if path == watched:
             return True
@@ -98,7 +107,11 @@ class V2Watchers:
     """All v2 watchers of a member. Create it after the store is loaded."""
 
     def __init__(self, view: V2View, behind: Callable[[], None]) -> None:
-        """Create the registry. It calls `behind` when there is work for `catch_up_step`."""
+        """Create an empty set of watchers.
+
+        The callback `behind` is called when a watcher lags behind the store. The caller must then
+        call `catch_up_step` until it returns False.
+        """
         self._view = view
         self._store = view.store
         self._signal = behind
@@ -117,8 +130,9 @@ class V2Watchers:
     ) -> V2Watch:
         """Watch `path` from index `since`, or from now if `since` is 0. Raises HistoryCleared.
 
-        `told` is the number of events of revision `since` to skip, taken from the `V2Watch.told` of
-        an earlier watch. No event is delivered before this method returns.
+        `told` is the number of events of revision `since` to skip, because the client received them
+        from an earlier watch. Take that number from the earlier watch's `V2Watch.told`. No event is
+        delivered before this method returns.
         """
         store = self._store
         oldest = max(store.compact_revision, 0) + 1
@@ -135,7 +149,7 @@ class V2Watchers:
         return watch
 
     def remove(self, watch: V2Watch) -> None:
-        """Remove a watch without notifying it. Does nothing if the watch is already closed."""
+        """Remove a watch without calling its `deliver` callback, unless it is already closed."""
         if watch.ended:
             return
         watch.ended = True
@@ -258,7 +272,7 @@ class V2Watchers:
             if count >= SLICE_CHANGES or size >= SLICE_BYTES:
                 return
         watch.history = None
-        # The watch may start at a future revision.
+        # Never move `next_revision` back: the watch may have been created for a future revision.
         watch.next_revision = max(watch.next_revision, watch.history_end)
         if watch.next_revision > self._notified:
             del self._behind[watch]
