@@ -1,13 +1,15 @@
 """Huffman decoding of HPACK strings by table lookup (RFC 7541, section 5.2 and appendix B).
 
-The code is canonical, so the 257 code lengths define it completely. The decoder is a state machine
-that consumes whole bytes: a step maps (state, byte) to (next state, output), where a state is an
-inner node of the code tree. Steps are computed on first use. A client's headers need a few hundred
-of the 65,536 steps, and a process that never sees a Huffman string pays nothing. All steps together
-take less than 10 MB.
+HPACK's Huffman code is canonical, so the code lengths of its 257 symbols define it completely. The
+decoder is a state machine that consumes whole bytes: a transition, called a step, maps (state,
+byte) to (next state, output), where a state is an inner node of the code tree. Each transition is
+computed on first use and then cached. A client's headers need a few hundred of the 65,536
+transitions, and a process that never sees a Huffman string computes none. Caching all transitions
+takes less than 10 MB.
 
-States 0 to 7 are the nodes on the all-ones path. A string may end only in these states, because
-padding is a prefix of the end-of-string symbol of at most seven ones.
+States 0 to 7 are the nodes reached from the root by zero to seven 1 bits. A string may end only in
+these states, because valid padding consists of at most seven 1 bits (a prefix of the end-of-string
+symbol).
 
 There is no encoder: petcd sends strings without Huffman coding.
 """
@@ -40,7 +42,8 @@ class HuffmanError(ValueError):
 
 def _children() -> list[list[int]]:
     """Build the code tree. Each inner node lists its children for bits 0 and 1. A child n >= 0 is
-    an inner node, and n < 0 is the leaf of symbol -1-n. Nodes 0 to 7 form the all-ones path."""
+    an inner node, and n < 0 is the leaf of symbol -1-n. Nodes 0 to 7 are the nodes reached from the
+    root by zero to seven 1 bits."""
     nodes = [[0, 0] for _ in range(8)]
     for number in range(7):
         nodes[number][1] = number + 1
@@ -63,8 +66,8 @@ def _children() -> list[list[int]]:
 
 _tree: list[list[int]] = []
 _steps: dict[int, tuple[int, bytes]] = {}
-"""(state << 8 | byte) -> (next state << 8, output). The next state is -1 after the end-of-string
-symbol."""
+"""The cache of the decoder's transitions: (state << 8 | input byte) -> (next state << 8, decoded
+bytes). The next state is -1 after the end-of-string symbol."""
 
 
 def _make_step(key: int) -> tuple[int, bytes]:

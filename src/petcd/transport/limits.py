@@ -29,8 +29,9 @@ CLIENT_STREAM_WINDOW: Final = 1 << 20
 """A stream's receive window in the client. It is larger because responses can be long and a client
 uses only its own memory."""
 CONNECTION_WINDOW: Final = 16 << 20
-"""A connection's receive window. Received bytes count as consumed immediately, because each
-stream's own window already limits memory."""
+"""A connection's receive window. The connection returns flow-control credit for received bytes
+without waiting for a handler to process them, because each stream's own window already limits
+memory."""
 CONNECTION_CREDIT_AT: Final = CONNECTION_WINDOW // 2
 """The connection sends a WINDOW_UPDATE after receiving this many bytes."""
 RESERVE_BYTES: Final = 32 << 20
@@ -38,8 +39,8 @@ RESERVE_BYTES: Final = 32 << 20
 long messages. Streams that need more wait in FIFO order. grpc-go has no such limit."""
 KEPT_BYTES_MAX: Final = 128 << 20
 """The most request bytes that a connection buffers before handlers receive them: incomplete
-messages and bodies, and requests held by backpressure. The stream that exceeds the limit is
-rejected. grpc-go has no such limit."""
+messages and bodies, and complete requests that are delayed because too much output is unsent. The
+stream that exceeds the limit is rejected. grpc-go has no such limit."""
 
 # -- header blocks ---------------------------------------------------------------------------------
 HEADER_BLOCK_BYTES_MAX: Final = 64 << 10
@@ -51,20 +52,22 @@ HEADER_LIST_BYTES_MAX: Final = 64 << 10
 """The largest decoded header list, counted like SETTINGS_MAX_HEADER_LIST_SIZE (name + value + 32).
 """
 HEADER_FIELDS_MAX: Final = 100
-"""The most fields in a header block (CVE-2016-6581: many references to one large table entry)."""
+"""The most fields in a header block. The limit stops a small block from expanding enormously
+through many references to one large HPACK table entry (CVE-2016-6581)."""
 HEADER_TABLE_BYTES: Final = 4096
 """The maximum size of the HPACK dynamic table. This is the protocol's default."""
 HEADER_CACHE_ENTRIES_MAX: Final = 128
 """Header blocks cached per connection. Real clients send about one distinct block per method."""
 ANNOUNCED_TABLE_BYTES: Final = 3072
-"""The HPACK table size that the server announces. A client that adds a 52-byte `grpc-timeout` entry
-for every call then needs only one-byte indices, which `http2.timed_headers` relies on. etcd
-announces 4096."""
+"""The HPACK table size that the server announces. Go clients add a 52-byte `grpc-timeout` entry for
+every call. A table of this size holds few enough of these entries that every index fits in one
+byte, which the cache in `http2.timed_headers` requires. etcd announces 4096."""
 HUFFMAN_CACHE_ENTRIES_MAX: Final = 1024
 HUFFMAN_CACHE_STRING_BYTES_MAX: Final = 64
-"""How many decoded Huffman strings the process caches, and their maximum length: at most 300 KB."""
+"""How many decoded Huffman strings the process caches, and the maximum encoded length of a cached
+string. The cache takes at most 300 KB."""
 TIMEOUT_CACHE_ENTRIES_MAX: Final = 16_384
-"""How many parsed `grpc-timeout` values the process caches: at most 4 MB."""
+"""How many parsed `grpc-timeout` values the process caches. The cache takes at most 4 MB."""
 HEADER_CACHE_BLOCK_BYTES_MAX: Final = 4096
 """Longer header blocks are not cached, which keeps the cache below 512 KiB per connection."""
 
@@ -90,8 +93,8 @@ grpc-go."""
 PING_IDLE_INTERVAL_S: Final = 7200.0
 """The minimum interval between a client's pings while it has no open stream, as in grpc-go."""
 UNSENT_WRITES_MAX: Final = 10_000
-"""How many small writes (headers, trailers, errors) may wait for a full socket. Beyond this number,
-the server stops reading requests."""
+"""How many small writes (headers, trailers, errors) may be queued while the socket's send buffer is
+full. Beyond this number, the server stops reading requests."""
 UNSENT_CONTROL_BYTES_MAX: Final = 1 << 20
 """The most bytes of control replies (PING and SETTINGS acknowledgements, resets) that may wait for
 a peer that does not read."""

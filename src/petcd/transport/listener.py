@@ -1,12 +1,12 @@
 """The asyncio layer of a server: accepts sockets, runs timers, and batches writes.
 
 A `Listener` creates a `ServerConnection` for each accepted socket. Output produced while input is
-handled is written at the end of that `data_received` call. Other output, such as responses to a
-commit batch or watch events, is written by `flush`, with one write per connection. The listener
-schedules `flush` with `call_soon`, and callers may also run it directly.
+handled is written at the end of that `data_received` call. Other output, such as watch events or
+the responses to writes that Raft committed together, is written by `flush`, with one write per
+connection. The listener schedules `flush` with `call_soon`, and callers may also run it directly.
 
-One timer serves all call deadlines. A sweep each second handles keepalive and the limits on slow
-clients. The HTTP engines make all protocol decisions.
+One timer serves all call deadlines. A second timer checks every connection once a second for
+keepalive and slow-client timeouts. The HTTP engines make all protocol decisions.
 """
 
 from __future__ import annotations
@@ -40,11 +40,12 @@ class Listener(ConnectionGroup):
 
     * `on_failure(what, error)` receives exceptions from handlers.
     * `after_receive()` runs after the input of one socket read is handled and before responses are
-      written, so that batched work can be finished.
+      written, so that the owner can process all requests from that read as one batch.
     * `on_refused(count)` reports, once a second, the connections dropped at the connection limit.
     * `on_rejected(why, peer, count)` reports, once a second for each reason, the connections
       rejected before their first request. `peer` is the first such client's address.
-    * `open_sink` can stream the body of an HTTP/1.1 request.
+    * `open_sink(request, responder)` may return a `BodySink`, which then receives the body of an
+      HTTP/1.1 request in chunks as it arrives.
     """
 
     def __init__(
@@ -79,8 +80,9 @@ class Listener(ConnectionGroup):
     ) -> None:
         """Listen on an already bound socket. Raises OSError.
 
-        `offer` restricts what the socket serves. With `allow_plaintext`, a TLS socket also serves
-        clients that do not use TLS.
+        If `offer` is given, the socket serves the offer's gRPC methods and HTTP handler instead of
+        the listener's. With `allow_plaintext`, a TLS socket also serves clients that do not use
+        TLS.
         """
         # Two sockets can bind the same port, and the conflict appears only in `listen`. uvloop
         # hides that error, so call `listen` here first.
@@ -114,10 +116,11 @@ class Listener(ConnectionGroup):
         return self.protocol_factory if offer is None else lambda: ServerConnection(self, offer)
 
     async def stop(self, grace_s: float, reason: str = "the server is stopping") -> None:
-        """Stop gracefully: accept no new work, give calls in flight `grace_s`, then `close`.
+        """Stop gracefully: accept no new work, give calls in flight `grace_s` seconds, then
+        `close`.
 
-        Open-ended gRPC streams end immediately with UNAVAILABLE and `reason`. Calls that do not
-        finish within `grace_s` end with the same status.
+        Open-ended gRPC streams such as watches end immediately with UNAVAILABLE and `reason`. Calls
+        that do not finish within `grace_s` also end with UNAVAILABLE and `reason`.
         """
         for server in self._servers:
             server.close()

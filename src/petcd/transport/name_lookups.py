@@ -142,8 +142,9 @@ def _getaddrinfo(host: str, flags: int = 0) -> Sequence[HostAddress]:
 
 
 def _alternating(found: Sequence[HostAddress]) -> Sequence[HostAddress]:
-    """Interleave IPv6 and IPv4 addresses, starting with the system's preference, because often only
-    one family works."""
+    """Interleave IPv6 and IPv4 addresses, starting with the family that the system prefers. Often
+    only one family works, and interleaving lets a caller that tries the addresses in order reach
+    that family early."""
     first = [each for each in found if each.family == found[0].family]
     second = [each for each in found if each.family != found[0].family]
     return [each for each in chain(*zip_longest(first, second)) if each is not None]

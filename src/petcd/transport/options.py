@@ -24,9 +24,11 @@ class TransportLimits:
     """The most connections per listener. Further connections are closed immediately. etcd has no
     such limit."""
     max_message_bytes: int = (1536 + 512) << 10
-    """Default receive limit of a method: etcd's max-request-bytes + 512 KiB."""
+    """The largest gRPC request message for methods that set no limit of their own. The default is
+    etcd's default `--max-request-bytes` (1.5 MiB) plus 512 KiB."""
     max_http_body_bytes: int = 4 << 20
-    """The largest plain HTTP request body. A 1.5 MiB value takes 2 MiB in base64."""
+    """The largest plain HTTP request body. The limit allows for a 1.5 MiB value, which takes 2 MiB
+    as base64 in a JSON request."""
     long_body_target: str = ""
     """The only request target whose body limit is `max_long_body_bytes` instead of
     `max_http_body_bytes`."""
@@ -38,12 +40,13 @@ class TransportLimits:
     keepalive_interval_s: float = 7200.0
     """`--grpc-keepalive-interval`: the server pings a connection that is idle for this long."""
     keepalive_timeout_s: float = 20.0
-    """`--grpc-keepalive-timeout`: the connection closes if nothing arrives this long after a ping.
-    """
+    """`--grpc-keepalive-timeout`: the server closes the connection if the client sends nothing
+    within this time after the server's ping."""
     preface_timeout_s: float = 5.0
     """How long a new client may take to send the first bytes, which identify its protocol."""
     header_timeout_s: float = 10.0
-    """The time from a request's first byte to the end of its headers (slowloris protection)."""
+    """The maximum time from a request's first byte to the end of its headers (slowloris
+    protection)."""
     idle_timeout_s: float = 300.0
     """The server closes an HTTP/1.1 connection that has had no request for this long."""
     body_bytes_per_s_min: int = 240

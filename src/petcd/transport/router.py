@@ -41,13 +41,14 @@ class Method:
     headers arrive. If `max_message_bytes` is None, the listener's limit applies.
 
     `take_many(calls, bodies)` is an optional batch handler for unary calls that arrived together.
-    If it returns False, it must have done nothing, and `handler` is called for each call. It is
-    bypassed while `handler` differs from the handler given to the constructor.
+    It may decline a batch by returning False without side effects, and `handler` is then called for
+    each call. While the `handler` attribute is replaced, for example by a wrapper, `take_many` is
+    not used, so that every call goes through the replacement.
 
     The counters feed the metrics: `started_by` counts calls by client version, `handled` counts
     finished calls by status code, and `msg_received` and `msg_sent` count messages. If `observe_s`
-    is set, it receives each finished call's duration, measured with the connection's `clock`, and
-    status code.
+    is set, it is called as `observe_s(seconds, status_code)` for each finished call. The duration
+    is measured with the connection's `clock`.
     """
 
     __slots__ = (

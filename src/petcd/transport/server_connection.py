@@ -5,9 +5,10 @@
                 -> engine.receive -> flush -> transport.write
 ```
 
-This module also handles socket-level matters: whether the client is still reading, and how a
-connection ends (a close, a lingering close after a rejection, or a reset). The engines make all
-protocol decisions, and the `Listener` runs the timers.
+This module also detects whether the client is still reading, and decides how a connection ends:
+with a normal close, a TCP reset, or a lingering close. In a lingering close, the server keeps
+reading briefly after it has rejected a request, so that the client can receive the error. The
+engines make all protocol decisions, and the `Listener` runs the timers.
 """
 
 from __future__ import annotations
@@ -40,9 +41,9 @@ DEADLINE_GRACE_S = 0.05
 """How long after a call's deadline the server ends the call with DEADLINE_EXCEEDED.
 
 etcd's Go client retries any call, even a write, that gets this status before the client's own timer
-has fired. The grace period allows for a clock with millisecond resolution, clock drift and a late
-timer in the client. Clients enforce their own deadlines, so the grace period never makes a client
-wait longer.
+has fired. The server therefore waits until the client's timer has fired, allowing for a clock with
+millisecond resolution, clock drift and a late timer in the client. Clients enforce their own
+deadlines, so the grace period never makes a client wait longer.
 """
 _TIMER_SLACK_S = 0.002
 """Extra delay for the deadline timer. uvloop's timers can fire 1.5 ms early, and an early timer
@@ -52,7 +53,8 @@ _REASONS_MAX = 10
 _SOCKET_BUFFER_BYTES = 256 << 10
 """With more unsent bytes than this, the transport calls `pause_writing`."""
 _LINGER_S = 1.0
-"""After a protocol error, input is still read for this long after the server's last byte."""
+"""After a protocol error, the server sends its error response and keeps reading for this long.
+Closing a socket with unread input would cause a TCP reset, which could destroy the response."""
 _CLOSE_TIMEOUT_S = 5.0
 """A closing connection is aborted if its client reads nothing for this long."""
 _TLS_HANDSHAKE = b"\x16"
@@ -98,8 +100,9 @@ class ServerConnection(asyncio.Protocol):
         self.closing = self.draining = False
         self.reading = True
         self.taken = 0
-        """The result of `_delivered_bytes` at the last timeout check (`sweep`). It is updated only
-        while the socket is full or closing."""
+        """A counter that grows whenever the client receives data (`_delivered_bytes`), as of the
+        last timeout check (`sweep`). It is updated only while the socket's send buffer is full or
+        the connection is closing."""
 
     # -- asyncio's callbacks ---------------------------------------------------------------------
 
@@ -355,7 +358,8 @@ class ConnectionGroup:
         self.connections: set[ServerConnection] = set()
         self.handshakes = Handshakes(self.loop)
         self.sources = SourceAddresses()
-        """DNS lookups for the check of TLS clients' source addresses."""
+        """Resolves the DNS names in client certificates, to check that a TLS client connects from
+        an address that its certificate names."""
         self.receiving: ServerConnection | None = None
         """The connection whose input triggered the running `after_receive` callback. That
         connection flushes its own output after the callback."""
@@ -454,8 +458,8 @@ class ConnectionGroup:
     # -- time ------------------------------------------------------------------------------------
 
     def note_deadline(self, connection: ServerConnection, at: float) -> None:
-        """Schedule a deadline check for a connection that has a call expiring at the loop time
-        `at`."""
+        """Schedule a deadline check for a connection that has a call whose deadline is `at`, a time
+        on the event loop's clock."""
         self._timed.add(connection)
         self._set_timer(min(at + DEADLINE_GRACE_S, self.loop.time() + _DEADLINE_TICK_S))
 
@@ -480,8 +484,8 @@ class ConnectionGroup:
                 self._set_timer(following + DEADLINE_GRACE_S + _TIMER_SLACK_S)
 
     def report_rejections(self) -> None:
-        """Pass the counts of dropped and rejected connections to their callbacks, and reset the
-        counts."""
+        """Report the connections dropped at the connection limit to `on_refused`, and the
+        connections rejected before their first request to `on_rejected`. Then reset both counts."""
         if self.refused and self.on_refused is not None:
             self.on_refused(self.refused)
         self.refused = 0
@@ -494,9 +498,9 @@ class ConnectionGroup:
 def _delivered_bytes(transport: asyncio.Transport) -> int:
     """Return a number that grows whenever the client receives data.
 
-    On Linux, this is the kernel's count of acknowledged bytes. The size of asyncio's write buffer
-    is only a fallback, because it changes rarely: the kernel accepts more data only when a third of
-    its own multi-megabyte buffer is free.
+    On Linux, this is the kernel's count of acknowledged bytes. Elsewhere, it is the negated size of
+    asyncio's write buffer. That size shows progress only coarsely, because the kernel takes more
+    data from asyncio only when a third of the kernel's own multi-megabyte buffer is free.
     """
     sock = transport.get_extra_info("socket")
     if sys.platform == "linux" and sock is not None and sock.family != socket.AF_UNIX:

@@ -1,8 +1,8 @@
 """Messages of the Auth service, and authpb: the stored and replicated users, roles and permissions.
 
-Clients send passwords in ``password``. Since etcd 3.5, log entries carry ``hashedPassword``
-instead. As in etcd, names are bytes in storage and strings in requests, and are not checked for
-valid UTF-8.
+Clients send passwords in ``password``. Since etcd 3.5, Raft log entries carry the password's hash
+in ``hashedPassword`` instead. As in etcd, user and role names are bytes in storage and strings in
+requests, and are not checked for valid UTF-8.
 
 Source: etcd's auth.proto and rpc.proto.
 """
@@ -22,7 +22,7 @@ class PermissionType(EnumType):
 
 
 class UserAddOptions(Message):
-    """Options for a new user: whether password authentication is disabled."""
+    """Options for a new user. With ``no_password``, the user cannot log in with a password."""
 
     no_password: bool = field(1, BOOL)
 
@@ -37,7 +37,8 @@ class User(Message):
 
 
 class Permission(Message):
-    """A permission on [key, range_end). The range has the same form as in kv.RangeRequest."""
+    """A permission on the keys in [key, range_end). An empty ``range_end`` selects the single key,
+    and a ``range_end`` of one zero byte means no upper bound."""
 
     permType: int = field(1, PermissionType)
     key: bytes = field(2, BYTES)

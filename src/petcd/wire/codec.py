@@ -30,16 +30,18 @@ Invariants:
 * Decoding raises only ``DecodeError``, for any input.
 * etcd can decode everything that this codec decodes, so an accepted request body can go into the
   Raft log unchanged. The reverse is not true: this codec rejects field numbers above 2**29-1,
-  groups that end with a different field number, and strings that are not valid UTF-8.
+  groups whose end tag has a different field number than their start tag, and STRING fields that
+  are not valid UTF-8.
 * Decoding follows protobuf's merge rules: the last scalar wins, lists are concatenated, repeated
   occurrences of a sub-message are merged, the last member of a oneof wins, and unknown fields are
   skipped.
 * As in etcd, a known field with the wrong wire type is an error. The exception is lists of numbers,
   which are accepted both packed and unpacked.
 
-Not supported: preserving unknown fields, maps, extensions, groups (they are skipped), zigzag and
-fixed-width numbers, and JSON. Declaring a class is cheap, because the command-line tools import
-these modules on every start: no code is generated, and the tables are built on first use.
+Not supported: maps, extensions, groups (they are skipped), zigzag and fixed-width numbers, JSON,
+and preserving unknown fields. Declaring a message class must be fast, because the command-line
+tools import the message modules on every start. The codec therefore generates no code, and builds
+each class's tables on first use.
 
 Source: the Protocol Buffers encoding specification, etcd's .proto files and the output of etcd's
 generated code.
@@ -133,7 +135,8 @@ class Field:
         self.number = number
         self.mode = mode
         self.oneof = oneof  # name of the oneof, "" for none
-        self.target: str | type[Message] | None = None  # message class (a str: in the same module)
+        # The class of a sub-message, or the name of a class defined later in the same module.
+        self.target: str | type[Message] | None = None
         self.enum: type[EnumType] | None = None
         if isinstance(kind, int):
             self.kind = kind
@@ -168,8 +171,9 @@ def field(
 ) -> Any:
     """Declare a field of a message.
 
-    ``kind`` is a kind constant, an enum class, a message class, or the name of a message class that
-    is defined later in the same module. Members of a oneof are always OPTIONAL.
+    ``kind`` is the field's type: a scalar type constant such as ``INT64`` or ``BYTES``, an enum
+    class, a message class, or the name of a message class that is defined later in the same module.
+    Members of a oneof always have the mode OPTIONAL, regardless of ``mode``.
     """
     return Field(number, kind, OPTIONAL if oneof else mode, oneof)
 
@@ -197,9 +201,11 @@ class _MessageType(type):
 
 
 class Message(metaclass=_MessageType):
-    """Base of all messages: keyword constructor, ``encode``, ``decode``, ``==``, ``repr``.
+    """The base class of all messages. It provides a keyword constructor, ``encode``, ``decode``,
+    ``==`` and ``repr``.
 
-    Mutable and not hashable.  ``FIELDS`` holds the table, in the order of declaration.
+    Messages are mutable and not hashable. ``FIELDS`` lists the class's fields in the order of
+    declaration.
     """
 
     __slots__: ClassVar[tuple[str, ...]]
@@ -254,7 +260,7 @@ class Message(metaclass=_MessageType):
     __hash__ = None  # type: ignore[assignment]
 
     def __repr__(self) -> str:
-        """Constructor call with the fields that differ from their defaults."""
+        """Return a constructor call that shows only the fields that differ from their defaults."""
         shown = []
         for f in self.FIELDS:
             value = getattr(self, f.name)

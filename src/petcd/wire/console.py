@@ -1,8 +1,8 @@
 """Messages for the console's own requests: key browsing, text search, the audit log and members.
 
 They are exchanged as JSON between the console page and the member that serves it, and never reach
-other members. In ChildrenRequest and SearchRequest, fields 1 to 3 have the same meaning as in a
-RangeRequest.
+other members. In ChildrenRequest and SearchRequest, ``key``, ``range_end`` and ``limit`` have the
+same field numbers and meaning as in a RangeRequest.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from petcd.wire.maintenance import StatusResponse
 class ChildrenRequest(Message):
     """List one level of the key tree.
 
-    All keys in the range start with ``prefix``. Keys that are equal up to the next ``separator``
-    after the prefix are grouped into one child.
+    The caller must choose ``key`` and ``range_end`` so that every key in the range starts with
+    ``prefix``. Keys that are equal up to the next ``separator`` after the prefix are grouped into
+    one child.
     """
 
     key: bytes = field(1, BYTES)
@@ -38,7 +39,7 @@ class ChildrenResponse(Message):
     """One page of children.
 
     The next page starts at ``next_key``, which is empty on the last page. ``count`` is the number
-    of keys in the range, from the request's key on.
+    of keys from the request's ``key`` to its ``range_end``, including those on later pages.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
@@ -48,7 +49,10 @@ class ChildrenResponse(Message):
 
 
 class SearchRequest(Message):
-    """Find the first ``limit`` keys in a range that contain ``text``, or whose values do."""
+    """Find the first ``limit`` keys in a range that match ``text``.
+
+    A key matches if its name contains ``text`` or, with ``in_values``, if its value does.
+    """
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)
@@ -81,8 +85,8 @@ class AuditLogRequest(Message):
     """Read the newest ``limit`` lines of the audit log that match the filters.
 
     ``user``, ``key`` and ``call`` are substring filters; an empty filter matches every line.
-    ``before`` selects lines that start before this file offset (0 means the end of the file).
-    ``is_refused`` selects only failed calls.
+    ``before`` is a byte offset in the audit log file, and only lines that start before it are
+    returned (0 means the end of the file). ``is_refused`` selects only failed calls.
     """
 
     before: int = field(1, INT64)
@@ -96,9 +100,11 @@ class AuditLogRequest(Message):
 class AuditLogResponse(Message):
     """One page of the audit log.
 
-    ``lines`` are unmodified and newest first. ``next`` is the offset for the next page, or 0 if
-    this page reaches the start of the file. ``place`` is "file", or the reason why there is nothing
-    to read: "off", "stdout", or "elsewhere" if the server is not a member.
+    ``lines`` are the log's lines as written, newest first. ``next`` is the value of ``before`` for
+    the next page, or 0 if this page reaches the start of the file. ``place`` is "file" if the log
+    is written to a file that can be read. Otherwise ``place`` says why there are no lines: "off" if
+    audit logging is disabled, "stdout" if the log goes to standard output, or "elsewhere" if the
+    console is served by `petcd console` instead of by a member.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)
@@ -112,10 +118,11 @@ class MembersRequest(Message):
 
 
 class MembersResponse(Message):
-    """The ``statuses`` of the members that responded, identified by their headers.
+    """The ``statuses`` of the members that responded. Each status has its member's ID in its
+    header.
 
-    ``takes_work`` is true if the server can forward a `DefragmentMemberRequest` to the named
-    member.
+    ``takes_work`` is true if the console's server can forward a `DefragmentMemberRequest` to
+    whichever member that request names.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)

@@ -19,7 +19,8 @@ class CampaignRequest(Message):
 
 
 class LeaderKey(Message):
-    """Proof of leadership."""
+    """Identifies the key that an election's leader holds. The leader passes it to Proclaim and
+    Resign as proof of leadership."""
 
     name: bytes = field(1, BYTES)
     key: bytes = field(2, BYTES)

@@ -1,4 +1,6 @@
-"""Specialized codecs for the messages on the hot path, which use plain values instead of objects.
+"""Specialized codecs for the messages on the hot path.
+
+The functions take and return plain values (bytes, ints and tuples) instead of message objects.
 
 Each function gives the same result as the general codec (``codec``), but is several times faster
 because it creates no message object:
@@ -17,20 +19,19 @@ watch_event, ...       mvccpb.Event, WatchResponse           every event
 
 Encoders concatenate precomputed byte strings. Decoders expect the fields in the order that all
 standard encoders use, and compare the tags with constants. On anything unexpected (a different
-order, repeated or unknown fields, longer lengths, corruption), a decoder falls back to the general
-codec, which returns the result or raises ``DecodeError``. A decoder is therefore correct for all
-input and fast for typical input.
+order, repeated or unknown fields, an unusually long field, corruption), a decoder falls back to the
+general codec, which returns the result or raises ``DecodeError``. A decoder is therefore correct
+for all input and fast for typical input.
 
 Arguments named ``header``, ``kv``, ``prev_kv``, ``body`` and ``events`` are encoded messages and
 are copied without being parsed. An integer that is out of range for its field raises ValueError.
 Empty ``data`` in an entry or record represents Go's nil and is not written; etcd never writes empty
 non-nil data.
 
-The functions do not validate requests or apply defaults, and no cached state affects their results.
-The module avoids dynamic features so that mypyc can compile it.
+The functions do not validate requests or apply defaults. Their caches affect only speed, never
+results. The module avoids dynamic features so that mypyc can compile it.
 
-Source: the Protocol Buffers encoding specification. The field numbers are those of the message
-modules.
+Source: the Protocol Buffers encoding specification. Field numbers match the message classes.
 """
 
 from __future__ import annotations
@@ -129,8 +130,9 @@ def _parse_put(body: bytes) -> Put:
 def parse_range_key(body: bytes) -> bytes | None:
     """Return the key of a RangeRequest that is a plain get of one key at the current revision.
 
-    The request must be a standard encoding of a non-empty key and, optionally, ``serializable``.
-    For any other request the result is None, and the caller must use ``RangeRequest.decode``.
+    The request qualifies only if it holds a non-empty key shorter than 16 KiB, optionally followed
+    by ``serializable``, and no other field. For any other request the result is None, and the
+    caller must use ``RangeRequest.decode``.
     """
     size = len(body)
     if size < 3 or body[0] != 0x0A:
@@ -185,15 +187,16 @@ def _encode_kv(
 
 # (key start, key end, create_revision, mod_revision, version, value start, value end, lease)
 _Walk = tuple[int, int, int, int, int, int, int, int]
-# Returned for input that needs the general codec. Returning None instead would force mypyc to box
-# every result.
+# `_walk_kv` returns this value for input that needs the general codec. Returning None instead would
+# force mypyc to allocate a Python object for every result.
 _FALLBACK: Final[_Walk] = (-1, 0, 0, 0, 0, 0, 0, 0)
 
 
 def _walk_kv(data: bytes) -> _Walk:
     """Locate the fields of a complete KeyValue or a tombstone, as ``encode_kv`` writes them.
 
-    Returns a tuple that starts with -1 for any other input. An absent value has an empty range.
+    Returns a tuple that starts with -1 for any other input. If the KeyValue has no value, the
+    value's start and end offsets are equal.
     """
     size = len(data)
     try:
@@ -369,14 +372,16 @@ _LENGTH_TYPE: Final = 2
 # Indexed by the ID's size in bytes: the tag and length of a ``header`` field that contains only the
 # ID, followed by the ID's tag.
 _HEADER_START: Final = [b"\xa2\x06" + bytes((1 + id_bytes, 0x08)) for id_bytes in range(11)]
-# Cache of request IDs' high bits, keyed by their encoding without the first two bytes. A member's
-# IDs are sequential, and their long varints are slow to decode.
+# Cache of request IDs' high bits (all but the lowest 14), keyed by the ID's varint without its
+# first two bytes. A member's IDs are sequential, so the high bits rarely change, and the cache
+# avoids the slow decoding of a long varint.
 _ID_HIGH_BITS_MAX: Final = 64
 _id_high_bits: Final[dict[bytes, int]] = {}
 
 
 def internal_put(request_id: int, put_body: bytes) -> bytes:
-    """An encoded InternalRaftRequest with header.ID (> 0) and ``put``."""
+    """Encode an InternalRaftRequest that holds the encoded PutRequest ``put_body``, and a header
+    with only the ID. ``request_id`` must be positive."""
     encoded_id = uvarint(request_id)
     start = _HEADER_START[len(encoded_id)]
     return b"".join((b"\x22", uvarint(len(put_body)), put_body, start, encoded_id))
@@ -411,8 +416,9 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
 
     The ID is the legacy ``ID`` field or, if that is 0, header.ID. If no known request field is set,
     the number is 0 and the bytes are empty. The field's bytes are not parsed. Raises DecodeError if
-    the message is malformed or contains two requests, which is how an unwrapped v2 request is
-    detected (see the ``v2request`` module).
+    the message is malformed or contains two requests. A v2 Request that is not wrapped in an
+    InternalRaftRequest looks like two requests, so callers use this error to detect such an entry
+    (see the ``v2request`` module).
     """
     size = len(data)
     # Fast path: a request in field 2 to 11, shorter than 16 KiB, followed by {header: {ID}}.
@@ -459,13 +465,14 @@ def _last_id(data: bytes, pos: int) -> int:
 
 
 def parse_internal_header(data: bytes) -> tuple[int, str, int]:
-    """Decode an InternalRaftRequest's header into (ID, username, auth_revision), or zero values."""
+    """Decode an InternalRaftRequest's header into (ID, username, auth_revision). Returns (0, "", 0)
+    if there is no header."""
     header = RequestHeader.decode(_split_internal(data)[1])
     return header.ID, header.username, header.auth_revision
 
 
 def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
-    """Decode an authenticated entry in one pass.
+    """Decode an InternalRaftRequest and the user identity in its header in one pass.
 
     Returns (request ID, request field number, field bytes, username, auth_revision), the combined
     results of ``parse_internal`` and ``parse_internal_header``.

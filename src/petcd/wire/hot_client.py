@@ -1,9 +1,11 @@
 """The client's codecs for gets and puts, which create no message objects.
 
-=================  ====================== function           message =================
-====================== range_one          RangeRequest, one key put_pair           PutRequest
-read_range         RangeResponse read_put           PutResponse =================
-======================
+| function | message |
+| --- | --- |
+| ``range_one`` | encodes a RangeRequest for one key |
+| ``put_pair`` | encodes a PutRequest |
+| ``read_range`` | decodes a RangeResponse |
+| ``read_put`` | decodes a PutResponse |
 
 Like the decoders in the ``hot`` module, these decoders give the same result as the general codec
 for all input. A ``Pair`` is a KeyValue as returned by ``hot.decode_kv``: (key, create_revision,
@@ -21,7 +23,8 @@ __all__ = ["DecodeError", "Pair", "put_pair", "range_one", "read_put", "read_ran
 Pair = tuple[bytes, int, int, int, bytes, int]
 
 _known_ids = b"none"
-"""The encoded cluster ID and member ID of the last header, which rarely change."""
+"""The encoded cluster ID and member ID of the last response header. They rarely change, so the
+decoder skips them with one comparison instead of parsing them."""
 
 
 def range_one(key: bytes) -> bytes:
@@ -50,7 +53,8 @@ def read_range(data: bytes) -> tuple[int, list[Pair], bool, int]:
 
 
 def _walk_range(data: bytes) -> tuple[int, list[Pair], bool, int] | None:
-    """Decode a RangeResponse in the standard encoding, or return None for any other input."""
+    """Decode a RangeResponse whose fields are in field number order, as etcd writes them. Return
+    None for any other input."""
     end = len(data)
     pairs: list[Pair] = []
     more, count = False, 0

@@ -1,8 +1,9 @@
 """Batch codecs for puts without options: requests, Raft entry data and KeyValues.
 
-Each function gives the same result as calling its counterpart in the ``hot`` module for each put.
-Bytes that consecutive puts share are encoded only once. These are the lengths that are equal, and
-all but the first byte of sequential IDs and revisions.
+Each function gives the same result as calling its counterpart in the ``hot`` module for each put,
+but is faster because it reuses bytes from the previous put. A length prefix is encoded again only
+when the length changes. The varints of consecutive request IDs and revisions usually differ only in
+their first byte, so their other bytes are reused too.
 """
 
 from typing import Final
@@ -60,7 +61,7 @@ def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
     payloads: list[bytes] = []
     size = -1
     start = header = id_end = b""
-    low = 128  # the ID's lowest 7 bits; 128 forces the other bytes to be encoded again
+    low = 128  # The ID's lowest 7 bits. At 128, the loop re-encodes the ID's higher bits.
     for body in bodies:
         if low == 128:
             request_id = first_id + len(payloads)
@@ -75,20 +76,22 @@ def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
 
 
 class PairEncoder:
-    """A faster ``encode_kv`` for consecutive revisions."""
+    """Encodes KeyValues like ``hot.encode_kv``, but faster when successive calls have consecutive
+    revisions."""
 
     def __init__(self) -> None:
         self._key_bytes = self._value_bytes = -1
         self._key_start = self._value_start = b""
-        # Cache for the 128 revisions starting at `_base`: the bytes of the revision's varint after
-        # the first, followed by the next field's tag.
+        # `_revision_end` caches the bytes that the 128 revisions starting at `_base` share: the
+        # revision's varint without its first byte, followed by the next field's tag.
         self._base = -128
         self._revision_end = b""
 
     def encode(
         self, key: bytes, create: int, revision: int, version: int, value: bytes, lease: int
     ) -> bytes:
-        """Encode a KeyValue. Both revisions and the version must be positive."""
+        """Encode a KeyValue. ``create`` is its create revision, and ``revision`` is its mod
+        revision. Both revisions and the version must be positive."""
         low = revision - self._base
         if lease or not 0 <= low < 128:
             if lease or revision < 128:

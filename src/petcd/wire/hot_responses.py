@@ -1,7 +1,8 @@
-"""Encoders for the two most common responses: to a plain put, and to a get of one key.
+"""Encoders for the two most common responses: to a put without options, and to a get of one key.
 
-These responses consist mostly of the header, which usually differs from the previous header in only
-one byte. The output is identical to the general codec's.
+These responses consist mostly of the header, which usually differs from the previous header only in
+the first byte of the revision. The encoders therefore cache the rest of the header. The output is
+identical to the general codec's.
 """
 
 from petcd.wire.hot import header_bytes
@@ -12,7 +13,7 @@ class HeaderFields:
     """Encodes the ``header`` field that starts every response, optimized for rising revisions."""
 
     def __init__(self, prefix: bytes) -> None:
-        """``prefix`` is the result of ``header_prefix``."""
+        """``prefix`` is the encoded cluster ID and member ID, from ``hot.header_prefix``."""
         self._prefix = prefix
         # Cache of the header bytes before and after the revision's first byte. It is valid while
         # `revision >> 7` equals `_high` and the Raft term equals `_term`.

@@ -19,7 +19,9 @@ _REQUEST_PUT: Final = 0x12
 
 
 def parse_puts(body: bytes) -> Puts | None:
-    """Decode a TxnRequest of one or more puts without options. Return None for any other."""
+    """Decode a TxnRequest that has only a success branch of one or more puts, and return each put's
+    (key, value, lease). Return None for any other transaction, or if a put sets ``prev_kv``,
+    ``ignore_value`` or ``ignore_lease``."""
     try:
         return _parse_puts(body) or None
     except (DecodeError, IndexError):

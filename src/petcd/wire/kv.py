@@ -1,9 +1,9 @@
 """Messages of the KV service (Range, Put, DeleteRange, Txn, Compact), and mvccpb's types.
 
 Transactions are recursive: a ``RequestOp`` can hold a ``TxnRequest``, which holds more
-``RequestOp`` messages. The codec limits the depth. ``KeyValue`` is also the format that the store
-writes to disk for each revision. Decoding does not validate, so it accepts an empty key or an
-unknown enum value.
+``RequestOp`` messages. The decoder limits the nesting to ``MESSAGE_DEPTH_MAX`` messages.
+``KeyValue`` is also the format that the store writes to disk for each revision. Decoding does not
+validate, so it accepts an empty key or an unknown enum value.
 
 Source: etcd's kv.proto and rpc.proto.
 """
@@ -22,7 +22,7 @@ class EventType(EnumType):
 
 
 class KeyValue(Message):
-    """A key at one revision, as stored and as sent."""
+    """A key and its value at one revision, in the format used both on disk and in responses."""
 
     key: bytes = field(1, BYTES)
     create_revision: int = field(2, INT64)  # the revision that created the key
@@ -198,7 +198,11 @@ class TxnResponse(Message):
 
 
 class CompactionRequest(Message):
-    """Discard the history before ``revision``. ``physical`` waits until the rows are deleted."""
+    """Discard the key history before ``revision``.
+
+    With ``physical``, the server responds only after it has deleted the old revisions from its
+    database.
+    """
 
     revision: int = field(1, INT64)
     physical: bool = field(2, BOOL)

@@ -34,7 +34,8 @@ def waiter_key(name: bytes, lease_id: int) -> bytes:
 
 
 def created_at(key: bytes, revision: int) -> Compare:
-    """Build a comparison of the key's create revision. 0 tests that the key does not exist."""
+    """Build a comparison that is true if the key's create revision equals ``revision``. With
+    revision 0, it is true if the key does not exist."""
     return Compare(key=key, target=CompareTarget.CREATE, create_revision=revision)
 
 

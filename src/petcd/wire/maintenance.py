@@ -1,6 +1,6 @@
 """Messages of the Maintenance service: alarms, status, defrag, hashes, snapshots and more.
 
-Fields added in etcd 3.6 are marked [3.6]. etcd 3.5 skips them.
+Fields added in etcd 3.6 are marked [3.6]. etcd 3.5 ignores these fields when it decodes a message.
 
 Source: etcd's rpc.proto.
 """
@@ -157,7 +157,7 @@ class HashKVRequest(Message):
 
 
 class HashKVResponse(Message):
-    """CRC-32C and the revisions it covers."""
+    """The CRC-32C of the key history from ``compact_revision`` up to ``hash_revision``."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     hash: int = field(2, UINT32)

@@ -1,8 +1,8 @@
 """Determines a waiter's position in a lock queue, for both `etcdctl` and the client's recipes.
 
 One transaction checks that the waiter's key still exists and lists the waiters ahead of it, so both
-facts hold at the same revision. The `lock_queue` module describes the keys. This module imports
-little, because it is loaded at the start of `etcdctl lock`.
+results come from the same revision. The `lock_queue` module describes the keys. This module keeps
+its imports to a minimum, because they add to the startup time of `etcdctl lock`.
 """
 
 from __future__ import annotations
@@ -12,10 +12,11 @@ from petcd.wire.lock_queue import created_at, previous_waiter
 
 
 class Predecessors:
-    """The waiters ahead of one waiter, at `revision`.
+    """The waiters that are ahead of a given waiter in a lock queue, as of the store revision
+    `revision`.
 
-    `keys` are their keys, nearest first. `is_queued` is False if the waiter's own key has been
-    deleted, and `keys` is then empty.
+    `keys` are the keys of those waiters, starting with the one directly ahead of the given waiter.
+    `is_queued` is False if the given waiter's own key has been deleted, and `keys` is then empty.
     """
 
     __slots__ = ("is_queued", "keys", "revision")

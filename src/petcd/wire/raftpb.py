@@ -2,9 +2,9 @@
 
 Numeric fields are always written, even if zero. Message fields that etcd declares as non-nullable
 are also always written; if such a field is None, it is written as a message with default values.
-``bytes | None`` preserves Go's distinction between nil (not written) and empty. The types in
-``petcd.raft`` have no nil, so conversion code passes ``data or None``. Lists of numbers are not
-packed.
+``bytes | None`` preserves Go's distinction between nil (None, not written) and empty (written with
+length 0). The types in ``petcd.raft`` use empty bytes instead of None, so code that converts them
+to these messages passes ``data or None``. Lists of numbers are not packed.
 
 Source: raft.proto of etcd 3.5. ``Message.vote`` and ``Message.responses`` come from raft 3.6 and
 are never sent to another member.
@@ -107,7 +107,7 @@ class SnapshotMetadata(WireMessage):
 
 
 class Snapshot(WireMessage):
-    """A snapshot of the state machine. etcd sends the database separately from ``data``."""
+    """A Raft snapshot. ``data`` excludes the v3 database, which etcd transfers separately."""
 
     data: bytes | None = field(1, BYTES, OPTIONAL)
     metadata: SnapshotMetadata | None = field(2, SnapshotMetadata, ALWAYS)
@@ -141,7 +141,7 @@ class HardState(WireMessage):
 
 
 class ConfChange(WireMessage):
-    """A change of one node, in an entry of type EntryConfChange."""
+    """A membership change for one node, stored in a log entry of type EntryConfChange."""
 
     id: int = field(1, UINT64, ALWAYS)
     type: int = field(2, ConfChangeType, ALWAYS)
@@ -157,7 +157,7 @@ class ConfChangeSingle(WireMessage):
 
 
 class ConfChangeV2(WireMessage):
-    """A change of several nodes, in an entry of type EntryConfChangeV2."""
+    """A membership change for several nodes, stored in a log entry of type EntryConfChangeV2."""
 
     transition: int = field(1, ConfChangeTransition, ALWAYS)
     changes: list[ConfChangeSingle] = field(2, ConfChangeSingle, REPEATED)

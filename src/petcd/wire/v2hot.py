@@ -1,4 +1,6 @@
-"""A codec for the most common v2 request, a plain set, that creates no message object.
+"""A codec for the most common v2 request: a set that has no TTL, condition or other option.
+
+The codec creates no message object, and handles only this layout:
 
     ID | Method "PUT" | Path "/1/..." | Val | all other fields unset
 
@@ -20,7 +22,8 @@ _REST: Final = Request().encode().partition(b"\x22\x00")[2]
 
 
 def plain_set(request_id: int, path: bytes, value: bytes) -> bytes:
-    """Encode a Request that sets a key. `path` is the client's path, without the `/1` prefix."""
+    """Encode a v2 Request that sets a key. `path` is the key as the client names it. This function
+    adds the prefix `/1`, under which the v2 store keeps user keys."""
     return b"".join(
         (
             b"\x08",
@@ -38,7 +41,8 @@ def plain_set(request_id: int, path: bytes, value: bytes) -> bytes:
 
 
 def parse_plain_set(body: bytes) -> tuple[bytes, bytes] | None:
-    """Decode a plain set into (path, value). Return None if ``Request.decode`` is needed."""
+    """Decode a v2 set without options into (path without the `/1` prefix, value). Return None for
+    any other request, which the caller must decode with ``Request.decode``."""
     if not body.endswith(_REST) or body[0] != 0x08:
         return None
     try:

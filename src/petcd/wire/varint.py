@@ -22,14 +22,15 @@ SIGN_64: Final = 1 << 63
 # A varint carries 64 bits in groups of 7.  More bytes are an error in every implementation.
 VARINT_BYTES_MAX: Final = 10
 
-# A varint is assembled from leading 7-bit groups with the continuation bit set (MORE) and a final
-# part of up to 14 bits, which is encoded on first use (_ends). Sequential numbers therefore use
-# only a few entries of `_ends` at a time, and those entries stay in the CPU cache.
+# `uvarint` builds a varint from two tables. `MORE` supplies each leading byte: a 7-bit group with
+# the continuation bit set. `_ends` supplies the encoding of the remaining high bits (up to 14), and
+# is filled on first use. Sequential numbers share their high bits, so they use only a few entries
+# of `_ends` at a time, and those entries stay in the CPU cache.
 MORE: Final = [bytes((group,)) for group in range(128, 256)]
 _ENDS: Final = 1 << 14
 _ends: Final = [b""] * _ENDS
-# For large numbers, which are mostly sequential IDs, a cache holds the varint's bytes after the
-# first.
+# Large numbers are mostly sequential IDs, whose varints usually differ only in the first byte.
+# `_high_bytes` caches the other bytes, keyed by `n >> 7`.
 _HIGH_BYTES_MAX: Final = 256
 _high_bytes: Final[dict[int, bytes]] = {}
 

@@ -1,8 +1,9 @@
 """The table-driven encoder and decoder for the messages that `codec` declares.
 
-A table lists each field's attribute name, kind, mode and tag. A message is any object with those
-attributes. Its class must have ``_tables`` (None until first use) and ``tables()``, which builds
-the tables. The `codec` docstring explains the modes and what the decoder accepts.
+A table lists each field's attribute name, kind (its protobuf type), mode (when the field is
+written) and tag. A message is any object that has an attribute for each field in its table. The
+message's class must have ``_tables`` (None until first use) and ``tables()``, which builds the
+tables. The `codec` docstring explains the modes and what the decoder accepts.
 
 The module avoids dynamic features so that mypyc can compile it.
 
@@ -17,9 +18,10 @@ TYPE_CHECKING = False  # importing typing would slow down every start of etcdctl
 if TYPE_CHECKING:
     from typing import Any, Final
 
-# Maximum nesting depth of messages (and of groups), which allows 149 nested transactions. etcd
-# members put up to 128 levels into the log (``--max-txn-ops``) and have no depth limit of their
-# own. CPython's stack would overflow at a depth of about 900.
+# Maximum nesting depth of messages (and of groups), which allows 149 nested transactions. The limit
+# must cover every log entry that an etcd member can write. etcd's decoder has no depth limit, but
+# its default ``--max-txn-ops`` restricts transactions to 128 levels. CPython's stack would overflow
+# at a depth of about 900.
 MESSAGE_DEPTH_MAX: Final = 300
 FIELD_NUMBER_MAX: Final = (1 << 29) - 1
 
@@ -69,7 +71,9 @@ class Tables:
         """The attribute names of the repeated fields."""
         self.numbers = numbers
         self.rows: list[tuple[str, int, int, bytes, bytes]] = []
-        """In encoding order: (attribute, kind, mode, tag, encoded zero of an ALWAYS message)."""
+        """One row per field, in encoding order: (attribute, kind, mode, tag, default). For a
+        sub-message with mode ALWAYS, `default` is the encoding to write if the value is None.
+        Otherwise it is empty."""
         self.by_tag: dict[int, tuple[str, int, int, Any, tuple[str, ...]]] = {}
         """For decoding: tag -> (attribute, kind, mode, message class, other oneof members)."""
 
@@ -165,9 +169,11 @@ def decode(cls: Any, tables: Tables, data: bytes) -> Any:
 
 
 def merge(message: Any, tables: Tables, data: bytes, pos: int, end: int, depth: int) -> None:
-    """Read the fields in ``data[pos:end]`` into ``message``.
+    """Read the fields in ``data[pos:end]`` into ``message``. ``depth`` is the number of nesting
+    levels that are still allowed.
 
-    A varint may run past ``end`` into the following bytes. The check after the loop rejects that.
+    In malformed input, a varint may extend past ``end``. The loop does not check for this on each
+    read: one check after the loop raises DecodeError.
     """
     by_tag = tables.by_tag
     while pos < end:

@@ -20,7 +20,8 @@ class Record(Message):
 
 
 class Snapshot(Message):
-    """The data of a snapshot record: a snapshot covers the log up to this index and term."""
+    """The data of a WAL snapshot record, which states that a Raft snapshot covers the log up to
+    this index and term."""
 
     index: int = field(1, UINT64, ALWAYS)
     term: int = field(2, UINT64, ALWAYS)

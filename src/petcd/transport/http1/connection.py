@@ -29,7 +29,8 @@ class ConnectionLost(ExchangeFailed):
 
 
 class TlsFailed(ExchangeFailed):
-    """The server is reachable, but one side does not trust the other or does not use TLS."""
+    """The server is reachable, but TLS failed: the client or the server rejected the other's
+    certificate, or only one of them uses TLS."""
 
 
 class ResponseSink(Protocol):
@@ -49,7 +50,8 @@ class ResponseSink(Protocol):
 
 
 class Connection(asyncio.Protocol):
-    """A socket to a server. It is idle while it has no sink.
+    """A client's connection to a server. The connection is idle while no `ResponseSink` is waiting
+    for a response.
 
     `on_idle` is called when the connection can be reused, and `on_gone` when it has closed.
     """
@@ -92,7 +94,8 @@ class Connection(asyncio.Protocol):
             raise ConnectionLost("connection lost while sending")
 
     def pause_reading(self) -> None:
-        """Stop reading from the socket while the sink is full."""
+        """Stop reading from the socket until `resume_reading` is called. Use this when the
+        `ResponseSink` cannot accept more data."""
         if self._transport is not None:
             self._transport.pause_reading()
 
@@ -140,8 +143,8 @@ class Connection(asyncio.Protocol):
         self._transport = None
         self._writable.set()
         self._on_gone(self)
-        # in TLS 1.3, the server rejects a client certificate only after the client's handshake has
-        # completed
+        # In TLS 1.3, the server rejects a client certificate only after the client's handshake has
+        # completed, so the rejection arrives here instead of while connecting.
         if isinstance(exc, ssl.SSLError):
             exc = TlsFailed(reason_of(exc, "the server"))
         sink = self._sink

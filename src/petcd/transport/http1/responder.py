@@ -1,8 +1,9 @@
 """Encodes the HTTP/1.1 server's responses, complete or streamed.
 
 The responder chooses the framing (Content-Length, chunked, or connection close) and formats the
-headers like Go's net/http. The engine in `server` orders the responses and hands them to the
-driver. Source: RFC 9110, RFC 9112.
+headers like Go's net/http, with capitalized names such as `Content-Type`. `Http1ServerEngine` puts
+the responses in request order and hands them to the driver, the code that owns the socket. Source:
+RFC 9110, RFC 9112.
 """
 
 from __future__ import annotations
@@ -161,7 +162,8 @@ class Http1Output:
         raise NotImplementedError
 
     def take_more(self, wanted: bool) -> None:
-        """Resume or pause reading after a protocol switch."""
+        """Resume (`wanted` is true) or pause reading from a connection that has switched from HTTP
+        to another protocol, such as WebSocket."""
         raise NotImplementedError
 
 
@@ -231,7 +233,7 @@ class Http1Responder:
         self._engine.put(self._engine.last_headers.of(101, headers) + b"\r\n")
 
     def take_more(self, wanted: bool) -> None:
-        """Resume or pause reading after `switch`."""
+        """After `switch`, resume reading from the connection if `wanted` is true, or else pause."""
         self._engine.take_more(wanted)
 
     def end(self) -> None:

@@ -1,8 +1,9 @@
 """Parses an HTTP/1.1 response for a client, sans-IO.
 
 Responses may stream indefinitely, so the body is returned in chunks as it arrives, with the framing
-removed. The server's strict rules for headers and bodies apply here too. Interim responses such as
-`100 Continue` are skipped.
+removed. Headers and bodies are parsed as strictly as petcd's HTTP server parses requests: ambiguous
+framing, such as conflicting lengths, is an error. Interim responses such as `100 Continue` are
+skipped.
 
 This module does not write requests, decompress bodies or follow redirects. It raises only
 `MalformedResponse`. Source: RFC 9112.
@@ -87,7 +88,8 @@ class ResponseReader:
         self.done = True
 
     def _take_head(self, data: bytes) -> bytes:
-        """Parse the status line and headers once complete, and return the remaining bytes."""
+        """Parse the status line and headers at the start of `data`, and return the bytes after
+        them. If the headers are incomplete, buffer `data` and return empty bytes."""
         end = data.find(b"\r\n\r\n")
         if end > HTTP_HEADER_BYTES_MAX or (end < 0 and len(data) > HTTP_HEADER_BYTES_MAX):
             raise HttpError(431, "headers too large")

@@ -6,16 +6,18 @@
                                  or streamed   -> the sink from `open_sink`
 ```
 
-Requests are served one at a time, and only a few per event-loop iteration (`RequestBudget`).
-Pipelined requests also wait until earlier responses have been written. If too much input is
-waiting, `wants_input` becomes false and the driver stops reading.
+A connection's requests are served one at a time, and only a few per event-loop iteration
+(`RequestBudget`). Pipelined requests also wait until earlier responses have been written. If too
+much input is waiting, `wants_input` becomes false and the driver (the code that owns the socket)
+stops reading.
 
 A client that half-closes the connection still gets its responses. A malformed request gets an error
 status, and the connection closes. A handler can take over the connection for another protocol with
 `Http1Responder.switch`.
 
-The driver's interface matches that of the HTTP/2 engine. `responder` encodes the responses.
-Compression and CONNECT are not supported. Source: RFC 9110, RFC 9112.
+This engine has the same interface as the HTTP/2 server engine, so one driver can run either. The
+`responder` module encodes the responses. Compression and CONNECT are not supported. Source: RFC
+9110, RFC 9112.
 """
 
 from __future__ import annotations
@@ -52,9 +54,11 @@ from petcd.transport.options import TransportLimits
 class Http1ServerEngine(Http1Output):
     """The server side of one HTTP/1.1 connection.
 
-    When `closed` is true, the driver must write the remaining output and close the socket. While
-    `wants_input` is false, it must stop reading. `common_name` is the CN of the client's verified
-    certificate, or empty. `on_output` is called once when output appears outside `receive`.
+    When `closed` is true, the driver (the code that owns the socket) must write the remaining
+    output and close the socket. While `wants_input` is false, the driver must stop reading.
+    `common_name` is the CN of the client's verified certificate, or empty. If output is queued
+    outside a call to `receive`, the engine calls `on_output` once, so that the driver calls
+    `take_output`.
     """
 
     __slots__ = (
@@ -137,7 +141,8 @@ class Http1ServerEngine(Http1Output):
     # -- input -----------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> None:
-        """Process bytes received at time `now`. Never raises: check `closed`."""
+        """Process bytes received at time `now`. Never raises: after invalid input, the engine
+        queues an error response and sets `closed`."""
         if self.closed:
             return
         if self._switched is not None:
@@ -246,7 +251,8 @@ class Http1ServerEngine(Http1Output):
         return True
 
     def _begin_body(self) -> bool:
-        """Prepare to read the body incrementally. Return False if a sink has already responded."""
+        """Prepare to read the body incrementally. Return False if `open_sink` took the request and
+        has already completed or aborted the response, so that the body is not needed."""
         line, section = self._line, self._section
         assert line is not None and section is not None
         if self.open_sink is not None and self._open(line, section):
@@ -264,7 +270,8 @@ class Http1ServerEngine(Http1Output):
         assert self.open_sink is not None
         self.method = line.method
         self.minor = line.minor
-        # A response at this point precedes the unread body, so the connection cannot be reused.
+        # If `open_sink` responds immediately, the request body remains unread, so the connection
+        # cannot be reused.
         self.close_after = True
         responder = Http1Responder(self)
         request = self._request(line, section, b"")
@@ -287,7 +294,9 @@ class Http1ServerEngine(Http1Output):
         return True
 
     def _feed_sink(self, body: BodyReader, sink: BodySink) -> bool:
-        """Pass body data to the sink. Return False to wait for more input or for the sink."""
+        """Pass the buffered body data to the sink. Return True if the body is complete or the sink
+        raised an exception. Otherwise return False: the engine must wait for more input, or until
+        the sink accepts more data."""
         responder = self._responder
         assert responder is not None
         try:
@@ -383,14 +392,16 @@ class Http1ServerEngine(Http1Output):
                 self.abort_response(self._responder)
 
     def take_more(self, wanted: bool) -> None:
-        """Resume or pause reading after a protocol switch."""
+        """Resume (`wanted` is true) or pause reading from a connection that has switched from HTTP
+        to another protocol, such as WebSocket."""
         self._takes_more = wanted
         self._read_switched()
         self.on_output()
 
     def _read_switched(self) -> None:
-        """Update `wants_input` after a protocol switch. Input pauses while the client does not
-        read, because nothing else limits the buffered output."""
+        """Update `wants_input` after a protocol switch. The server stops reading while the socket's
+        send buffer is full. Otherwise a client that sends messages but never reads the responses
+        could make the buffered output grow without limit."""
         if self._switched is not None:
             self.wants_input = self._takes_more and not self.write_paused
 
@@ -457,7 +468,8 @@ class Http1ServerEngine(Http1Output):
 
         The connection does not stay open for an open-ended response such as a watch or a long poll,
         because most clients that half-close have gone away. It does stay open for a long but finite
-        response, which is written as the client reads it (`on_drain`).
+        response, which the handler writes in parts from its `on_drain` callback as the client
+        reads.
         """
         self._ended_at = self.now
         responder = self._responder

@@ -73,7 +73,8 @@ class WebSocketReader:
         """The fragments of an incomplete message. `_opcode` is 0 if there is no such message."""
 
     def feed(self, data: bytes) -> list[tuple[int, bytes]]:
-        """The messages that are now complete, with their opcodes. Raises WebSocketError."""
+        """Consume `data`, and return the messages that it completes, as (opcode, payload). Raises
+        WebSocketError."""
         self._rest += data
         messages: list[tuple[int, bytes]] = []
         while True:

@@ -21,8 +21,9 @@ class AbuseLimits:
     A token bucket limits resets of newly opened streams (CVE-2023-44487). Resets of older streams,
     for example after a deadline, are not counted.
 
-    Pings follow grpc-go's rule: a ping is a strike if it comes too early and the server has sent no
-    response data since the previous ping.
+    Pings follow grpc-go's rule: a ping counts as a violation (a "strike") if it comes sooner than
+    the allowed interval after the previous ping and the server has sent no response data in
+    between. More than `PING_STRIKES_MAX` strikes close the connection.
     """
 
     __slots__ = ("_last_ping", "_strikes", "_tokens", "_tokens_at")

@@ -56,8 +56,9 @@ class CancellableCall(UnaryCall, Protocol):
 
 
 class Call(ResponseStream):
-    """One gRPC call. `deadline` is an absolute time on the connection's clock, or None. The handler
-    may store any value in `context`."""
+    """One gRPC call. `deadline` is an absolute time on the clock that the server passes to the
+    connection's `receive`, or None if the client set no timeout. The handler may store any value in
+    `context`."""
 
     __slots__ = (
         "context",
@@ -164,7 +165,8 @@ class Call(ResponseStream):
             self.engine.finish(self, code, message)
 
     def end(self, code: int, message: str) -> None:
-        """End the call from outside its handler. The handler sees a cancellation."""
+        """End the call with a status from outside its handler, for example at its deadline. The
+        call is marked as `cancelled`, and the handler's `on_cancel` is called."""
         self.finish(code, message)
         self.cancel()
 
@@ -219,7 +221,8 @@ class Call(ResponseStream):
         self.message = None
 
     def take_message(self) -> bytes:
-        """Return a unary call's request and release it. Call this only once."""
+        """Return a unary call's request message, and drop the call's reference to the message. Call
+        this only once."""
         message, self.message = self.message, None
         assert message is not None
         return message
@@ -308,8 +311,13 @@ class Http2Dispatcher(Http2Responses):
             self._failed(call, error)
 
     def is_full(self) -> bool:
-        """Whether too much output is unsent. Streaming responses such as watches do not count,
-        because a client may wait for a put's response before it reads more events."""
+        """Whether the connection's unsent output exceeds `limits.output_bytes_max`, so that new
+        unary calls must wait.
+
+        Streaming responses such as watches do not count. A client may wait for a put's response
+        before it reads more watch events, so delaying the put because of unread events would
+        deadlock.
+        """
         return self.queued_bytes - self.streaming_bytes > self.limits.output_bytes_max
 
     def _hold(self, call: Call, body: bytes) -> None:

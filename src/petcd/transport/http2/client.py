@@ -1,4 +1,5 @@
-"""The sans-IO HTTP/2 and gRPC client, used by both the blocking and the asyncio driver.
+"""The sans-IO HTTP/2 and gRPC client engine. A driver (the code that owns the socket) runs the
+engine, with either blocking or asyncio I/O.
 
 ```
 engine = Http2ClientEngine(authority=b"localhost:2379")
@@ -11,12 +12,12 @@ call.messages, call.status, call.details
 
 A call's response messages go to `on_message` if it is set, and otherwise to `messages`. A call ends
 exactly once: `status` is set and `on_end` is called. Calls beyond the server's concurrency limit
-wait inside the engine. `unprocessed` means that the server certainly did not process a call, so
-retrying is safe.
+wait inside the engine. If a failed call's `unprocessed` attribute is true, the server certainly did
+not process the call, so retrying is safe.
 
-The engine has no socket and no clock, so the driver must cancel calls at their deadline. It does
-not retry or choose endpoints. Importing it must stay cheap, because the command-line tools load it
-at startup.
+The engine has no socket and no clock, so the driver must cancel calls at their deadline. The engine
+does not retry or choose endpoints. Importing this module must stay cheap, because the command-line
+tools load it at startup.
 """
 
 from __future__ import annotations
@@ -57,13 +58,14 @@ RECEIVE_BYTES_MAX: Final = (1 << 31) - 1
 """The default size limit for a received message, as in etcd's Go client."""
 SID_MAX: Final = 0x7FFFFFFF
 BDP_PING: Final = b"\2\4\x10\x10\x09\x0e\7\7"
-"""The PING that grpc-go sends after a request to estimate the bandwidth-delay product and size its
-windows. It sends no further such PING until this one is acknowledged."""
+"""The payload of the PING that a grpc-go server sends after receiving a request, to estimate the
+bandwidth-delay product and size its flow-control windows. The server sends no further PING with
+this payload until the client has acknowledged the previous one."""
 PONG_PAUSE_S: Final = 0.01
 """How long the client delays its acknowledgement of `BDP_PING`. After the delay, the
 acknowledgement is sent with the next call. There is no delay if data is waiting for flow-control
-credit. Without the delay, each short call would cost two more packets, each of which wakes the
-client."""
+credit. Without the delay, the server would send a new PING for each short call, and the client
+would have to wake up for two more packets: the PING and its acknowledgement."""
 _NEVER: Final = b"\xff" * 5
 """A frame header that matches no valid frame."""
 
@@ -74,9 +76,10 @@ class Http2ClientEngine(CallSender):
     `authority` is the server's `host:port`, and `scheme` is b"http" or b"https". `goaway` becomes
     (code, reason) when the server sends GOAWAY, after which no new call can start.
 
-    Most responses differ only in stream ID and message, so the fast path matches them against a
-    template. `head_start` and `head_block` are the HEADERS frame without its stream ID. `end_start`
-    and `end_block` are the trailers frame without its stream ID.
+    Most responses differ only in stream ID and message, so the fast path compares their bytes with
+    those of an earlier successful response. `head_start` holds the bytes of that response's HEADERS
+    frame before the stream ID, and `head_block` holds the bytes after the stream ID. `end_start`
+    and `end_block` hold the corresponding parts of the trailers frame.
     """
 
     __slots__ = (
@@ -240,7 +243,8 @@ class Http2ClientEngine(CallSender):
     # -- input -----------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> None:
-        """Process bytes received at `now`. Never raises: check `closed`, `error` and `goaway`."""
+        """Process bytes received at time `now`. Never raises. Afterwards, the caller must check
+        `closed`, `error` and `goaway` to learn whether the connection is still usable."""
         if self.closed:
             return
         self.now = now
@@ -507,8 +511,9 @@ def first(fields: Sequence[Field], name: bytes) -> bytes:
 
 
 def _http_rejection(fields: list[Field]) -> tuple[int, str] | None:
-    """Return the status for a response that is not gRPC, as from a proxy or a wrong port. Return
-    None for a gRPC response."""
+    """Return the gRPC status code and message with which to fail a call whose response is not gRPC,
+    for example a proxy's error page or a response from the wrong port. Return None for a gRPC
+    response."""
     http_status = first(fields, b":status")
     if not http_status.isdigit() or len(http_status) > 3:
         return status.INTERNAL, "malformed header: missing HTTP status"

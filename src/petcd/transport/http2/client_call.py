@@ -63,10 +63,13 @@ class ClientCall(MessageStream):
         self.details = ""
         self.unprocessed = False
         self.until = _NEVER
-        """The call's deadline, for a driver that enforces it."""
+        """The call's deadline. The engine does not enforce it: the code that owns the socket may
+        store the deadline here and cancel the call when it passes."""
         self.half_sent = False
         self.pending: list[tuple[bytes, bool]] = []
-        """Messages sent before the call got a stream, as (framed message, is last)."""
+        """Messages passed to `send` while the call was still waiting for a stream, as
+        (length-prefixed message, whether it is the last). They are transmitted when the stream
+        opens."""
         self.on_message: Callable[[bytes], Any] | None = None
         self.on_headers: Callable[[], Any] | None = None
         self.on_end: Callable[[], Any] | None = None
@@ -126,7 +129,8 @@ class ClientCall(MessageStream):
         self.end(grpc_code, f"stream terminated by RST_STREAM with error code: {name}")
 
     def end(self, code: int, details: str) -> None:
-        """Set the final status and notify the waiters. Later calls do nothing."""
+        """Set the final status, complete the `waiter` future and call `on_end`. Does nothing if the
+        status is already set."""
         if self.status is None:
             self.status = code
             self.details = details

@@ -41,7 +41,8 @@ class ClientHeaders:
         self.user_agent = user_agent
         self.prefixes: dict[bytes, bytes] = {}
         self.metadata_blocks: dict[tuple[Field, ...], bytes] = {}
-        # The values of the most recent call.
+        # The arguments and encoded blocks of the most recent gRPC call, which are reused if the
+        # next call has the same arguments.
         self.path = self.timeout_block = self.last_block = b""
         self.metadata: tuple[Field, ...] | None = None
         self.timeout_s: float | None = None

@@ -14,7 +14,8 @@ _WITH_GZIP_HEADER = 16 + zlib.MAX_WBITS
 
 
 class CannotInflate(Exception):
-    """A message is corrupt or too large. Carries the status code and grpc-go's text."""
+    """A compressed message is corrupt or too large. `code` is the gRPC status code, and `text` is
+    the error message in grpc-go's wording."""
 
     def __init__(self, code: int, text: str) -> None:
         super().__init__(text)

@@ -10,13 +10,16 @@ settings, flow control and header blocks.
 
 Input enters through the subclass's `receive`, and output leaves through `take_output`. `receive`
 never raises. On a protocol violation it queues GOAWAY and sets `error` and `closed`. The driver
-then writes the remaining output and closes the socket.
+(the code that owns the socket) then writes the remaining output and closes the socket.
 
-Each stream has `stream_window` bytes of receive credit, which is returned as data is consumed. A
-longer message gets the remaining credit from a reserve that the connection's streams share in FIFO
-order. Memory is therefore bounded, and every message that was granted credit can complete.
+Each stream has a flow-control window of `stream_window` bytes, which is refilled as data is
+consumed. A message that is longer than the window borrows credit for all its remaining bytes from a
+reserve of `RESERVE_BYTES`, which the connection's streams share in FIFO order. The reserve bounds
+the memory used by incomplete messages. Because a message gets all its credit in one grant, partly
+received messages cannot block each other.
 
-This module has no socket and no clock: the driver passes in `now`. Source: RFC 9113.
+This module has no socket and no clock: the driver passes in the current time as `now`. Source: RFC
+9113.
 """
 
 from __future__ import annotations
@@ -83,7 +86,7 @@ class Http2Connection(Http2Output):
         self.block_flags = 0
         self.block_frames = 0
         self.settings_acked = False
-        self.idle_since = 0.0  # when the count of `idle_frames` began
+        self.idle_since = 0.0  # when the current count of control frames (`idle_frames`) began
         # receiving
         self.stream_window = STREAM_WINDOW
         self.received = 0
@@ -257,7 +260,8 @@ class Http2Connection(Http2Output):
                 raise Http2Error(f.FLOW_CONTROL_ERROR, "initial window too large")
             grown = value > self.peer_window
             self.peer_window = value
-            # the loop below is costly, so count it toward the peer's limit on control frames
+            # The loop below visits every stream, so charge the peer one extra control frame per 16
+            # streams toward its limit, `IDLE_FRAMES_MAX`.
             self.idle_frames += len(self.streams) >> 4
             for stream in self.streams.values():
                 sender = stream.sender
@@ -347,7 +351,9 @@ class Http2Connection(Http2Output):
         self.recount(stream, receiver)
 
     def recount(self, stream: Stream, receiver: Receiver) -> None:
-        """Update `kept_bytes` for a stream, and call `on_overfull` if the limit is exceeded."""
+        """Update the connection's total of buffered input (`kept_bytes`) with this stream's current
+        share. Call `on_overfull` if the stream has buffered input and the total exceeds
+        `KEPT_BYTES_MAX`."""
         kept = len(receiver.buffer) + stream.kept_bytes()
         self.kept_bytes += kept - receiver.kept
         receiver.kept = kept
@@ -364,7 +370,7 @@ class Http2Connection(Http2Output):
         if receiver.reserved and missing <= 0:
             self.release(receiver)
         if stream.queued_bytes > STREAM_OUTPUT_HIGH_BYTES:
-            return  # `on_drained` tries again
+            return  # `on_drained` calls this method again once the output has shrunk
         if missing > receiver.window:
             if missing <= self.stream_window:
                 self._credit(stream, receiver, self.stream_window - receiver.window)
@@ -400,8 +406,9 @@ class Http2Connection(Http2Output):
             self._credit(stream, receiver, credit)
 
     def release(self, receiver: Receiver) -> None:
-        """Return the extra flow-control credit that a long message borrowed to the connection's
-        shared reserve."""
+        """Give back any flow-control credit that this stream borrowed from the connection's shared
+        reserve for a long message, and grant credit to the streams that are waiting for the
+        reserve."""
         receiver.waiting = False
         if receiver.reserved:
             self.reserve_used -= receiver.reserved

@@ -2,7 +2,7 @@
 
 Most calls finish long before their deadline, so nothing is recorded when a call starts. Instead,
 `expire` scans the streams opened since its previous scan, newest first, and adds the calls that are
-still open to a heap. `armed` is true while a call to `expire` is scheduled.
+still open to a heap. `armed` is true while a timer is set to run `expire`.
 """
 
 from __future__ import annotations

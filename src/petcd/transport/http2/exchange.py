@@ -1,8 +1,8 @@
-"""Plain HTTP requests over HTTP/2, and their responses.
+"""Plain HTTP (non-gRPC) requests over HTTP/2, and their responses.
 
-A request body is buffered completely. It is limited by the listener's body limit and, together with
-the connection's other requests, by `KEPT_BYTES_MAX`. Responses use normal flow control. `Exchanges`
-limits how many requests are served per event-loop iteration.
+A request body is buffered completely. Each body must fit within the listener's body size limit, and
+all buffered requests of a connection must together fit within `KEPT_BYTES_MAX`. Responses use
+normal flow control. `Exchanges` limits how many requests are served per event-loop iteration.
 """
 
 from __future__ import annotations
@@ -165,7 +165,7 @@ class Http2Exchange(Stream):
 
     def cut(self) -> None:
         """Abort a started response by resetting the stream."""
-        if not self.closed:  # avoid `reset`, which would count this against the client
+        if not self.closed:  # not `engine.reset`, which counts toward the client's reset limit
             engine = self.engine
             engine.out.append(f.rst_stream(self.sid, f.INTERNAL_ERROR))
             if engine.idle:
@@ -187,11 +187,13 @@ class Exchanges:
         self._engine = engine
         self._budget = RequestBudget()
         self._left_bytes = 0
-        """The connection's `queued_bytes` at the end of the previous iteration."""
+        """The connection's unsent output (`queued_bytes`) at the end of the previous event-loop
+        iteration."""
         self._waiting: OrderedDict[bytes, Http2Exchange] = OrderedDict()
 
     def serve(self, exchange: Http2Exchange) -> None:
-        """Serve a complete request now, or queue it if this iteration's budget is used up."""
+        """Serve a complete request now. Queue it instead if other requests are waiting, or if the
+        connection has reached its limit of requests or output for this event-loop iteration."""
         if self._waiting or not self._may_serve():
             self._waiting[exchange.sid] = exchange
         else:
@@ -202,7 +204,8 @@ class Exchanges:
         self._waiting.pop(sid, None)
 
     def begin_iteration(self) -> None:
-        """Serve queued requests, if `wants_iteration` requested this event-loop iteration."""
+        """Serve queued requests at the start of an event-loop iteration. Does nothing unless
+        `wants_iteration` returned True at the end of the previous iteration."""
         if not self._budget.begins():
             return
         self._engine.idle = False

@@ -78,9 +78,10 @@ CONNECTION: Final = b"\0\0\0\0"
 """Stream id 0: the connection itself."""
 
 FRAME_HEADER: Final = Struct(">IB4s")
-"""(length << 8 | type, flags, sid)."""
+"""The nine-byte frame header, unpacked as (length << 8 | type, flags, stream ID)."""
 MESSAGE_FRAME_HEADER: Final = Struct(">IB4sBI")
-"""A frame header followed by the gRPC message prefix, which is meaningful only for DATA."""
+"""A frame header followed by the five-byte gRPC message prefix (compressed flag and length). The
+two prefix fields are meaningful only if the frame is a DATA frame."""
 read_message_frame_header: Final[Callable[[bytes, int], tuple[int, int, bytes, int, int]]] = (
     MESSAGE_FRAME_HEADER.unpack_from
 )

@@ -1,9 +1,10 @@
 """Precomputed bytes for gRPC responses, and the state of the client's HPACK table.
 
 A connection's first successful response inserts content-type and `grpc-status: 0` into the client's
-table. After that, a successful response needs two bytes of headers and one byte of trailers. A
-client whose table is smaller than the default gets literals instead. Errors always use literals and
-do not change the table.
+HPACK dynamic table. Later successful responses refer to these entries, so they need only two bytes
+of headers and one byte of trailers. A client whose table is smaller than the default of 4,096 bytes
+gets literal header fields instead. Error statuses are always sent as literals and do not change the
+table.
 """
 
 from __future__ import annotations
@@ -20,9 +21,11 @@ TAIL_START: Final = b"\0\0\x01\x01\x05"
 """The first five bytes (all but the stream ID) of the trailers' frame header, when the response
 refers to entries in the client's HPACK table."""
 TAIL_BLOCK: Final = b"\xbe"
-"""`grpc-status: 0` at index 62."""
+"""The HPACK-encoded trailers of a successful response: a reference to `grpc-status: 0` at index 62
+of the client's table."""
 _HEAD_BLOCK: Final = b"\x88\xbf"
-"""`:status: 200`, and content-type at index 63."""
+"""The HPACK-encoded headers of a successful response: `:status: 200`, and a reference to
+content-type at index 63 of the client's table."""
 
 SMALL_BODY: Final = 1024
 """Frame headers are precomputed for bodies shorter than this."""

@@ -6,8 +6,8 @@
   shapes   decoded fields -> headers       for all other requests
 ```
 
-Each connection has its own cache, which uses the connection's HPACK decoder. The size limits are in
-`limits`.
+Each connection has its own cache, which uses the connection's HPACK decoder. The `limits` module
+defines the maximum sizes of the caches.
 """
 
 from __future__ import annotations
@@ -24,9 +24,10 @@ from petcd.transport.router import Router
 class HeaderCache:
     """Maps header blocks to `RequestHeaders`.
 
-    The server's fast path may read the `heads` dictionary directly, because its entries include the
-    request's timeout. After calling `read` or `read_new`, take the timeout from this cache's
-    `timeout_s` instead.
+    The server's fast path may read the `heads` dictionary directly, because each entry's
+    `timeout_s` is the request's timeout. The headers that `read` and `read_new` return may be
+    shared by requests with different timeouts, so after calling either method, take the timeout
+    from `HeaderCache.timeout_s` instead.
     """
 
     __slots__ = ("_decoder", "_http", "_router", "_shapes", "_timed", "heads", "timeout_s")

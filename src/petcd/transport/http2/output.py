@@ -6,11 +6,14 @@
   out -> take_output -> the driver's socket
 ```
 
+Each stream that sends data has a `Sender`, which queues the data that cannot be sent yet.
+
 Invariants:
 
-* `queued_bytes` is the sum over all senders and is never negative.
-* A sender is in `ready` exactly when its `ready` flag is set. `pump` skips it if its queue is
-  empty.
+* The connection's `queued_bytes` is the sum of the bytes queued in all senders, and is never
+  negative.
+* A sender is in the connection's `ready` queue exactly when the sender's `ready` flag is set.
+  `pump` skips a ready sender that has no queued data.
 * DATA never exceeds the peer's windows, and each stream's bytes are sent in order.
 
 Source: RFC 9113, sections 5.2 and 6.9.
@@ -40,8 +43,9 @@ def _ignore_output() -> None:
 class Http2Output:
     """The pending output of one connection.
 
-    `on_output` is called once when output appears outside `receive`, that is, while `idle` is true.
-    The driver can then schedule one write for all output of the event-loop iteration.
+    If output is queued outside a call to `receive`, that is, while `idle` is true, the connection
+    calls `on_output` once. The driver (the code that owns the socket) can then schedule one write
+    for all output of the event-loop iteration.
     """
 
     __slots__ = (
@@ -125,13 +129,15 @@ class Http2Output:
             self.wake()
 
     def wake(self) -> None:
-        """Notify the driver, once, of output that appeared outside `receive`."""
+        """Call `on_output` to report output that was queued outside a call to `receive`. Clearing
+        `idle` suppresses further notifications until the next `take_output`."""
         self.idle = False
         self.on_output()
 
     def control(self, data: bytes) -> None:
-        """Queue a control frame that the peer triggered. Raises Http2Error if too many such frames
-        wait for a full socket."""
+        """Queue a control frame that the peer triggered, such as a PING acknowledgement. Raises
+        Http2Error if more than `UNSENT_CONTROL_BYTES_MAX` bytes of these frames accumulate while
+        the socket's send buffer is full."""
         self.out.append(data)
         if self.write_paused:
             self.unsent_control_bytes += len(data)

@@ -53,8 +53,9 @@ class Rejection:
 class RequestHeaders:
     """A classified request. Exactly one of `method`, `rejection`, `is_http` and `malformed` is set.
 
-    If `is_gzip` is true, messages may be compressed. `calls` is the counter to increment for each
-    call.
+    If `is_gzip` is true, messages may be compressed. `calls` is the metrics counter of started
+    calls for this method and client API version. The server increments it for each call with these
+    headers.
     """
 
     __slots__ = (

@@ -6,11 +6,13 @@
   send_message(s), finish  step by step, through the queues of `output`
 ```
 
+`reply` and `reply_many` are the fast path: they write whole responses with one `bytes.join`.
+
 Invariants:
 
 * A call's response headers are sent once, before its first message.
-* Each call that ends here is counted once, under its status code.
-* A response on the fast path removes its call from `streams` immediately.
+* Each call that this module ends is counted once in its method's metrics, under its status code.
+* A response on the fast path immediately removes its call from the connection's open `streams`.
 
 `grpc_responses` builds the header blocks. This module reads no frames and runs no handlers.
 """
@@ -62,7 +64,8 @@ class Http2Responses(Http2Connection):
     """The part of a server connection that writes gRPC responses.
 
     `clock` is the source of the times passed to `receive`, and is used to measure call latency.
-    While `draining`, responses take the slow path, which notices when the last call ends.
+    During a graceful shutdown (`draining`), the fast path is disabled, because only the slow path
+    closes the connection when the last call ends.
     """
 
     __slots__ = ("clock", "draining", "message_bytes_sent", "response_blocks")
@@ -118,8 +121,11 @@ class Http2Responses(Http2Connection):
             self.wake()
 
     def reply_many(self, calls: list[_StreamT], bodies: list[bytes]) -> None:
-        """Respond to several unary calls of one method. No body may be shorter than the body before
-        it."""
+        """Respond to several unary calls of one method, sending `bodies[i]` to `calls[i]`.
+
+        The caller must pass bodies whose lengths never decrease, because this method compares only
+        the first and the last body to decide whether all have the same length.
+        """
         method, streams, size = calls[0].method, self.streams, len(bodies[0])
         if (
             size != len(bodies[-1])
@@ -153,7 +159,8 @@ class Http2Responses(Http2Connection):
             self.wake()
 
     def has_unbatched_response(self) -> bool:
-        """Whether the pending output is a single write from the unary fast path."""
+        """Whether the pending output consists of exactly one write by the fast path of `reply` or
+        `reply_many`."""
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 
     def begin(self, call: ResponseStream, metadata: list[Field]) -> None:

@@ -13,8 +13,10 @@ Invariants:
 
 * Every open call is in `streams` until the last frame of its response is queued.
 * A handler never runs for a rejected request.
-* A method's `started` count equals its `handled` count plus its open calls.
-* A call in `held` has a complete request, and its handler has not run.
+* In each method's metrics, the number of started calls (`started`) equals the number of finished
+  calls (`handled`) plus the number of open calls.
+* Every call in `held`, the queue of calls that are delayed because too much output is unsent, has a
+  complete request, and its handler has not run.
 
 Other modules parse request headers (`header_cache`), build responses (`responses`), queue output
 (`output`) and detect abuse (`abuse_limits`).
@@ -58,8 +60,8 @@ _DRAIN: Final = b"\0\0drain\0"
 acknowledges."""
 _EXPIRED: Final = Rejection(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
 """The response to a call whose timeout is zero. Older Go clients send a zero timeout when they
-retry a call after its deadline. The retry must not run, because the first attempt may still be
-applied."""
+retry a call after its deadline. The server must not run the retry: the first attempt may still be
+applied, so a write could take effect twice."""
 MANY_CALLS: Final = 4
 """The fewest calls that are passed to a batch handler. Fewer calls are faster to handle
 individually."""
@@ -73,9 +75,9 @@ class Http2ServerEngine(Http2Dispatcher):
     """The server side of one HTTP/2 connection.
 
     `peer` is the client's address. `common_name` is the CN of the client's verified certificate, or
-    empty. The driver may set these callbacks:
+    empty. The driver (the code that owns the socket) may set these callbacks:
 
-    * `on_deadline(at)` asks the driver to call `expire(now)` at that time or slightly later.
+    * `on_deadline(at)` asks the driver to call `expire(now)` at the time `at` or slightly later.
     * `on_failure(what, error)` receives a handler's exception. The call ends with INTERNAL.
     * `http_date()` returns the value of the Date header.
     * `clock()` is the source of the times passed to `receive`. It is used to measure call latency.
@@ -124,7 +126,8 @@ class Http2ServerEngine(Http2Dispatcher):
     # -- input -----------------------------------------------------------------------------------
 
     def receive(self, data: bytes, now: float) -> None:
-        """Process bytes received at time `now`. Never raises: check `closed` and `error`."""
+        """Process bytes received at time `now`. Never raises: after a protocol violation, the
+        engine queues GOAWAY and sets `closed` and `error`."""
         if self.closed:
             return
         self.now = now
@@ -143,7 +146,8 @@ class Http2ServerEngine(Http2Dispatcher):
             self.return_credit()
 
     def _begin(self, data: bytes) -> int:
-        """Check the client preface. Return the offset of its SETTINGS, or -1 if incomplete."""
+        """Check the client's connection preface. Return the offset of the SETTINGS frame that
+        follows the preface, or -1 if more input is needed."""
         size = len(f.PREFACE)
         if data[:size] != f.PREFACE[: len(data)]:
             raise Http2Error(f.PROTOCOL_ERROR, "bad preface")
@@ -172,8 +176,9 @@ class Http2ServerEngine(Http2Dispatcher):
         """The fast path: process frames that open a call or carry its whole request message.
 
         Returns the position of the first frame that this path cannot handle. If a method has a
-        batch handler (`take_many`), its consecutive calls are collected into a batch. Any frame
-        other than the headers of a new call ends the batch.
+        batch handler (`take_many`), its consecutive calls are collected into a batch. The batch
+        ends at the first frame that neither opens a call nor carries a whole request for that
+        method.
         """
         end = len(data)
         limit = end - 14
@@ -327,8 +332,8 @@ class Http2ServerEngine(Http2Dispatcher):
         self.control(headers + f.rst_stream(sid, f.NO_ERROR))
 
     def take_output(self) -> bytes:
-        """Serve the gRPC calls and HTTP requests that were deferred, then return the bytes to
-        write."""
+        """Serve the gRPC calls and HTTP requests that were delayed by unsent output or by the
+        per-iteration request limit, then return the bytes to write."""
         if self.held:
             self.on_queue_shrunk()
         self.exchanges.begin_iteration()
@@ -390,11 +395,12 @@ class Http2ServerEngine(Http2Dispatcher):
     def drain(self, reason: str) -> None:
         """Start a graceful shutdown. `closed` becomes true when all open calls have finished.
 
-        Two steps ensure that no call in flight is lost. First the server sends a GOAWAY that still
-        allows every stream, ends open-ended streams with UNAVAILABLE and `reason`, and sends a
-        PING. The acknowledgement shows that the client has read all of this, and the server then
-        sends the final GOAWAY with the last stream ID. Many clients resume a watch only if it ended
-        with UNAVAILABLE.
+        Two steps ensure that no call in flight is lost. First, the server sends a GOAWAY with the
+        highest possible stream ID, so that calls already in transit are still accepted. It also
+        ends open-ended streams such as watches with UNAVAILABLE and `reason`, and sends a PING.
+        Second, when the PING's acknowledgement shows that the client has read the GOAWAY, the
+        server sends the final GOAWAY with the ID of the last stream that it accepted. The status
+        must be UNAVAILABLE because many clients resume a watch only after that status.
         """
         if not self.draining and not self.closed:
             self.stop_reason = reason
@@ -425,11 +431,12 @@ class Http2ServerEngine(Http2Dispatcher):
 
     @property
     def wants_input(self) -> bool:
-        """Whether the driver should keep reading from the socket.
+        """Whether the driver (the code that owns the socket) should keep reading from the socket.
 
-        Reading pauses only while the socket's send buffer is full, because no input can unblock the
-        output then. If only the flow-control windows are exhausted, reading must continue so that
-        WINDOW_UPDATE frames arrive.
+        Reading pauses only while the socket's send buffer is full and at least `UNSENT_WRITES_MAX`
+        writes are waiting for it. Pausing is safe then, because no input from the client could
+        unblock the output. If only the flow-control windows are exhausted, reading must continue so
+        that WINDOW_UPDATE frames arrive.
         """
         return not self.write_paused or len(self.out) < UNSENT_WRITES_MAX
 

@@ -5,8 +5,8 @@ messages.
 
 `Sender` is the outgoing half: it queues bytes that wait for flow control or the socket. `Receiver`
 is the incoming half: it tracks receive credit and reassembles gRPC messages from DATA frames. Both
-are created only when a stream leaves the fast path. A message that fits one DATA frame and all
-windows needs neither.
+are created only when needed. A unary call whose messages each fit in one DATA frame and within the
+flow-control windows normally takes the connection's fast path, which needs neither object.
 
 The connection parses and encodes the frames.
 """
@@ -24,7 +24,8 @@ if TYPE_CHECKING:
     from typing import Final
 
 AWAITS_UNARY: Final = 0
-"""A unary gRPC call of which only the headers have arrived. The fast path requires this state."""
+"""The state of a unary gRPC call on the server whose headers have arrived but whose request is not
+yet complete. The server's fast path accepts a DATA frame only for a stream in this state."""
 OPEN: Final = 1
 DONE: Final = 2
 """The stream has completed, or was reset or cancelled."""
@@ -36,9 +37,10 @@ PREFIX_BYTES: Final = 5
 class Sender:
     """The queue of a stream's outgoing bytes that could not be sent immediately.
 
-    The stream's send window is the peer's initial window plus `window`. `queued_bytes` is the total
-    size of `chunks`. If `closing` is set, the stream's final frames follow the last chunk.
-    `is_streaming` is copied from the stream.
+    `window` is the credit received in WINDOW_UPDATE frames minus the bytes sent, so the stream's
+    send window is the peer's initial window plus `window`. `queued_bytes` is the total size of
+    `chunks`. If `closing` is set, the stream's final frames follow the last chunk. `is_streaming`
+    is copied from the stream.
     """
 
     __slots__ = (
@@ -68,10 +70,11 @@ class Sender:
 class Receiver:
     """The receive state of one stream.
 
-    `window` is the peer's remaining credit, and `reserved` is the credit granted from the
-    connection's reserve for a long message. `buffer` holds an incomplete message with its prefix.
-    `needed` is that message's full size, or 0 while unknown. `kept` is the stream's share of the
-    connection's `kept_bytes`.
+    `window` is the number of bytes that the peer may still send on the stream. `reserved` is the
+    extra flow-control credit that the stream has borrowed from the connection's shared reserve for
+    a message longer than the window. `buffer` holds an incomplete message with its prefix. `needed`
+    is that message's full size, or 0 while unknown. `kept` is the number of buffered request bytes
+    that this stream contributes to the connection's total, `kept_bytes`.
     """
 
     __slots__ = ("buffer", "kept", "needed", "reserved", "waiting", "window")

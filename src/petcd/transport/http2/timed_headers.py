@@ -1,20 +1,24 @@
 """Caches header blocks that differ only in `grpc-timeout`, as sent by Go clients with deadlines.
 
-Such a client inserts every new timeout into the HPACK table. This shifts the index of every other
-entry, so a repeated request never has the same bytes. However, an entry's absolute number (the
-count of earlier insertions) is stable. This module handles blocks of the form
+Such a client inserts every new timeout into the HPACK dynamic table. Each insertion shifts the
+index of every other entry, so a repeated request never has the same bytes. However, an entry's
+absolute number (its position in the sequence of all insertions) never changes. This module handles
+blocks of the form
 
 ```
   one-byte indexed fields | 0x7e, size, value | one-byte indexed fields
 ```
 
-where 0x7e is a literal that takes its name from index 62 and is inserted into the table. One
-`bytes.translate` converts the indices to absolute numbers modulo 128, which form the cache key. The
-table holds at most 128 entries (4096 bytes, at least 32 per entry), so a number matches at most one
-live entry. A key that refers to an evicted entry is a cache miss.
+The middle part is the timeout. The byte 0x7e starts a literal field that takes its name from index
+62 (the newest entry, which is the previous timeout) and is inserted into the table. One
+`bytes.translate` converts the indices of the other fields to absolute numbers modulo 128, which
+form the cache key. The table holds at most 128 entries (4096 bytes, at least 32 per entry), so a
+number modulo 128 identifies at most one entry that is still in the table. A key that refers to an
+evicted entry is a cache miss.
 
-A cache hit inserts the timeout into the table, as decoding would. Blocks of any other form are
-misses. So are indices beyond the table, which the decoder then rejects.
+A cache hit inserts the timeout into the table, as decoding would. A block of any other form is a
+cache miss. A block with an index beyond the end of the table is also a miss, and the HPACK decoder
+then rejects the block.
 """
 
 from __future__ import annotations
@@ -34,13 +38,16 @@ _FIRST_DYNAMIC: Final = 0xBE
 _LAST_SHORT: Final = 0xFE
 _UNFIT: Final = 0xFF
 _EVICTED_MAX: Final = 2
-"""The most entries that inserting a timeout (at most 12 + 9 + 32 bytes) can evict. Fields after the
-timeout must not refer to these entries."""
+"""The most HPACK table entries that inserting a timeout can evict. A timeout entry takes at most 53
+bytes: 12 for the name, 9 for the value and 32 of overhead. A block is served from the cache only if
+its fields after the timeout do not refer to this many oldest entries, which the insertion may
+evict."""
 
 
 def _shift(inserted: int) -> bytes:
-    """Build the translation table for the state after `inserted` insertions. Static indices map to
-    themselves, dynamic indices to their absolute number modulo 128, and all other bytes to 0xff."""
+    """Build the `bytes.translate` table that converts one-byte HPACK indices to a cache key after
+    `inserted` insertions into the dynamic table. Static indices map to themselves, dynamic indices
+    to their entry's insertion number modulo 128, and all other bytes to 0xff."""
     table = bytearray([_UNFIT]) * 256
     for byte in range(0x81, _FIRST_DYNAMIC):
         table[byte] = byte
@@ -72,15 +79,17 @@ def _new_timeout(literal: bytes) -> tuple[Field, float, int] | None:
 
 
 class TimedHeaders:
-    """The cache of one connection. After a hit, `timeout_s` is the block's timeout."""
+    """One connection's cache of header blocks that differ only in `grpc-timeout`. After `find` has
+    returned headers, `timeout_s` is the timeout in that block."""
 
     __slots__ = ("_at", "_decoder", "_known", "timeout_s")
 
     def __init__(self, decoder: HpackDecoder) -> None:
         self._decoder = decoder
         self._known: dict[bytes, tuple[RequestHeaders, int]] = {}
-        """Maps a cache key to the parsed headers and to the absolute number (see the module
-        docstring) of the oldest HPACK entry that the block refers to."""
+        """Maps a cache key to the parsed headers and to the insertion number of the oldest HPACK
+        entry that the block refers to. Once that entry has been evicted, the cached headers are
+        invalid."""
         self._at = 0
         """The offset of the timeout in the client's header blocks, or 0 until a cacheable block has
         arrived."""

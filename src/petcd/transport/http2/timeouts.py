@@ -1,6 +1,7 @@
 """The server's timeouts for an HTTP/2 client: keepalive, and an incomplete preface or header block.
 
-The engine polls this pure state machine and performs the action that it returns.
+`ClientTimeouts` does no I/O. `Http2ServerEngine` calls `due_action` periodically and performs the
+returned action.
 """
 
 from __future__ import annotations

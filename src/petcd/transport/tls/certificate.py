@@ -38,8 +38,9 @@ class Certificate:
         """Parse a DER-encoded certificate. Raises MalformedCertificate."""
         self.der = der
         self.is_strict = True
-        """False if the `x509` attribute was parsed from a re-encoded copy (see `lenient_der`). The
-        copy's signature is invalid, so use it only to read fields."""
+        """False if `cryptography` could not parse the original bytes, so that the `x509` attribute
+        was parsed from a re-encoded copy (see `lenient_der`). The copy's signature is invalid, so
+        use the copy only to read fields."""
         # `cryptography` warns about things that Go accepts, such as the serial number 0.
         with _WARNING_FILTERS, warnings.catch_warnings(action="ignore"):
             try:
@@ -58,7 +59,7 @@ class Certificate:
         self.subject = parsed.subject.public_bytes()
         self.issuer = parsed.issuer.public_bytes()
         self.name = parsed.subject.rfc4514_string()
-        """The subject, for messages."""
+        """The subject as readable text, for error messages."""
         self.not_before = parsed.not_valid_before_utc
         self.not_after = parsed.not_valid_after_utc
         self.extensions = parsed.extensions
@@ -69,8 +70,9 @@ class Certificate:
         return next((each.value for each in self.extensions if isinstance(each.value, kind)), None)
 
     def is_signed_by(self, issuer: Certificate) -> bool:
-        """Whether `issuer` has this certificate's issuer name and made its signature. This alone
-        establishes no trust."""
+        """Whether the subject of `issuer` is this certificate's issuer name, and the key of
+        `issuer` signed this certificate. A true result does not mean that either certificate is
+        trusted."""
         try:
             self.x509.verify_directly_issued_by(issuer.x509)
         except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm):

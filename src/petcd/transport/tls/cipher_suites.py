@@ -44,8 +44,8 @@ UNAVAILABLE = (
 _DEFAULT = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!AESCCM"
 """The default cipher list. As in Go, it has only suites with forward secrecy."""
 _SECURITY_LEVEL = "@SECLEVEL=1"
-"""OpenSSL's security level. Level 2 would reject 1024-bit RSA keys, which Go accepts. The
-`go_rules` module checks keys and hashes instead."""
+"""OpenSSL's security level. Level 2 would reject 1024-bit RSA keys, which Go accepts. Instead of
+relying on this level, the `go_rules` module checks key sizes and signature hashes itself."""
 
 
 def cipher_list(settings: TlsSettings) -> str | None:

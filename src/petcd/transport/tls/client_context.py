@@ -1,11 +1,14 @@
-"""The client side of TLS: an `ssl.SSLContext` that verifies servers by Go's rules.
+"""The client side of TLS: an `ssl.SSLContext` that accepts the same server certificates as Go's
+`crypto/x509`, which etcd uses.
 
-Python's `ssl` has no verification hook, so OpenSSL's chain check is turned off, and `Verifier` runs
-as the last step of `do_handshake`. OpenSSL still checks that the server holds the private key of
-the certificate. The context works wherever an `ssl.SSLContext` does, including asyncio and uvloop.
+Python's `ssl` has no verification hook, so this module turns off OpenSSL's chain check and runs
+petcd's `Verifier` as the last step of `do_handshake`. OpenSSL still checks that the server holds
+the private key of the certificate. The context works wherever an `ssl.SSLContext` does, including
+asyncio and uvloop.
 
 Invariant: no application data is read or written before the server is verified. OpenSSL would
-complete a handshake implicitly on the first read or write, so those methods verify first.
+complete a handshake implicitly on the first read or write, without running `Verifier`. Therefore
+`read`, `write` and `send` first call `do_handshake` if the server is not yet verified.
 """
 
 from __future__ import annotations
@@ -72,8 +75,8 @@ class VerifiedSocket(ssl.SSLSocket):
 
 
 class ClientContext(ssl.SSLContext):
-    """A client's `ssl.SSLContext` that verifies servers by Go's rules. Create it with
-    `new_client_context`. Every connection needs a `server_hostname`."""
+    """A client's `ssl.SSLContext` that accepts the same server certificates as Go's `crypto/x509`.
+    Create it with `new_client_context`. Every connection needs a `server_hostname`."""
 
     sslobject_class = VerifiedObject
     sslsocket_class = VerifiedSocket
@@ -127,7 +130,7 @@ def new_client_context(settings: TlsSettings, *, verify: bool) -> ClientContext:
     context.check_hostname = False
     context.verify_mode = ssl.CERT_NONE
     context.set_alpn_protocols(PROTOCOLS)
-    # so that the server cannot replace the verified certificate
+    # Forbid renegotiation, so that the server cannot replace the verified certificate.
     context.options |= ssl.OP_NO_RENEGOTIATION
     context.minimum_version = ssl.TLSVersion(lowest)
     context.maximum_version = ssl.TLSVersion(highest)

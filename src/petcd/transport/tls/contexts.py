@@ -3,9 +3,10 @@
 `ServerTls` and `ClientTls` check their files for changes before each new connection, and reload
 them if needed. Certificates can therefore be renewed without a restart, and open connections are
 not affected. If the changed files are unusable, as in the middle of a renewal, the problem is
-reported once and the previous files stay in use.
+reported once to `on_fault`, and the previously loaded certificates stay in use.
 
-The imports inside functions keep `cryptography` and pyOpenSSL out of processes that use no TLS.
+`cryptography` and pyOpenSSL are slow to import, so this module imports the modules that need them
+inside functions. A process that uses no TLS never loads these libraries.
 """
 
 from __future__ import annotations
@@ -47,7 +48,9 @@ class _ReloadingTls(Generic[_Context]):
         self._context = self._load_with_retries() if self._stamps else None
 
     def context(self) -> _Context:
-        """The context for a new connection. Raises TlsError if none has ever been loaded."""
+        """Return the TLS context for a new connection, reloading the files if they have changed. If
+        a reload fails, return the previous context. Raises TlsError only if loading fails and there
+        is no previous context."""
         stamps = self._file_stamps()
         if self._context is None:
             self._context = self._load_with_retries()
@@ -83,10 +86,10 @@ class _ReloadingTls(Generic[_Context]):
         return [_file_stamp(path) for path in self.settings.files()]
 
     def _load_with_retries(self) -> _Context:
-        """Load the files, and retry if they were replaced meanwhile.
+        """Load the files. If loading fails and the files changed while they were read, retry.
 
-        The certificate and the key are read separately even if one file holds both, so a renewal
-        can pair the old certificate with the new key.
+        The certificate and the key are read separately even if one file holds both, so during a
+        renewal this method may read the old certificate and the new key.
         """
         for _ in range(_LOAD_ATTEMPTS - 1):
             before = self._file_stamps()

@@ -1,7 +1,9 @@
-"""The checks of Go's `crypto/x509` that the path validators omit or apply differently.
+"""The certificate checks of Go's `crypto/x509` that OpenSSL and `cryptography` omit or apply
+differently.
 
-Each function returns why Go would reject a certificate or chain, or None. These checks can only
-reject: `verification` applies them in addition to a library's path validation.
+Each `*_problem` function returns why Go would reject a certificate or chain, or None. These checks
+never make a chain trusted: the `verification` module applies them in addition to the path
+validation of OpenSSL or `cryptography`.
 """
 
 from __future__ import annotations
@@ -84,7 +86,8 @@ def issuer_problem(issuer: Certificate, *, is_root: bool) -> str | None:
 
 
 def chain_problem(chain: Sequence[Certificate], usage: Usage, now: datetime.datetime) -> str | None:
-    """Checks a validated chain, from the leaf to the trusted certificate."""
+    """Return why Go would reject a chain that has passed path validation, or None. `chain` runs
+    from the leaf to the trusted certificate."""
     for depth, certificate in enumerate(chain):
         problem = validity_problem(certificate, now) or certificate_problem(certificate, usage)
         if problem:
@@ -158,7 +161,8 @@ def _is_plain_pss(parameters: padding.PSS, digest: hashes.HashAlgorithm) -> bool
 def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> str | None:
     """Checks an issuer's subject, path length limit and excluded names against `issued`, the part
     of the chain below the issuer, leaf first."""
-    if issued[-1].issuer != issuer.subject:  # OpenSSL ignores case, spaces and string types
+    # Go compares the names byte for byte. OpenSSL ignores case, spaces and string types.
+    if issued[-1].issuer != issuer.subject:
         return f'the issuer name differs from the subject of the CA "{issuer.name}"'
     basic = issuer.extension(x509.BasicConstraints)
     # Unlike RFC 5280, Go also counts intermediates whose subject equals their issuer.
@@ -167,7 +171,7 @@ def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> s
     constraints = issuer.extension(x509.NameConstraints)
     for excluded in (constraints and constraints.excluded_subtrees) or ():
         if isinstance(excluded, x509.DNSName):
-            # OpenSSL overlooks a wildcard that covers an excluded name.
+            # Go rejects a wildcard name that covers an excluded name, and OpenSSL does not.
             wildcard = "*." + excluded.value.lower().partition(".")[2]
             if not excluded.value.startswith(".") and any(
                 name.lower() == wildcard for each in issued for name in each.identity.dns_names

@@ -2,8 +2,9 @@
 
 A handshake takes a millisecond or two of CPU time, and a request takes microseconds. When all
 clients connect at once, as after a restart, their handshakes would delay other requests and the
-leader's heartbeats for seconds. Handshake steps therefore wait in a queue, which gets a third of
-the loop's time and at most `BUDGET_MAX_S` per loop iteration.
+leader's heartbeats for seconds. Connections with handshake input therefore wait in a queue. When
+the event loop is busy, the listener spends about a third of the loop's time on this queue, and at
+most `BUDGET_MAX_S` per loop iteration.
 """
 
 from __future__ import annotations
@@ -19,7 +20,9 @@ HANDSHAKES_MAX = 1000
 """The most handshakes in progress at one time."""
 BUDGET_MIN_S = 0.002
 BUDGET_MAX_S = 0.02
-"""After this much work, the rest of the queue waits for the next loop iteration."""
+"""The bounds on the time spent on handshakes in one event-loop iteration. Within these bounds,
+handshakes get half as much time as other work has just taken. The remaining handshakes wait for the
+next iteration."""
 _TOO_SLOW = "the TLS handshake took too long"
 
 
@@ -42,7 +45,8 @@ class Handshakes:
     def __init__(
         self, loop: asyncio.AbstractEventLoop, clock: Callable[[], float] = perf_counter
     ) -> None:
-        """Unlike the loop's time, `clock` must advance within a loop iteration."""
+        """`clock` measures the time spent on handshakes, so it must advance within an event-loop
+        iteration, which the loop's own `time()` may not do."""
         self._loop = loop
         self._clock = clock
         self._started_at: dict[Handshaking, float] = {}  # start times, oldest first
@@ -53,14 +57,16 @@ class Handshakes:
         return len(self._started_at)
 
     def begin(self, connection: Handshaking) -> None:
-        """Track a new connection. At `HANDSHAKES_MAX`, the oldest handshake is dropped, which is
-        probably stalled because a normal handshake takes milliseconds."""
+        """Track a new connection's handshake. If `HANDSHAKES_MAX` handshakes are already in
+        progress, first drop the oldest. The oldest is probably stalled, because a normal handshake
+        takes milliseconds."""
         if len(self._started_at) >= HANDSHAKES_MAX:
             next(iter(self._started_at)).time_out(_TOO_SLOW)
         self._started_at[connection] = self._loop.time()
 
     def queue(self, connection: Handshaking) -> None:
-        """Schedule the next step of a connection that has received input."""
+        """Queue a connection that has received handshake input, so that its `step` method is called
+        in a later event-loop iteration."""
         self._waiting[connection] = None
         self._schedule()
 

@@ -27,7 +27,8 @@ class Identity(NamedTuple):
     """The names in a certificate."""
 
     common_name: str = ""
-    """The last CN in the subject, as in Go, or empty."""
+    """The common name (CN) in the subject, or empty. If the subject has several, the last one is
+    used, as in Go."""
     dns_names: tuple[str, ...] = ()
     ip_addresses: tuple[IpAddress, ...] = ()
 
@@ -58,5 +59,5 @@ def _parse_address(host: str) -> IpAddress | None:
 
 
 def _unmapped(address: IpAddress) -> IpAddress:
-    """`::ffff:10.0.0.1` and `10.0.0.1` are the same address."""
+    """Convert an IPv4-mapped IPv6 address to IPv4, so that `::ffff:10.0.0.1` equals `10.0.0.1`."""
     return (address.ipv4_mapped if isinstance(address, ipaddress.IPv6Address) else None) or address

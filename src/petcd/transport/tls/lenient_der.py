@@ -19,10 +19,12 @@ _OCTET_STRING, _UTF8_STRING, _PRINTABLE_STRING, _T61_STRING, _VERSION = 0x04, 0x
 _CONSTRUCTED = 0x20
 _FALSE = b"\x01\x01\x00"
 _NESTING_EXTENSIONS = (b"\x06\x03\x55\x1d\x13", b"\x06\x03\x55\x1d\x23")
-"""The OIDs of basicConstraints and authorityKeyIdentifier, whose values are rewritten too."""
+"""The OIDs of the extensions basicConstraints and authorityKeyIdentifier. Their values contain
+nested DER, which `to_strict` also rewrites."""
 _PRINTABLE_IN_GO = re.compile(rb"[A-Za-z0-9 '()+,\-./:=?*&]*")
 _DEPTH_MAX = 16
-"""A certificate nests about ten levels deep."""
+"""The deepest nesting of DER structures that is accepted. A real certificate nests about ten levels
+deep."""
 
 
 class _Item(NamedTuple):
@@ -38,8 +40,9 @@ class _Item(NamedTuple):
 
 
 def to_strict(der: bytes, depth: int = 0) -> bytes:
-    """Rewrite the three non-strict encodings listed in the module docstring. Raises ValueError if
-    the input is otherwise not valid DER."""
+    """Return a copy of `der` that `cryptography` can parse. PrintableStrings and T61Strings become
+    UTF8Strings, and explicit FALSE values are removed. Raises ValueError if the input is otherwise
+    not valid DER."""
     if depth > _DEPTH_MAX:
         raise ValueError("nested too deeply")
     is_nesting = der.startswith(_NESTING_EXTENSIONS)

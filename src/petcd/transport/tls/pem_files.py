@@ -23,7 +23,8 @@ PrivateKey = rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey | ed25519.Ed25519Pri
 _BEGIN = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----")
 _CERTIFICATE = re.compile(rb"-----BEGIN ((?:X509 )?CERTIFICATE)-----([^-]*)-----END \1-----")
 _HASHED_NAME = re.compile(r"[0-9a-f]{8}\.\d+")
-"""The name of a certificate in an OpenSSL CA directory."""
+"""The file name of a certificate in an OpenSSL CA directory: a subject hash and a sequence number.
+"""
 _DER_SEQUENCE = b"\x30"
 
 

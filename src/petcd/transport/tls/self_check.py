@@ -2,8 +2,8 @@
 
 The check runs real handshakes in memory, between a member's own server side and client side. It
 therefore sees only this member's certificates, and assumes that other members have similar
-certificates. This module makes no trust decisions: it searches for a certificate chain only to
-explain a failure.
+certificates. This module never decides whether a connection is trusted. It traces a certificate's
+chain of issuers only to explain why verification failed.
 """
 
 from __future__ import annotations
@@ -47,15 +47,17 @@ def check_client_port(settings: TlsSettings) -> list[Problem]:
     """Check the certificate that clients see. Raises TlsError for unusable files."""
     problems = _negotiation_problems(settings)
     if settings.trusted_ca_file:
-        # Clients may trust a different CA than the server does, so report only chains that etcd
-        # supports and petcd does not.
+        # Clients may trust a different CA than the server does, so a chain that fails against the
+        # server's CA file is not necessarily an error. Report only chains that etcd supports and
+        # petcd does not.
         problem = _chain_problem(settings, Usage.SERVER)
         problems += [problem] if problem and problem.is_unsupported else []
     return problems
 
 
 def check_peers(serving: TlsSettings, dialing: TlsSettings) -> list[Problem]:
-    """Check that two members with these settings could connect. Raises TlsError."""
+    """Check that two members could connect if one listens with the settings `serving` and the other
+    connects with `dialing`. Raises TlsError for unusable files."""
     problems = _negotiation_problems(serving)
     problem = _chain_problem(serving, Usage.SERVER)
     if problem is None and serving.requires_client_certificate():
@@ -144,7 +146,8 @@ def _chain_problem(settings: TlsSettings, usage: Usage) -> Problem | None:
 
 
 def _signed_path(chain: Sequence[Certificate], roots: Sequence[Certificate]) -> list[Certificate]:
-    """A path from the leaf to a root by signatures alone, or an empty list."""
+    """Return a path from the leaf of `chain` to one of `roots` in which each certificate is signed
+    by the next, or an empty list if none is found. Only issuer names and signatures are checked."""
     path = [chain[0]]
     while path[-1] not in roots:
         unused = (each for each in (*roots, *chain) if each not in path)
@@ -156,7 +159,9 @@ def _signed_path(chain: Sequence[Certificate], roots: Sequence[Certificate]) -> 
 
 
 def _limitation(path: Sequence[Certificate]) -> tuple[str, str] | None:
-    """The cause and the fix, if the path has a feature that Go supports and petcd does not."""
+    """Explain why petcd rejects a correctly signed certificate path. Return (cause, fix) if the
+    path has a feature that Go supports and petcd does not, and None if Go would reject the path
+    too."""
     if any(each.extension(x509.PolicyConstraints) for each in path[:-1]):
         return (
             "petcd does not support a chain that requires an explicit certificate policy",

@@ -1,15 +1,16 @@
 """The server side of TLS on memory buffers, without I/O.
 
-It uses pyOpenSSL because Python's `ssl` cannot request a client certificate without applying
-OpenSSL's rules to it. Here OpenSSL only checks that the client holds the certificate's private key,
-and `Verifier` decides whether to trust the certificate when the handshake completes.
+This module uses pyOpenSSL, because Python's `ssl` cannot request a client certificate without also
+verifying the certificate by OpenSSL's rules, which differ from Go's. Here OpenSSL only checks that
+the client holds the certificate's private key, and `Verifier` decides whether to trust the
+certificate when the handshake completes.
 
 Invariants:
 
-* A session yields no application data unless the client's chain has been verified, or the
-  settings require no client certificate.
-* Sessions are never resumed, so every connection presents its whole chain. Go's clients and
-  petcd's do not resume sessions anyway.
+* A session yields no application data unless the client's chain has been verified, or the settings
+  require no client certificate.
+* TLS sessions are never resumed, so a client presents its whole certificate chain on every
+  connection. Go's and petcd's clients do not resume sessions anyway.
 """
 
 from __future__ import annotations
@@ -28,12 +29,12 @@ from petcd.transport.tls.settings import PROTOCOLS, TlsError, TlsSettings
 from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
 
 _HEADER_BYTES = 5
-"""A record's type, version and 16-bit length."""
+"""The size of a TLS record header: the record's type, version and 16-bit length."""
 _RECORD_BYTES = 16 << 10
 """The most application data in one record."""
 _OUTPUT_BYTES = 16 << 10
-"""The read size for OpenSSL's output buffer. It fits the server's messages of a typical handshake.
-"""
+"""How many bytes to read from OpenSSL's output buffer at a time. One read is enough for the
+server's messages in a typical handshake."""
 _CHAIN_DEPTH_MAX = 10
 """The maximum chain depth, which limits how many signatures OpenSSL checks for an untrusted client.
 """
@@ -84,8 +85,9 @@ class ServerSession:
         self._tls.set_app_data(_Screening(context.verifier))
         self._partial_record = b""
         self._unread_records = 0
-        """An upper bound on the records that are received but not yet decrypted. Counting them
-        avoids a final read that fails, which costs more than a successful read."""
+        """An upper bound on the TLS records that are received but not yet decrypted. With this
+        count, `read` need not call OpenSSL until it raises WantReadError, which is slower than a
+        successful read."""
         self._is_trusted = False
         self.chain: Sequence[Certificate] = ()
         """The client's verified certificate, followed by the other certificates that it sent."""
@@ -110,9 +112,11 @@ class ServerSession:
             self._tls.bio_write(data[:end])
 
     def handshake(self) -> bool:
-        """Advance the handshake and return whether it is complete; then check `rejection`.
+        """Advance the handshake and return whether it is complete. If it is complete, the caller
+        must check `rejection`, which is set if the client's certificate is not trusted.
 
-        Raises HandshakeFailed. In every case, send `take_output()` to the client afterwards.
+        Raises HandshakeFailed. Whether this method returns or raises, the caller must then send the
+        result of `take_output()` to the client.
         """
         try:
             self._tls.do_handshake()
@@ -214,8 +218,9 @@ class ServerSession:
 class _Screening:
     """Ends a handshake early if the client's leaf certificate is clearly unacceptable.
 
-    Only a failure inside the handshake gives the client a TLS alert. The rest of the chain is not
-    available yet at that point, so passing this screening establishes no trust.
+    The client gets a TLS alert only if the server rejects it during the handshake. This check runs
+    during the handshake, but sees only the leaf certificate. A client that passes is therefore not
+    yet trusted: `Verifier` checks the whole chain after the handshake.
     """
 
     def __init__(self, verifier: Verifier | None) -> None:
@@ -242,7 +247,8 @@ class _Screening:
             return
         if code == verification.UNKNOWN_ISSUER:
             raise CertificateRejected(code, "unable to get local issuer certificate")
-        # if not self-signed, the issuer may be an intermediate CA with the leaf's subject
+        # OpenSSL reports SELF_SIGNED if the leaf's issuer name equals its subject. The issuer may
+        # instead be an intermediate CA with that same name, so check the signature.
         if leaf.is_signed_by(leaf):
             raise CertificateRejected(code, "self-signed certificate")
 
@@ -265,7 +271,7 @@ def _use_key_pair(context: SSL.Context, cert_file: str, key_file: str) -> None:
     try:
         context.use_certificate_chain_file(cert_file)
         context.use_privatekey(key)
-        context.check_privatekey()  # the certificate may have been replaced meanwhile
+        context.check_privatekey()  # fails if the certificate file changed since it was read
     except (SSL.Error, crypto.Error) as error:
         raise TlsError(f"cannot use the certificate {cert_file}: {_reason(error)}") from None
 

@@ -6,10 +6,10 @@ socket -> data_received -> decrypt -> ServerConnection.data_received   (once per
 ServerConnection.write -> encrypt -> socket.write                      (once per flush)
 ```
 
-petcd does not use the event loop's own TLS, for four reasons: a batch of responses must stay one
-write, a plaintext client must get an explanation, a failed handshake needs a reason for the log,
-and certificates must be verified by Go's rules. The `contexts` module decides which certificates
-are accepted.
+petcd does not use the event loop's own TLS, because petcd needs four things that the loop does not
+provide: one socket write for a whole batch of responses, an explanatory error response for a client
+that does not use TLS, a reason to log for each failed handshake, and certificate verification that
+matches Go's `crypto/x509`. The `contexts` module decides which certificates are accepted.
 """
 
 from __future__ import annotations
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 _HANDSHAKE = 0x16
 """The first byte that a TLS client sends."""
 _QUEUED_BYTES_MAX = 128 << 10
-"""Reading pauses when this much input waits for the next handshake step. A client's part of a
-handshake is a few KiB."""
+"""The server stops reading from the socket when more than this much handshake input is queued but
+not yet processed. A client normally sends only a few KiB in a handshake."""
 _PLAINTEXT_RESPONSE = (
     b"HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
 )
@@ -38,8 +38,9 @@ _PLAINTEXT_RESPONSE = (
 
 
 class TlsSocket(asyncio.Protocol):
-    """Runs the TLS handshake, then passes decrypted data to the `ServerConnection` in `above`.
-    During the handshake, `listener.handshakes` tracks this socket."""
+    """Runs the TLS handshake, then passes decrypted data to `above`, the `ServerConnection` that
+    serves HTTP on this socket. During the handshake, `listener.handshakes` schedules this socket's
+    work and enforces the handshake timeout."""
 
     def __init__(
         self,
@@ -55,7 +56,7 @@ class TlsSocket(asyncio.Protocol):
         self._above = above
         self._allow_plaintext = allow_plaintext
         self._queued = b""
-        """Input that waits for the next handshake step."""
+        """Handshake input that is waiting for the next call to `step`."""
         self._session: ServerSession | None = None
         self._socket: asyncio.Transport | None = None
         self._peer = self._host = ""
@@ -182,9 +183,11 @@ class TlsSocket(asyncio.Protocol):
         return self._open(rejection)
 
     def _start_lookup(self, session: ServerSession) -> bool:
-        """Start a DNS lookup if only DNS can show that the certificate matches the source address.
+        """Start a DNS lookup if the client's certificate has names but does not list the client's
+        source IP address. The lookup checks whether one of the certificate's host names belongs to
+        that address.
 
-        Returns whether the connection now waits for that lookup.
+        Returns whether the connection now waits for the lookup.
         """
         if not session.chain or not self._host:  # no certificate is required, or a Unix socket
             return False
@@ -208,8 +211,9 @@ class TlsSocket(asyncio.Protocol):
             self._deliver()
 
     def _open(self, rejection: str | None) -> bool:
-        """Start the `ServerConnection`, which either serves requests or sends `rejection` to the
-        client. Return False if the socket is closing."""
+        """Start the `ServerConnection`. If `rejection` is None, it serves requests. Otherwise it
+        sends `rejection` to the client as the reason for closing. Return False if the socket is
+        closing."""
         self._ready = True
         self._rejected = rejection is not None
         self._listener.handshakes.end(self)
@@ -220,14 +224,16 @@ class TlsSocket(asyncio.Protocol):
         return not self._closing
 
     def _fail(self, why: str) -> None:
-        """Log the failure and half-close. A full close could discard the alert in transit."""
+        """Report the failed handshake, and close only the sending side of the socket. A full close
+        could cause a TCP reset, which would discard the TLS alert before the client reads it."""
         self._closing = True
         self._listener.rejected(self._peer, why)
         assert self._socket is not None
         self._socket.write_eof()
 
     def time_out(self, why: str) -> None:
-        """Drop a client that is too slow to finish its handshake, or to close after a failure."""
+        """Drop a client that is too slow to finish its handshake, or that keeps the connection open
+        after its handshake has failed."""
         if not self._closing:
             self._listener.rejected(self._peer, why)
         self._listener.handshakes.end(self)
@@ -274,7 +280,8 @@ class TlsSocket(asyncio.Protocol):
             self._socket.abort()
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
-        """The socket's information, and the `ServerSession` under the name `ssl_object`."""
+        """Return the `ServerSession` for the name `ssl_object`, and the underlying socket
+        transport's information for any other name."""
         if name == "ssl_object":
             return self._session
         return default if self._socket is None else self._socket.get_extra_info(name, default)

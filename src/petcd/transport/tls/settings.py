@@ -37,7 +37,8 @@ class TlsSettings:
         return [path for path in named if path]
 
     def requires_client_certificate(self) -> bool:
-        """As in etcd, a trusted CA file alone makes a server require client certificates."""
+        """Whether a server with these settings requires client certificates. As in etcd, setting
+        `trusted_ca_file` makes them required even if `client_cert_auth` is false."""
         return self.client_cert_auth or bool(self.trusted_ca_file)
 
     def versions(self) -> tuple[ssl.TLSVersion, ssl.TLSVersion]:

@@ -43,7 +43,8 @@ def hosts_to_resolve(identity: Identity, address: str) -> Hosts | None:
 
 
 def is_one_of(address: str, hosts: Hosts) -> bool:
-    """Whether the system's resolver links the address to one of the host names. Blocks."""
+    """Whether one of the host names resolves to the address, or a reverse lookup of the address
+    gives a matching name. Blocks while the system's resolver runs."""
     domains = tuple(host[1:] for host in hosts if host.startswith("*."))
     if any(name in hosts or name.endswith(domains) for name in _names_of(address)):
         return True
@@ -59,7 +60,7 @@ class SourceAddresses:
         self._cache: dict[Query, tuple[asyncio.Future[bool], float]] = {}
 
     def is_one_of(self, address: str, hosts: Hosts) -> asyncio.Future[bool]:
-        """A future that tells whether the address belongs to one of the host names."""
+        """Return a future whose result is whether DNS links the address to one of the hosts."""
         query, now = (address, hosts), asyncio.get_running_loop().time()
         result, started_at = self._cache.get(query, (None, 0.0))
         if result is None or (result.done() and now - started_at >= _ttl_s(result)):

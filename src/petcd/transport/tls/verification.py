@@ -1,18 +1,20 @@
 """Verifies a peer's certificate chain with the same result as Go's `crypto/x509`.
 
-petcd does not validate certification paths itself. No single library accepts every chain that Go
-accepts, so a chain is offered to two path validators:
+petcd leaves the validation of certification paths to libraries. No single library accepts every
+chain that Go accepts, so petcd tries two path validators:
 
 | validator | needed for |
 | --- | --- |
 | `cryptography` | a leaf with its CA's subject; several CAs or intermediates with one subject |
-| OpenSSL | version 1 certificates, Ed25519, RSA below 2048 bits, policies, `lenient_der` |
+| OpenSSL | version 1 certificates, Ed25519, RSA below 2048 bits, policies, non-strict DER |
 
 A chain is trusted if one validator finds a valid path to a trusted certificate and that path also
-passes `go_rules`. A leaf that is itself in the trusted file needs no path, as in Go. A chain that
-needs the strengths of both validators is rejected; `self_check` explains that case at startup.
+passes the additional checks in `go_rules`. A leaf that is itself in the trusted CA file needs no
+path, as in Go. A chain that combines features from both rows of the table is rejected, because
+neither validator accepts it. The `self_check` module reports such a chain at startup.
 
-The TLS handshake proves that the peer holds the leaf's private key. This module does not.
+This module does not check that the peer holds the leaf's private key. The TLS handshake proves
+that.
 """
 
 from __future__ import annotations
@@ -62,7 +64,8 @@ def parse_chain(presented: Sequence[bytes]) -> list[Certificate]:
 
 
 class Verifier:
-    """Verifies chains for one usage against a fixed set of trusted certificates."""
+    """Verifies either server or client certificate chains, depending on `usage`, against a fixed
+    set of trusted certificates."""
 
     def __init__(self, trusted: Iterable[Certificate], usage: Usage) -> None:
         self._usage = usage
@@ -81,7 +84,8 @@ class Verifier:
         return [root for issuer in issuers for root in self._trusted.get(issuer, ())]
 
     def verify(self, presented: Chain, host: str | None = None) -> None:
-        """Raise CertificateRejected unless the leaf is trusted and, if given, valid for `host`."""
+        """Raise CertificateRejected unless the leaf certificate is trusted and, if `host` is given,
+        valid for that host."""
         if not presented:
             raise CertificateRejected(UNSPECIFIED, "no certificate was presented")
         leaf, now = presented[0], datetime.datetime.now(datetime.UTC)
@@ -101,7 +105,8 @@ class Verifier:
                 failures.insert(0, CertificateRejected(UNSPECIFIED, problem))
             else:
                 return
-        # Do not report a bad signature: it only shows that a different CA has the issuer's name.
+        # A bad signature usually means that a trusted CA merely has the same name as the real
+        # issuer, so report "unknown issuer" instead.
         specific = (each for each in failures if each.verify_code != BAD_SIGNATURE)
         unknown = CertificateRejected(UNKNOWN_ISSUER, "unable to get local issuer certificate")
         raise next(specific, unknown)
@@ -116,7 +121,8 @@ class Verifier:
         roots = self.possible_roots(presented)
         if roots and (path := _validate_with_cryptography(presented, roots, self._usage, now)):
             yield path
-        # OpenSSL tries only the first trusted certificate with a matching name.
+        # OpenSSL tries only the first trusted certificate with a matching name, so run it once for
+        # each candidate root.
         for root in roots[: CANDIDATES_MAX // len(presented)]:
             yield _validate_with_openssl(presented, root)
 
@@ -141,7 +147,8 @@ def _validate_with_cryptography(
         if problem := problem or go_rules.certificate_problem(known[issuer], usage):
             raise ValueError(problem)
 
-    # The default extension policies are the Web PKI's, which private CAs do not follow.
+    # By default, `cryptography` enforces the public Web PKI's rules for certificate extensions.
+    # Private CAs do not follow those rules, so allow any extensions.
     any_extensions = verification.ExtensionPolicy.permit_all()
     ca_policy = any_extensions.require_present(
         x509.BasicConstraints, verification.Criticality.AGNOSTIC, check_issuer
@@ -158,7 +165,7 @@ def _validate_with_cryptography(
     except (verification.VerificationError, ValueError, x509.UnsupportedGeneralNameType):
         return None
     path = [known[each] for each in verified.chain]
-    # This validator ignores policy constraints, so OpenSSL has to decide.
+    # `cryptography` ignores policy constraints, so leave a path that has them to OpenSSL.
     return None if any(map(_constrains_policies, path[:-1])) else path
 
 
