@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 
 POLL_S: Final = 0.0003
 CREDIT_MAX: Final = 24
-"""The maximum polling credit. Each response that arrives during polling earns 1 credit."""
+"""The maximum polling credit. The credit is a per-connection score, and the client suspends polling
+when the score falls below zero. Each response that arrives during polling adds 1."""
 MISS_COST: Final = 8
 """The credit lost when a response does not arrive while polling."""
 SKIP_MIN: Final = 16
@@ -73,7 +74,8 @@ class BusyPoller:
 
 
 def should_busy_poll(sock: socket.socket) -> bool:
-    """Return whether the peer is on this host and polling is not disabled."""
+    """Return whether the client may busy-poll `sock`: the server must be on this host, and the
+    environment must not contain `PETCD_CLIENT_POLL=0`."""
     if os.environ.get("PETCD_CLIENT_POLL") == "0":
         return False
     try:

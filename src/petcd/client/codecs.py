@@ -49,8 +49,11 @@ class Codec(Protocol[V]):
 
 
 def to_bytes(text: str | bytes) -> bytes:
-    """Encode text as UTF-8, restoring bytes that `to_text` escaped. Raises TypeError for other
-    types."""
+    """Encode a `str` as UTF-8, or return a bytes-like object as `bytes`.
+
+    Surrogate escapes, which `to_text` produces for invalid UTF-8, become the original bytes again.
+    Raises TypeError if `text` has any other type.
+    """
     if type(text) is str:
         return text.encode("utf-8", "surrogateescape")
     if isinstance(text, bytes | bytearray | memoryview):

@@ -62,7 +62,11 @@ class DialError(Exception):
 
 
 class DialTimeout(DialError):
-    """The dial deadline passed. The message is that of the last failed attempt, or empty."""
+    """The deadline passed before any endpoint was connected.
+
+    The exception's message describes the last failed connection attempt, and is empty if no attempt
+    has failed.
+    """
 
 
 class _Target:
@@ -104,7 +108,11 @@ class _Attempt:
         self.sent_hello = False
 
     def start(self) -> bool:
-        """Start connecting, and return whether that already succeeded. Raises DialError."""
+        """Start a non-blocking connect. Raises DialError.
+
+        Returns True if the socket connected immediately, and False if the connect is still in
+        progress.
+        """
         try:
             self.sock = socket.socket(self.family, socket.SOCK_STREAM)
         except OSError as error:  # a system without IPv6
@@ -317,7 +325,11 @@ class _Race:
         return None
 
     def _connected(self, attempt: _Attempt) -> _Attempt | None:
-        """Return the attempt if it is usable, or None while its handshake or `hello` is pending."""
+        """Continue an attempt whose TCP connection is established.
+
+        Returns the attempt if its socket is ready for use. Returns None if the attempt must still
+        wait for the TLS handshake, or for the server's response to the `hello` message.
+        """
         if not attempt.target.endpoint.tls:
             if self.hello:
                 self._send_hello(attempt)

@@ -281,6 +281,7 @@ def out_of_time(message: str, unprocessed: bool, endpoint: str = "") -> Deadline
 
 
 def raise_end(call: ClientCall) -> None:
-    """Raise the error for a finished call's status, unless the status is OK."""
+    """Raise the exception that corresponds to the gRPC status of a finished call. Do nothing if the
+    status is OK."""
     if call.status:
         raise error_of(call.status, call.details, call.unprocessed)

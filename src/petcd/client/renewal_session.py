@@ -16,7 +16,8 @@ from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 NEVER = float("inf")
 RESPONSE_TIMEOUT_FRACTION = 1 / 6
-"""The fraction of the TTL to wait for a response before failing over to another member."""
+"""How long to wait for a keepalive response before failing over to another member, as a fraction of
+the lease's TTL."""
 
 
 class RenewalSession:
@@ -25,7 +26,8 @@ class RenewalSession:
     __slots__ = ("alive", "deadline", "due", "lease_id", "sent_at", "ttl_s")
 
     def __init__(self, *, lease_id: int, now: float, ttl_s: float) -> None:
-        """Start a session whose lease is lost `ttl_s` after `now` unless a renewal succeeds."""
+        """Start tracking a lease. The first renewal is due immediately. Unless a renewal succeeds,
+        the lease counts as lost at the time `now + ttl_s`."""
         self.lease_id = lease_id
         self.ttl_s = ttl_s
         self.due = now

@@ -79,8 +79,8 @@ def endpoints_of(given: str | Sequence[str], tls: Tls | None) -> list[Endpoint]:
 def endpoint_of(text: str, with_tls: bool) -> Endpoint:
     """Parse one endpoint. Raises InvalidArgument.
 
-    `with_tls` says whether an endpoint without a scheme uses TLS. For an `srv://` endpoint, it says
-    whether the discovered endpoints must use TLS.
+    `with_tls` says whether an endpoint without a scheme uses TLS. For an `srv://` endpoint,
+    `with_tls` says whether the endpoints discovered through DNS SRV records must use TLS.
     """
     text = text.strip()
     if text.startswith(SRV):

@@ -44,7 +44,11 @@ It raises LookupFailed."""
 
 
 def service_of(service: str, name: str, scheme: str) -> str:
-    """Return the SRV service for a scheme and optional service name: `etcd-server-ssl-NAME`."""
+    """Build the service label of an SRV record, such as `etcd-server-ssl-NAME`.
+
+    The label is `service`, followed by `-ssl` if `scheme` is https, and by `-NAME` if `name` is not
+    empty.
+    """
     if scheme == "https":
         service += "-ssl"
     return f"{service}-{name}" if name else service

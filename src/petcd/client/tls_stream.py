@@ -1,4 +1,4 @@
-"""A TLS socket that reports errors like a plain non-blocking socket."""
+"""A TLS socket that raises the same exceptions as a non-blocking socket without TLS."""
 
 from __future__ import annotations
 
@@ -10,7 +10,8 @@ from petcd.transport.tls.handshake_errors import text_of
 
 
 class TlsStream(VerifiedSocket):
-    """Raises BlockingIOError when it would block, and ConnectionError for a TLS failure."""
+    """A TLS socket that raises BlockingIOError when an operation would block, and ConnectionError
+    when TLS fails."""
 
     def recv(self, buflen: int = 1024, flags: int = 0) -> bytes:
         try:

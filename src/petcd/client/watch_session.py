@@ -93,7 +93,8 @@ class WatchUpdate:
 
     @property
     def message(self) -> str:
-        """`reason` without the gRPC status prefix that etcd adds when it rejects a watch."""
+        """The server's reason for ending the watch, without the `rpc error: code = ... desc = `
+        prefix that etcd adds when it rejects a watch."""
         return status_message(self.reason)
 
     @property
@@ -164,7 +165,8 @@ class WatchSession:
     # -- stream input and output -------------------------------------------------------------------
 
     def opened(self) -> None:
-        """Reset for a new stream, and queue every active watch to be created again."""
+        """Handle a newly opened stream: discard the state of the previous stream, and queue a
+        create request for every active watch."""
         again = list(self.by_id.values())
         if self._asking is not None:
             again.append(self._asking)

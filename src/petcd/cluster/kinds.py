@@ -26,11 +26,14 @@ from typing import Protocol
 
 from petcd.cluster.ids import format_id
 
-# The feature level tells other members which behavior a petcd member implements:
+# The feature level is a number that a petcd member publishes to tell the other members which
+# behavior it implements:
 #
-# * A member with level 1 withholds v2 entries from members of unknown kind while it is the leader.
-#   It also stores a v2 metadata record for each revision in which the v2 API created directories.
-# * A member with level 2 also checks the requesting user's permissions when it applies an entry.
+# * Level 1: while the member is the leader, it does not send log entries of the v2 API to members
+#   that have not started yet, because those members might run etcd. It also stores a v2 metadata
+#   record for each revision in which the v2 API created directories.
+# * Level 2: in addition, the member checks the requesting user's permissions when it applies an
+#   entry.
 LEVEL = 2
 
 OPEN, WAITING, REFUSED = range(3)

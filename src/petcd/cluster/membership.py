@@ -173,7 +173,7 @@ class Membership:
         return self._members.get(member_id)
 
     def is_removed(self, member_id: int) -> bool:
-        """Whether the id belonged to a member that was removed."""
+        """Return whether `member_id` belongs to a member that has been removed from the cluster."""
         return member_id in self._removed
 
     @property

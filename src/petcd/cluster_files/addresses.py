@@ -29,7 +29,8 @@ class MemberAddress:
     def listen_url(self, port: int) -> str:
         """Return the URL on which the member listens for `port`.
 
-        If `host` is a DNS name other than localhost, the URL has 0.0.0.0 (all interfaces) instead.
+        The URL contains the member's `host` if that is an IP address or localhost. For any other
+        DNS name, the URL contains 0.0.0.0 (all interfaces).
         """
         try:
             ipaddress.ip_address(self.host)
@@ -42,8 +43,8 @@ class MemberAddress:
     def listen_client_urls(self) -> str:
         """The value of `--listen-client-urls`.
 
-        It always covers a loopback address, so that etcdctl on the member's host needs no
-        `--endpoints`.
+        With this value the member always listens on a loopback address too, so that etcdctl on the
+        member's host needs no `--endpoints`.
         """
         own = self.listen_url(self.client_port)
         local = self._url("127.0.0.1", self.client_port)

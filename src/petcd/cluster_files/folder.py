@@ -96,7 +96,10 @@ class Entry(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
-    """The configuration and data directories on the members' hosts. "" selects the default."""
+    """The paths of the configuration directory and the data directory on the members' hosts.
+
+    An empty string selects the default path.
+    """
 
     config_dir: str = ""
     data_dir: str = ""
@@ -189,8 +192,9 @@ class Folder:
         shutil.rmtree(self._at(part), ignore_errors=True)
         clients, peers = (self._authority(role) for role in ROLES)
         everywhere = list(dict.fromkeys([*member.hosts, *LOCAL]))
-        # Peers check a connection's source address against the certificate. If the members share
-        # one machine, that address can be any of the loopback addresses in LOCAL.
+        # A member checks that the source address of an incoming peer connection is listed in the
+        # peer's certificate. If the members share one machine, the source address can be any of the
+        # loopback addresses in LOCAL, so the peer certificate must list them all.
         hosts = everywhere if member.is_local else member.hosts
         server = self._sign(clients, member.name, everywhere, SERVER)
         texts = {
@@ -255,7 +259,8 @@ class Folder:
                     raise FolderError(f"{self._at(path)} was issued by the old CA: repeat --new-ca")
         for role, authority in found.items():
             self._reconcile(role, authority.without_former())
-            # Write the CA's own file last: dropping the old CA from it marks the rotation as done.
+            # Write the CA's `.key` file last. The rotation counts as finished once that file no
+            # longer contains the old CA.
             self._write(role.key, authority.without_former().identity.pem())
 
     def _reconcile(

@@ -47,9 +47,10 @@ class Member:
 def members_from(words: Iterable[str], taken: Sequence[Member] = ()) -> list[Member]:
     """Parse the value of `--member`, already split at commas, into members. Raises ValueError.
 
-    A NAME=HOST word starts a member, and each following word without `=` is another host of that
-    member. A member without a port gets a client port and a peer port that no other member on its
-    host uses. `taken` lists the existing members, whose names and ports cannot be reused.
+    An item of the form NAME=HOST starts a new member. Each following item without `=` is an
+    additional host name or address of that member. If no port is given for a member, it gets a
+    client port and a peer port that no other member on its host uses. `taken` lists the existing
+    members, whose names and ports cannot be reused.
     """
     groups: list[tuple[str, list[str]]] = []
     for word in words:

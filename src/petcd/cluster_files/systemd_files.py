@@ -56,7 +56,11 @@ def sysusers() -> str:
 def environment_file(
     place: MemberAddress, members: Sequence[MemberAddress], data_dir: str, token: str
 ) -> str:
-    """Return the environment file for the member at `place` in a new cluster of `members`."""
+    """Return the text of one member's environment file (`etcd.conf`).
+
+    `place` holds that member's name and addresses, and `members` lists all members of the new
+    cluster.
+    """
     values = {
         "name": place.name,
         "data-dir": data_dir,
@@ -91,7 +95,11 @@ def _line(flag: ServerFlag, values: dict[str, str]) -> str:
 def render(
     directory: str, members: Sequence[MemberAddress], program: str, data_dir: str, token: str
 ) -> list[str]:
-    """Write the files; returns their paths. Raises OSError."""
+    """Write the systemd unit, the sysusers entry and each member's environment file into
+    `directory`.
+
+    Returns the paths of the written files. Raises OSError.
+    """
     texts = {"etcd.service": unit(program), "etcd.sysusers": sysusers()}
     for place in members:
         name = os.path.join(place.name, "etcd.conf") if len(members) > 1 else "etcd.conf"

@@ -130,8 +130,8 @@ def _add_date(moment: datetime, zone: tzinfo | None, years: int, months: int, da
 def _formatted(moment: datetime, ns: int, layout: str) -> str:
     """Implement Go's `Time.Format`.
 
-    `layout` is Go's reference time, 2006-01-02 15:04:05 in the zone -0700, written in the wanted
-    format.
+    As in Go, `layout` describes the format by example: it shows how the reference time 2006-01-02
+    15:04:05 -0700 would be written. For instance, the layout `02.01.2006` means DD.MM.YYYY.
     """
     return _LAYOUT.sub(lambda match: _part(moment, ns, match[0]), layout)
 

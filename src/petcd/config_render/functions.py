@@ -108,7 +108,8 @@ class Keys:
     def names(self, folder: str) -> list[str]:
         """Implement `ls`: return the sorted names of the direct children of `folder`.
 
-        If `folder` is itself a key, the result also includes the last segment of `folder`.
+        If a key named exactly `folder` exists, the result also includes that key's last path
+        segment, such as `db` for `/app/db`.
         """
         own = {posixpath.basename(folder)} if folder in self._values else set()
         return sorted({parts[0] for parts in self._parts_below(folder)} | own)
@@ -187,7 +188,7 @@ def _lower(text: str) -> str:
 
 
 def _int64(number: int) -> int:
-    """Wrap around on overflow, as Go's integers do."""
+    """Reduce `number` to a signed 64-bit integer, wrapping around on overflow as Go does."""
     return (number + 2**63) % 2**64 - 2**63
 
 

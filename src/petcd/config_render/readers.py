@@ -4,7 +4,8 @@ The v3 reader reads all keys in pages, at one revision. It waits on one stream t
 each key range.
 
 The v2 reader sends one request for each configured key. It waits by long-polling the common parent
-directory of all configured keys, starting after the etcd index in the first of those responses.
+directory of all configured keys. The long poll starts after the etcd index that the first read
+response reported.
 
 Both readers recover from lost connections, lost members and compacted history: `wait` returns, and
 the caller reads all keys again.
@@ -227,8 +228,9 @@ class V3Reader:
                 was_lost = True
                 continue
             if was_lost:
-                # Make the caller read all keys again. During the outage the cluster may have been
-                # restored from a backup with lower revisions, which the watch would not report.
+                # Return, so that the caller reads all keys again. During the outage the cluster may
+                # have been restored from a backup. The watch would not report such a rollback to an
+                # older revision.
                 self._close_watcher()
                 return
             updates = watcher.wait()
@@ -283,7 +285,8 @@ class V2Reader:
             self._index = self._index or error.index
             return {}
         except V2Failure as error:
-            # ClusterUnavailable also covers members that respond but have no leader.
+            # Treat ClusterUnavailable as an outage too. It is also raised when members respond but
+            # have no leader.
             if is_connecting(error) or isinstance(error, ClusterUnavailable):
                 raise Unreachable(str(error).strip()) from None
             raise ReadFailed(str(error)) from None
@@ -313,8 +316,9 @@ class V2Reader:
                     return
                 raise WatchCanceled(str(error)) from None
             except V2Failure:
-                # Make the caller read all keys again. The cluster may be restored from a backup
-                # with lower indexes, and a watch from `index` would then miss changes.
+                # Return, so that the caller reads all keys again. While the cluster is unavailable,
+                # it may be restored from a backup that has a lower etcd index. A watch that
+                # continued from `index` would then miss changes.
                 time.sleep(RETRY_S)
                 return
             index = event.node.modified_index + 1
@@ -323,7 +327,10 @@ class V2Reader:
 
 
 def outermost(keys: Sequence[str]) -> list[str]:
-    """Return the keys, sorted, without those that are under another of the keys."""
+    """Return `keys` in sorted order, omitting each key that lies under another key in the list.
+
+    For example, `/app/db` is omitted if `/app` is in the list.
+    """
     found: list[str] = []
     for key in sorted(set(keys), key=len):
         if not any(is_below(key, above) for above in found):

@@ -1,7 +1,8 @@
-"""Renders the resources, once or after every change.
+"""Renders the template resources (the `conf.d/*.toml` files), either once or after every change to
+their keys.
 
-The keys of all resources are read first, then each resource is rendered. A resource that fails is
-reported and does not stop the others.
+The keys of all resources are read first, then each resource is rendered. If a resource fails, the
+error is reported and the other resources are still rendered.
 """
 
 from __future__ import annotations
@@ -35,10 +36,15 @@ class Output(Protocol):
 
 
 def rendered(resource: Resource, values: Mapping[str, str]) -> str:
-    """Execute a resource's template on the keys that it may see. Raises BadResource."""
+    """Execute a resource's template and return the output. Raises BadResource.
+
+    `values` holds the keys that the template can read, with their values.
+    """
     try:
         text = read_text(resource.template)
-        if not text:  # probably a failed copy; rendering it would empty a live configuration
+        # An empty template is probably the result of a failed copy. Rendering it would erase a
+        # configuration file that is in use.
+        if not text:
             raise BadResource(f"{resource.template} is empty")
         source = Source(resource.template, text=text)
         functions = {**FUNCTIONS, **Keys(values).functions()}

@@ -141,7 +141,8 @@ def read_toml(path: str) -> dict[str, Any]:
 
 
 def lowercased(path: str, table: Mapping[str, Any]) -> dict[str, Any]:
-    """Lowercase a table's names, which confd matches case-insensitively. Raises BadResource."""
+    """Return a copy of a TOML table with its setting names in lower case, because confd matches
+    these names case-insensitively. Raises BadResource."""
     found: dict[str, Any] = {}
     for name, value in table.items():
         if name.lower() in found:

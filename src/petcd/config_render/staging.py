@@ -145,7 +145,12 @@ class Staged:
             self._tried(f"mode to {mode:04o}", lambda: os.fchmod(handle, mode), warn)
 
     def _tried(self, what: str, change: Callable[[], None], warn: Callable[[str], None]) -> bool:
-        """Run `change`. If this user or file system does not allow it, warn and return False."""
+        """Call `change`, which sets the file attribute named `what`, and return whether it
+        succeeded.
+
+        If the process lacks the permission or the file system does not support the change, call
+        `warn` and return False.
+        """
         try:
             change()
         except OSError as error:

@@ -47,7 +47,10 @@ class File(NamedTuple):
 
 @cache
 def files() -> dict[str, File]:
-    """Return all files by name, including the read-only variant of the index page. Cached."""
+    """Return the console's static files by name. The result is cached.
+
+    It includes a variant of the index page for `petcd console --read-only`.
+    """
     found = {path.name: path.read_bytes() for path in FOLDER.iterdir() if path.suffix in TYPES}
     found[READ_ONLY_INDEX] = found[INDEX].replace(b"<html", b'<html data-read-only="server"', 1)
     return {name: _file(Path(name).suffix, body) for name, body in sorted(found.items())}

@@ -232,10 +232,11 @@ class _Stream:
         return getattr(self._call, "finish" if name == "fail" else name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Set an attribute on the wrapped call, except `on_half_close` of a Watch call.
+        """Set an attribute on the wrapped call, but ignore the `on_half_close` callback of a Watch
+        call.
 
-        The member is therefore not told when the client has sent its last watch request, because
-        the watch must keep delivering events after that.
+        That callback would tell the member that the client has sent its last watch request. The
+        member must not be told, because the watch has to keep delivering events.
         """
         if name != "on_half_close" or self._call.method.name != "Watch":
             setattr(self._call, name, value)

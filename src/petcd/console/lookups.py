@@ -30,9 +30,9 @@ CHILDREN: Final = b"/petcd.Console/Children"
 SEARCH: Final = b"/petcd.Console/Search"
 CHILDREN_PER_SLICE: Final = 50
 KEYS_PER_READ: Final = 2_000
-"""The number of keys that a search of key names reads at a time. The search makes two passes over
-these keys, first to read them and then to match them, and this many keys stay in the CPU cache in
-between."""
+"""How many keys a search of key names reads at a time. The search makes two passes over each batch,
+first to read the keys and then to match them. A batch of this size is small enough to stay in the
+CPU cache between the passes."""
 READS_PER_SLICE: Final = 5
 KEYS_PER_SLICE: Final = 5_000
 """How many keys `_search_unordered` scans before it lets other requests run. A smaller number would
@@ -83,8 +83,8 @@ class Lookups:
             work = steps(request)
             call.on_cancel = work.close
             # The response header reports the store's revision from before the lookup starts. The
-            # lookup may or may not see later changes, so the web page watches from that revision to
-            # receive them.
+            # lookup's result may miss changes made after that revision, so the web page starts a
+            # watch at that revision to receive them.
             self._host.drive(work, self._respond, (call, request, self._store.revision))
 
         if self._host.callers.are_checked:

@@ -45,7 +45,8 @@ class OtherMembers:
     def show(self, call: CancellableCall, _: bytes) -> None:
         """Query the other members, and respond with all statuses once every query has completed or
         timed out."""
-        if self._host.callers.are_checked:  # like Status, open to any authenticated user
+        # As with the Status RPC, any authenticated user may call this method.
+        if self._host.callers.are_checked:
             self._host.callers.admit(
                 call,
                 lambda who: None,

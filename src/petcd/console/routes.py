@@ -102,7 +102,8 @@ class ConsoleRoutes:
             send_status(respond, 405, [*PROTECTION, (b"allow", b"POST")])
         else:
             if isinstance(respond, Http1Responder):
-                # a disconnect cancels the call: the page aborts outdated searches
+                # Cancel the call if the client disconnects. The web page aborts a search request
+                # when it no longer needs the result.
                 respond.is_endless = True
             call = JsonCall(request, respond, route, more=PROTECTION, loop=self._loop)
             call.serve(request.body, self._message_bytes_max)

@@ -102,7 +102,8 @@ class Search:
         self.response = SearchResponse()
         self._text = request.text
         small, capital = request.text.lower(), request.text.upper()
-        self._any_case = request.text == small != capital  # lowercase text matches any case
+        # A search text that is all lowercase is matched case-insensitively.
+        self._any_case = request.text == small != capital
         self._in_values = request.in_values
         self.limit = bounded(request.limit, FOUND_MAX)
 

@@ -38,8 +38,9 @@ CoreDNS follows a chain of at most ten aliases."""
 APEX: Final = Name([b"apex", b"dns"])
 SERVERS: Final = Name([b"ns", b"dns"])
 MAILBOX: Final = Name([b"hostmaster"])
-"""`APEX`, `SERVERS` and `MAILBOX` are relative to a zone. They name the addresses of the zone apex,
-the zone's name servers and the mailbox in the zone's SOA record, respectively."""
+"""`APEX`, `SERVERS` and `MAILBOX` are names relative to a zone. `apex.dns.ZONE` holds the addresses
+of the zone apex, `ns.dns.ZONE` holds the zone's name servers, and `hostmaster.ZONE` is the mailbox
+in the zone's SOA record."""
 PROTOCOLS: Final = (b"_tcp", b"_udp")
 REFRESH_S, RETRY_S, EXPIRE_S = 7200, 1800, 86400
 """The timers in the SOA record, with the values that CoreDNS uses. They have no effect: only
@@ -53,8 +54,8 @@ class Answer:
     rcode: Rcode = NOERROR
     records: Sequence[RRset] = ()
     zone: Sequence[RRset] = ()
-    """The zone's SOA record, if the response has no records. The SOA sets the negative caching TTL.
-    """
+    """The zone's SOA record, which is included only if the answer section is empty. Resolvers use
+    the SOA record to decide how long to cache the negative response."""
     additional: Sequence[RRset] = ()
     is_authoritative: bool = True
 
@@ -160,10 +161,11 @@ class Answers:
         return is_one and self._find(name.parent()) is not None
 
     def _start(self, name: Name, kind: RdataType) -> list[Record]:
-        """Return the records from which an A, AAAA or TXT query for `name` is resolved.
+        """Return the initial records for resolving an A, AAAA or TXT query for `name`, before any
+        alias is followed.
 
-        These are normally the records that `name` resolves to. For an A or AAAA query at a zone
-        apex, they are the records of `apex.dns.ZONE` instead, if that name exists.
+        These are normally the records that the directory holds for `name`. For an A or AAAA query
+        at a zone apex, they are the records of `apex.dns.ZONE` instead, if that name exists.
         """
         if kind != TXT and labels_of(name) in self._zones:
             found = self._directory.find(APEX + name)
@@ -176,8 +178,11 @@ class Answers:
     def _followed(
         self, found: list[Record], name: Name, kind: RdataType, rotation: int
     ) -> list[RRset]:
-        """Follow the aliases of `name`, and return the CNAME chain followed by the records of type
-        `kind` at its end. The caller passes the records of `name` in `found`."""
+        """Follow the aliases of `name` to the last name in the chain.
+
+        Returns the CNAME records of the chain, and then the last name's records of type `kind`. The
+        caller passes the records of `name` in `found`.
+        """
         chain: list[RRset] = []
         seen = {labels_of(name)}
         while len(known := _of_kind(found, kind)) == 1 and (host := known[0].host) is not None:
@@ -189,7 +194,9 @@ class Answers:
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
         values = self._values(found, kind, seen).named(name, rotation)
-        if not values:  # use one alias that leaves the zones: a name can have only one CNAME
+        # Fall back to a CNAME for an alias that points outside the served zones. Choose just one
+        # such alias, because a name can have only one CNAME.
+        if not values:
             outside = [each for each in known if each.host and self._zone_of(each.host) is None]
             if outside:
                 chosen = outside[rotation % len(outside)]
@@ -270,8 +277,11 @@ class Answers:
 
 
 def _of_kind(records: Iterable[Record], kind: RdataType) -> list[Record]:
-    """Return the records that can answer a query of type `kind`: aliases and TXT records for a TXT
-    query, or aliases and both IPv4 and IPv6 addresses for any other query."""
+    """Return the records that can answer a query of type `kind`.
+
+    For a TXT query, these are the aliases and TXT records. For any other query, they are the
+    aliases and the addresses, both IPv4 and IPv6.
+    """
     if kind == TXT:
         return [each for each in records if each.value is None or not each.has_address]
     return [each for each in records if each.has_address or each.host is not None]

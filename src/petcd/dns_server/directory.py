@@ -25,8 +25,8 @@ RECORDS_MAX: Final = 4000
 many A records fit into one response over TCP."""
 WILDCARD: Final = b"*"
 ANY: Final = b"any"
-"""In SkyDNS, the label `any` means `*`. It is treated as a wildcard only if the queried name does
-not exist with `any` as an ordinary label."""
+"""In SkyDNS, the label `any` is a wildcard, like `*`. A queried name that contains `any` is first
+looked up literally, and `any` acts as a wildcard only if that name does not exist."""
 
 Labels = tuple[bytes, ...]
 
@@ -94,10 +94,11 @@ class Directory:
         return None
 
     def _matching(self, labels: Labels) -> list[Record] | None:
-        """Return the records that match a wildcard name.
+        """Return the records that match the wildcard name `labels`.
 
-        The candidates are all records under the labels that follow the last `*`. A candidate
-        matches if its name ends with the pattern.
+        The candidates are all records in the domain to the right of the last `*`: for
+        `a.*.example`, all records under `example`. A candidate matches if its name ends with
+        `labels`, where `*` stands for any one label.
         """
         last = len(labels) - labels[::-1].index(WILDCARD)
         below = self._below.get(labels[last:])
@@ -129,9 +130,9 @@ def _matches(name: Labels, pattern: Labels) -> bool:
 def grouped(records: list[Record]) -> list[Record]:
     """Filter the records by their SkyDNS `group` field.
 
-    Among the records, those whose etcd keys have the fewest path segments select the group. If they
-    name exactly one group, return the records of that group and the records without a group. If
-    they name no group or several groups, return all records.
+    The group is chosen by the top-level records, which are those whose etcd keys have the fewest
+    path segments. If the top-level records name exactly one group, return the records of that group
+    and the records without a group. If they name no group or several groups, return all records.
     """
     if not any(record.group for record in records):
         return records

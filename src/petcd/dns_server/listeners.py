@@ -44,9 +44,12 @@ class Listeners:
             sock = socket(listening.family, SOCK_DGRAM)
             try:
                 sock.setblocking(False)
-                if listening.family == AF_INET6:  # IPv6 only, like the TCP socket
+                # Do not accept IPv4 traffic on an IPv6 socket. The TCP socket does not accept it
+                # either.
+                if listening.family == AF_INET6:
                     sock.setsockopt(IPPROTO_IPV6, IPV6_V6ONLY, 1)
-                sock.bind(listening.getsockname())  # uvloop's bind hides the cause of errors
+                # Bind here rather than in uvloop, whose errors do not say why binding failed.
+                sock.bind(listening.getsockname())
                 transport, _ = await loop.create_datagram_endpoint(
                     lambda: Datagrams(self._reply), sock=sock
                 )

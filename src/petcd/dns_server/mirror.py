@@ -37,7 +37,8 @@ class Source(NamedTuple):
 class ChangeTracker:
     """Determines which keys of a `Source` have changed since the previous update.
 
-    A key whose value cannot be converted to records is passed to `report` only once per value.
+    If a key's value cannot be converted to DNS records, the problem is passed to `report`. It is
+    not reported again unless the value changes.
     """
 
     def __init__(self, source: Source, report: Callable[[str], None]) -> None:

@@ -143,9 +143,9 @@ def of_service(prefix: str, domain: Name, ttl_s: int, pair: KeyValue[Any]) -> li
         )
     path = ".".join([place, *reversed(service.name.split("/"))])
     name = name_of(f"{path}.{domain}")
-    make = partial(
-        Record, key=pair.key, name=name, port=port, ttl_s=ttl_s, group=service.name
-    )  # the group keeps `web/admin` out of the answers for `web`
+    # Each service gets its own SkyDNS group, so that a query for the service `web` does not also
+    # return the records of the service `web/admin`, whose DNS name is a subdomain.
+    make = partial(Record, key=pair.key, name=name, port=port, ttl_s=ttl_s, group=service.name)
     weight = _weight(service.metadata)
     if address is None:
         to = name_of(host)
@@ -183,8 +183,11 @@ def _host_and_port(address: str) -> tuple[str, int]:
 
 
 def _weight(metadata: Mapping[str, Any]) -> int:
-    """Return the `weight` in a service's metadata (default 1) times 100, so that a fractional
-    weight becomes an integer. Return 1 if the weight is invalid."""
+    """Return a service's SRV weight: the `weight` field of its metadata (default 1) multiplied by
+    100.
+
+    The factor turns a fractional weight into an integer. If the field is invalid, the result is 1.
+    """
     weight = metadata.get("weight", 1)
     if isinstance(weight, str):  # some clients can only store strings as metadata
         with suppress(ValueError):

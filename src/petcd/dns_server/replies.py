@@ -39,8 +39,9 @@ TCP_BYTES_MAX: Final = 65535
 RECORD_BYTES: Final = 16
 """The size of the shortest record, an A record."""
 ORDERS: Final = 12
-"""How many differently rotated copies of each response are cached. 12 is divisible by 2, 3, 4 and
-6, so with that many addresses each address comes first equally often."""
+"""How many copies of each response are cached, each with its records rotated by a different number
+of positions. 12 is divisible by 2, 3, 4 and 6, so if a name has 2, 3, 4 or 6 addresses, each
+address comes first equally often."""
 CACHE_BYTES_MAX: Final = 8 * 2**20
 """The cache size limit, for queries and responses together. Exceeding it clears the cache."""
 CACHE_ENTRY_BYTES: Final = 500
@@ -96,7 +97,8 @@ class Replies:
         return question[:2] + reply[2:]
 
     def _build(self, question: bytes, rotation: int, *, is_udp: bool) -> bytes:
-        if len(question) > UDP_BYTES_MAX:  # slow to parse, and no real query is this long
+        # Reject oversized queries: they are slow to parse, and no real query is this long.
+        if len(question) > UDP_BYTES_MAX:
             return _failed(question, FORMERR)
         try:
             query = dns.message.from_wire(question)

@@ -345,4 +345,5 @@ class AsyncServer:
             if loop.time() > until_s:
                 raise ServerError("cannot expire leases after advancing the clock: no quorum")
             await asyncio.sleep(POLL_INTERVAL_S)
-            timers.skip(0.0)  # Run the expiry again: each run expires a limited number of leases.
+            # Trigger lease expiry again, because each pass expires only a limited number of leases.
+            timers.skip(0.0)

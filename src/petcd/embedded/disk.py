@@ -36,7 +36,8 @@ class MemoryDisk:
 class DataInMemory:
     """Implements the server's `Data` protocol on a `MemoryDisk`."""
 
-    # There are no snapshot files: `links` passes snapshots between members in memory.
+    # An in-memory member has no snapshot files. The `links` module passes its snapshots directly to
+    # the receiving member.
     snap_path = ""
 
     def __init__(self, config: ServerConfig, disk: MemoryDisk) -> None:

@@ -78,7 +78,8 @@ class EmbeddedHost:
     process.
     """
 
-    processors = 1.0  # Leave the other CPUs to the application.
+    # The member assumes that it has one CPU, and leaves the other CPUs to the application.
+    processors = 1.0
     outlive = True
 
     def __init__(
@@ -126,8 +127,11 @@ class EmbeddedHost:
         return link, link
 
     def loaded(self) -> None:
-        """Do nothing once the member has loaded its data. Only a standalone member tunes its
-        process at that point."""
+        """Do nothing. The server calls this hook after loading the member's data.
+
+        A standalone member tunes the interpreter and the garbage collector here, but an embedded
+        member must leave those settings to the application.
+        """
 
     def die(self, error: BaseException) -> None:
         """Stop the member's callbacks and report the error, instead of exiting the process."""

@@ -21,12 +21,15 @@ class Links:
     """Tracks which members can reach each other, by member ID."""
 
     def __init__(self) -> None:
-        self.ports: dict[int, PeerPort] = {}  # Only running members.
-        self._partitions: dict[int, int] = {}  # Members not listed are in partition 0.
+        self.ports: dict[int, PeerPort] = {}  # The peer ports of the running members.
+        # The number of the network partition that each member is in, by member ID. A member without
+        # an entry is in partition 0.
+        self._partitions: dict[int, int] = {}
         self._silent: set[int] = set()
 
     def isolate(self, ids: set[int]) -> None:
-        """Move these members to a new partition."""
+        """Move the members in `ids` to a new network partition, in which they can reach only each
+        other."""
         partition = max(self._partitions.values(), default=0) + 1
         self._partitions |= dict.fromkeys(ids, partition)
 
@@ -86,7 +89,8 @@ class Link:
         self._loop.call_soon(_events(self._port).snapshot_sent, receiver_id, arrived)
 
     def active_since_s(self, member_id: int) -> float | None:
-        """Return since when the peer has been connected, or None if it is unreachable."""
+        """Return the event loop time since which this member has been connected to the peer, or
+        None if the peer is unreachable."""
         is_cut = not self._links.connect(self._id, member_id)
         return None if is_cut else self._network.active_since_s(member_id)
 

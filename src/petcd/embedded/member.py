@@ -42,7 +42,7 @@ class Member:
         self._server: Server | None = None
         self._guest: EmbeddedHost | None = None
         self._log: Logger | None = None
-        # Cleans up after a member that exited on its own.
+        # The task that cleans up after the member has exited on its own.
         self._shutdown: asyncio.Task[None] | None = None
 
     @property
@@ -115,7 +115,9 @@ class Member:
         start.cancel()
         await asyncio.wait([start])
         if not start.cancelled():
-            start.exception()  # Mark the exception as retrieved; `started` has reported it.
+            # Retrieve the exception so that asyncio does not log it. `started` has already reported
+            # it.
+            start.exception()
         server, self._server = self._server, None
         if server is None:  # The start was cancelled before the server was created.
             return

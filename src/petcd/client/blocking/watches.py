@@ -9,10 +9,10 @@ with watches.open(WatchCreateRequest(key=b"a"), read) as events:
 watches.close()
 ```
 
-The `read` function converts wire events to the events that the application sees. A watch resumes
-after its last delivered event when a connection breaks, a member fails or a token expires. A watch
-raises an exception if the history it needs is compacted or the user cannot read its keys. Closing
-the client ends all watches.
+The `read` argument of `open` is a function that converts the server's protobuf events to the events
+that the application sees. A watch resumes after its last delivered event when a connection breaks,
+a member fails or an auth token expires. A watch raises an exception if the history it needs is
+compacted or the user cannot read its keys. Closing the client ends all watches.
 
 In the asyncio client, all watches share one gRPC stream, and one of the tasks waiting for events
 reads the stream on behalf of all. In the blocking client, each watch has its own stream and
@@ -104,9 +104,10 @@ class Feed:
         return state
 
     def read_for(self, watch: Watch[Any]) -> None:
-        """Wait until `watch` has an update, reading the stream unless another consumer already is.
+        """Wait until `watch` has an update. Raises ClientError.
 
-        Raises ClientError.
+        While waiting, read the shared stream on behalf of all its watches. If another task or
+        thread is already reading the stream, sleep until that reader wakes this one.
         """
         try:
             while not watch.has_update():
@@ -205,8 +206,9 @@ class Watch(Generic[T]):
         """Wire events that have been received but not yet converted."""
         self._ready: deque[T] = deque()
         self._before: list[int] = []
-        """For each event of the batch in `_ready`, the value of `revision` while that event is the
-        next to be delivered: the last revision whose events have all been delivered."""
+        """One revision for each event of the batch in `_ready`. While an event is the next to be
+        delivered, the `revision` property returns that event's item of this list. The item is the
+        last revision whose events have all been delivered by then."""
         self._end: WatchUpdate | None = None
         self._is_paused = False
         self._is_entering = False
@@ -285,7 +287,11 @@ class Watch(Generic[T]):
     # -- called by the feed ------------------------------------------------------------------------
 
     def has_update(self) -> bool:
-        """Return whether this watch has an update to process before the stream is read again."""
+        """Return whether this watch's consumer can continue without another read from the stream.
+
+        This is the case if events are buffered, if the watch has ended or was cancelled, or if the
+        consumer is waiting for the server to create the watch and the server has done so.
+        """
         if self._events or self._end is not None or self._is_cancelled:
             return True
         return self._is_entering and self._state is not None and self._state.id is not None

@@ -13,7 +13,11 @@ from petcd.wire import cluster as wire
 
 
 def members(linearizable: bool = True) -> Call[list[Member]]:
-    """List the members. Unless `linearizable`, the member replies from possibly stale state."""
+    """List the members.
+
+    If `linearizable` is false, the contacted member responds from its local member list, which may
+    be stale.
+    """
     request = wire.MemberListRequest(linearizable=linearizable).encode()
     return Call(methods.MEMBER_LIST, request, _listed, True, "list of members", not linearizable)
 

@@ -82,7 +82,8 @@ def range_message(view: View[Any], wanted: Get) -> RangeRequest:
 
 
 def shown(wanted: Get | Delete) -> str:
-    """Describe an operation's key selection as the caller wrote it, for error messages."""
+    """Format the arguments that select an operation's keys (`key`, or `prefix`, `start` and `end`)
+    for an error message."""
     if wanted.key is not None:
         return f"{wanted.key!r:.80}"
     words = ((name, getattr(wanted, name)) for name in ("prefix", "start", "end"))
@@ -90,7 +91,7 @@ def shown(wanted: Get | Delete) -> str:
 
 
 def put(view: View[V], wanted: Put) -> Call[PutResult[V]]:
-    """Write a key, with any options."""
+    """Build a put request. Unlike `put_value`, this function supports every option of `Put`."""
     if wanted.value is ... or wanted.keep_lease or wanted.previous:
         request = put_message(view, wanted).encode()
         return Call(methods.PUT, request, view.has_put, False, "put", False, wanted.key)

@@ -12,10 +12,12 @@ keys, and the request after that continues past the folder. Even a very large fo
 only these two requests. The two requests are not combined in a transaction, because etcd 3.5.1
 crashes when a read-only transaction times out.
 
-Separators directly after the listed prefix belong to the child's name: under the empty prefix, the
-key `/a/b` is in the folder `/a/`, not `/`. Each request reads the latest revision, because at a
-past revision the server would have to look up every key in the range to count it. The key counts of
-different folders may therefore come from different revisions.
+A separator that directly follows the listed prefix does not end a folder name. For example, when
+the empty prefix is listed, the key `/a/b` is in the folder `/a/`, not in a folder `/`.
+
+Each request reads the latest revision, because counting keys at a past revision would make the
+server look up every key in the range. The key counts of different folders may therefore come from
+different revisions.
 """
 
 from __future__ import annotations
@@ -112,15 +114,18 @@ class Listing(Generic[V]):
         return kv_page(self._view, wanted)._replace(what=f"children {self._prefix!r:.80}")
 
     def _recount(self, count: int) -> None:
-        """Set the key count of the last folder, or drop the folder if it has become empty."""
+        """Set the number of keys in the most recently listed folder. If `count` is 0, remove that
+        folder from the listing."""
         last = self._found.pop()
         if count:
             self._found.append(Child(last.raw_key, last.name, count, None))
 
     def _add(self, kv: KeyValue[V]) -> bool:
-        """Add a key as a new child, or count it in the last folder if it belongs there.
+        """Add a key to the listing, and return True.
 
-        If a new child would exceed the listing's limit, set the cursor instead and return False.
+        If the key is inside the most recently listed folder, only increase that folder's key count.
+        If the key would add a child beyond the listing's limit, do not add it: record the key at
+        which a later listing can continue (the cursor), and return False.
         """
         last = self._found[-1] if self._found else None
         if last is not None and last.is_folder and kv.raw_key.startswith(last.raw_key):
@@ -150,5 +155,6 @@ def folder_of(key: bytes, start: int, separator: bytes) -> bytes:
 
 
 def _key_after(child: Child[V]) -> bytes:
-    """Return the first possible key after a child and all its contents."""
+    """Return the key at which the listing continues after `child`. If `child` is a folder, this
+    skips all keys in the folder."""
     return prefix_end(child.raw_key) if child.is_folder else child.raw_key + b"\0"

@@ -38,9 +38,10 @@ def _queue(key: bytes) -> str:
 
 
 def predecessors(key: bytes, revision: int, *, before: bytes, seats: int) -> Call[Predecessors]:
-    """Find up to `seats` keys under the prefix `before` that are older than `key`.
+    """Find the waiters that are ahead of the waiter key `key` in the queue.
 
-    `revision` is the create revision of `key`.
+    These are the keys under the prefix `before` that were created earlier than `key`. At most
+    `seats` keys are returned. `revision` is the create revision of `key`.
     """
     request = predecessors_request(key, revision, queue=before, limit=seats)
     return Call(methods.TXN, request, decode_predecessors, True, _queue(key))

@@ -42,7 +42,8 @@ def enabled() -> Call[bool]:
 def anonymous_login() -> Call[None]:
     """Probe whether authentication is enabled, by logging in without a user name.
 
-    The request always fails. The caller tells from the error whether authentication is enabled.
+    The request always fails, but the server returns a different error when authentication is
+    disabled, so the caller can tell the two cases apart.
     """
     return Call(methods.AUTHENTICATE, b"", done, True, "authentication status")
 
@@ -183,7 +184,11 @@ def revoke_permission(
     start: Text | None = None,
     end: Text | None = None,
 ) -> Call[None]:
-    """Revoke a permission. The keys must be selected exactly as they were granted."""
+    """Revoke a permission from a role.
+
+    `key`, `prefix`, `start` and `end` must select exactly the same keys as when the permission was
+    granted.
+    """
     first, last = _ALL_KEYS.keys(key, prefix=prefix, start=start, end=end)
     request = wire.AuthRoleRevokePermissionRequest(role=role, key=first, range_end=last)
     return _write(methods.ROLE_REVOKE_PERMISSION, request, f"revoke from role {role!r}")

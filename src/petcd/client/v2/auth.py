@@ -37,10 +37,11 @@ class Role:
 
 
 class Auth:
-    """Sends auth requests, which must all finish by the monotonic deadline `until`.
+    """Sends requests to the v2 auth API. `until` is one deadline, in monotonic time, for all
+    requests that this object sends.
 
-    Every method raises V2Failure if it fails. If the server rejects a request, the exception is the
-    subclass `Refused`, with the server's reason as its message.
+    Every method raises V2Failure if it fails. If the server rejects a request, the exception is
+    `Refused`, a subclass of V2Failure, with the server's reason as its message.
     """
 
     def __init__(self, cluster: Cluster, until: float) -> None:

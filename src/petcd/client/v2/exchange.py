@@ -99,7 +99,8 @@ class HttpConnection:
         return Response(head.status, fields, body)
 
     def _read(self, reader: ResponseReader, head_until: float | None, until: float | None) -> bytes:
-        """Read a response and return its body. The status and headers are left in `reader`."""
+        """Read a response and return its body. Afterwards, the caller can get the status and
+        headers from `reader`."""
         pieces = []
         while not reader.done:
             data = self._receive(head_until if reader.head is None else until)

@@ -32,7 +32,8 @@ KEEPALIVE_S = 10.0
 
 
 class FailFastIo(Io):
-    """An `Io` that fails the request, instead of redialing, if no member can be reached."""
+    """The client's I/O layer, changed so that a request fails if no member can be reached. The base
+    class `Io` would keep trying to connect."""
 
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]

@@ -66,7 +66,10 @@ class WatchResponse:
 
 
 def responses(messages: list[wire.Event]) -> list[WatchResponse]:
-    """Return a list with one response for the batch of events, or [] if the batch is empty."""
+    """Wrap a batch of wire events in a single `WatchResponse`, and return it as a one-item list.
+
+    Returns [] if the batch is empty.
+    """
     if not messages:
         return []
     events = [new_event(message) for message in messages]

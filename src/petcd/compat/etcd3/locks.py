@@ -93,8 +93,10 @@ class Lock:
                 return False
 
     def _taken(self, lease: Lease) -> int:
-        """Try to create the lock key. Return 0 on success, or else a revision at which another
-        client held the lock."""
+        """Try to create the lock key, and return 0 on success.
+
+        If another client holds the lock, return the store's revision at the time of this attempt.
+        """
         operations = self.etcd_client.transactions
         free, responses = self.etcd_client.transaction(
             compare=[operations.create(self.key) == 0],

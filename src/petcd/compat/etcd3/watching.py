@@ -42,9 +42,11 @@ class Watcher:
         """Create a watch and wait for the server to confirm it. Return its ID and the watch.
 
         `progress_notify` has no effect: the client always requests progress notifications, to know
-        where to resume, and never passes them to the application. If the server does not confirm
-        the watch in time, raises WatchTimedOut, or ConnectionFailedError if the client has no
-        timeout.
+        where to resume, and never passes them to the application.
+
+        Raises WatchTimedOut if the server does not confirm the watch within the client's timeout.
+        If the client has no timeout, waits for `CONNECT_S` seconds and then raises
+        ConnectionFailedError.
         """
         request = WatchCreateRequest(
             key=to_bytes(key),
