@@ -100,7 +100,10 @@ class Process:
             self._process.send_signal(number)
 
     def check(self) -> None:
-        """Raise ServerError with the last log line if the process has exited on its own."""
+        """Raise ServerError if the process has exited on its own.
+
+        The error message quotes the last line of the process's log.
+        """
         if self._process is not None and self._process.poll() is not None:
             with open(self._log, encoding="utf-8", errors="replace") as log:
                 last = [line for line in log if line.strip()][-1:]
@@ -327,6 +330,6 @@ class EtcdProgram:
 
 def _compact(client: Client[str]) -> int:
     revision = client.maintenance.status().revision
-    with contextlib.suppress(ClientError):  # Fails if the revision is already compacted.
+    with contextlib.suppress(ClientError):  # `compact` fails if the revision is already compacted.
         client.compact(revision)
     return revision

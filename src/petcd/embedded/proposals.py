@@ -108,7 +108,10 @@ def _raise_first(errors: list[str]) -> None:
 
 
 async def _propose(engine: Engine, requests: Sequence[Request]) -> list[str]:
-    """Propose the requests in one batch, wait until they are applied, and return their errors."""
+    """Propose the requests in one batch and wait until they are applied.
+
+    Returns an error message for each request that failed.
+    """
     runtime, loop = engine.runtime, asyncio.get_running_loop()
     who = engine.member.applier.users.as_root()
     applied: list[asyncio.Future[object]] = []

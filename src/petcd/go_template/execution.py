@@ -36,7 +36,11 @@ class Template:
         self.templates = Parser(source, self.functions).parse()
 
     def execute(self, data: Any = None) -> str:
-        """Run the template with `data` as dot, and return its output. Raises TemplateError."""
+        """Run the template and return its output.
+
+        `data` is the value that the template refers to as `.` (dot). Raises TemplateError if
+        execution fails.
+        """
         run = _Run(self, data)
         try:
             run.all(self.templates[self.source.name], data)
@@ -68,7 +72,10 @@ class _Run:
     # -- statements --------------------------------------------------------------------------------
 
     def all(self, body: Iterable[nodes.Node], dot: Any) -> None:
-        """Execute nodes in order. Variables that they declare go out of scope afterwards."""
+        """Execute the nodes of `body` in order.
+
+        Template variables that these nodes declare go out of scope when this method returns.
+        """
         known = len(self._variables)
         try:
             for node in body:

@@ -53,9 +53,11 @@ class Command:
 
 @dataclass(frozen=True, slots=True)
 class Pipeline:
-    """A sequence of commands. Each result becomes the last argument of the next command.
+    """A sequence of commands, separated by `|`.
 
-    The final result is assigned to `variables`. `declares` is true for `:=` and false for `=`.
+    Each command's result becomes the last argument of the next command. The last command's result
+    is assigned to `variables`. `declares` is true if the assignment is written with `:=`, and false
+    if it is written with `=`.
     """
 
     commands: tuple[Command, ...]

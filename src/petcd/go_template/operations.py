@@ -13,7 +13,7 @@ from petcd.go_template import printing
 from petcd.go_template.values import ANY, Fault, Function, Record, converted, kind_of
 
 SHORT_CIRCUIT: Final = {"and": False, "or": True}
-"""The truth value at which each function stops evaluating its arguments."""
+"""`and` stops evaluating its arguments at the first false one, and `or` at the first true one."""
 
 
 def is_true(value: Any) -> bool:

@@ -18,8 +18,8 @@ KEYWORDS: Final = (*BLOCKS, "else", "end", "define", "block", "template", "break
 class Parser:
     """Parses one template file.
 
-    `templates` holds the templates that the file defines, by name. The file's own body is stored
-    there under the source's name.
+    `templates` maps the name of each template that the file defines to that template's nodes. The
+    file's top-level content is also stored in `templates`, under `source.name`.
     """
 
     def __init__(self, source: Source, functions: Collection[str]) -> None:

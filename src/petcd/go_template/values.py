@@ -34,8 +34,9 @@ class Record:
     """A value of a named Go type: its fields in order, and its methods.
 
     `shown` is the result of the type's `String` method, if it has one. `number` is set only for
-    integer types such as `time.Month`. Such a value prints as `shown`, but `number` is used in
-    comparisons with integers and for numeric verbs such as `%d`.
+    integer types such as `time.Month`. A value of an integer type prints as the text in `shown`,
+    such as "March". Comparisons with integers and numeric `printf` verbs such as `%d` use `number`
+    instead.
     """
 
     __slots__ = ("fields", "kind", "methods", "number", "shown")

@@ -27,7 +27,7 @@ class NumberFault(ValueError):
     def __init__(self, function: str, text: str, reason: str) -> None:
         super().__init__(f"strconv.{function}: parsing {quote(text)}: {reason}")
         self.flag_reason = _RANGE if reason == _RANGE else "parse error"
-        """The reason as Go's flag package reports it."""
+        """The shorter error text that Go's flag package prints for the same invalid input."""
 
 
 def parse_int(text: str, base: int = 10) -> int:
@@ -54,7 +54,7 @@ def parse_uint(text: str, base: int = 10) -> int:
 
 
 def _magnitude(function: str, text: str, digits: str, base: int) -> int:
-    """Return the value of `digits`, the unsigned part of `text`."""
+    """Convert `digits`, which is `text` without its sign, to a non-negative integer."""
     grouped = base == 0 and "_" in digits
     if base == 0:
         base, prefix = _base_of(digits)

@@ -71,7 +71,10 @@ def unquote(literal: str) -> bytes:
 
 
 def _unescape(text: str, pos: int) -> tuple[bytes, int]:
-    """Decode the escape whose letter is at `pos`. Return its bytes and the next position."""
+    """Decode one backslash escape sequence. `pos` is the position just after the backslash.
+
+    Return the bytes that the sequence represents, and the position after the sequence.
+    """
     letter = text[pos : pos + 1]
     if letter in _UNNAMED and letter:
         return _UNNAMED[letter].encode(), pos + 1

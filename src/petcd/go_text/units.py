@@ -24,7 +24,9 @@ _UNITS = {
     "h": 3600 * SECOND,
 }
 _DURATION_MAX = (1 << 63) - 1
-_DIGITS_MAX = 19  # more integer digits overflow, and more fraction digits have no effect
+# The most digits that matter on each side of a duration's decimal point. A longer integer part
+# overflows 64 bits, and further digits of the fraction do not change the result.
+_DIGITS_MAX = 19
 _SIZE_NAMES = ("B", "kB", "MB", "GB", "TB", "PB", "EB")
 
 
@@ -32,7 +34,7 @@ class DurationFault(ValueError):
     """The text is not a valid duration. The message is the one time.ParseDuration gives."""
 
     flag_reason = "parse error"
-    """The reason as Go's flag package reports it."""
+    """The error text that Go's flag package prints for an invalid duration."""
 
 
 def parse_duration(text: str) -> int:
@@ -62,7 +64,10 @@ def parse_duration(text: str) -> int:
 
 
 def _split_amount(text: str) -> tuple[str, str, str]:
-    """Split the first component off a duration. Returns (number, unit, remaining text)."""
+    """Split the first number and its unit off a duration.
+
+    Returns (number, unit, remaining text), such as ("1", "h", "30m") for "1h30m".
+    """
     pos = 0
     points = 0
     while pos < len(text) and (text[pos] in "0123456789" or (text[pos] == "." and not points)):

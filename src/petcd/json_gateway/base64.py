@@ -33,7 +33,10 @@ def decode_base64(text: str) -> bytes:
 
 
 def _decode_slowly(text: bytes) -> bytes:
-    """Decode text that contains line breaks, or report the offset of the first invalid byte."""
+    """Decode base64 that the fast path rejected, because it contains line breaks or is invalid.
+
+    If it is invalid, raise `NotBase64` with the offset of the first invalid byte.
+    """
     at = _end_of(_DIGITS, text, 0)
     digits = text[:at].translate(None, _BREAKS)
     begun = len(digits) % 4
@@ -66,7 +69,7 @@ def _check_padding(text: bytes, at: int, digits: int) -> None:
 
 
 def _end_of(run: re.Pattern[bytes], text: bytes, pos: int) -> int:
-    """Return the end offset of the match of `run` that starts at `pos`."""
+    """Match the regular expression `run` at offset `pos`, and return where the match ends."""
     found = run.match(text, pos)
     assert found is not None
     return found.end()

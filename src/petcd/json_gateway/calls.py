@@ -90,13 +90,13 @@ class GatewayCall:
 
     @property
     def head(self) -> RequestHeaders:
-        """The gRPC metadata as header fields."""
+        """The request's gRPC metadata, in the form of the HTTP/2 headers of a gRPC call."""
         if self._head is None:
             self._head = metadata_head(self.engine)
         return self._head
 
     def metadata(self) -> dict[bytes, bytes]:
-        """Return the gRPC metadata of the request by name."""
+        """Return the request's gRPC metadata as a dict that maps each name to its value."""
         return self.head.metadata()
 
     @property
@@ -115,7 +115,10 @@ class GatewayCall:
             method.observe_s(self._loop.time() - self.started, code)
 
     def cancel(self) -> None:
-        """Notify the handler, once, that the client disconnected or the server ended the call."""
+        """Notify the handler that the client disconnected or the server ended the call.
+
+        Calling this method again has no effect.
+        """
         if self.cancelled:
             return
         self.cancelled = True
@@ -136,7 +139,10 @@ class Responder(Protocol):
 
 
 class JsonCall(GatewayCall):
-    """A unary call with a JSON request and response. `more` lists extra response headers."""
+    """A unary call with a JSON request and response.
+
+    The constructor's `more` argument lists extra headers to add to the HTTP response.
+    """
 
     __slots__ = ("_more", "_respond", "_route")
 
@@ -209,7 +215,11 @@ class JsonCall(GatewayCall):
         self.fail(code, message)
 
     def end(self, code: int, message: str) -> None:
-        """Fail the call from outside its handler, and notify the handler through `on_cancel`."""
+        """Abort the call with a gRPC error, on behalf of the server rather than the method's
+        handler.
+
+        The client receives the error, and the handler's `on_cancel` callback is called.
+        """
         self.fail(code, message)
         self.cancel()
 

@@ -26,8 +26,8 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import UNARY, Router
 
-# `JsonGateway.track` removes finished streams from its set only when the set has at least this many
-# streams.
+# `JsonGateway.track` keeps a set of streams. It does not scan that set for finished streams to
+# remove until the set has at least this many streams.
 _STREAMS_MIN: Final = 64
 
 

@@ -61,7 +61,10 @@ _LEADER: Final = (b"hasleader", b"true")
 
 
 class EventStream(StreamCall):
-    """One watch, sent as an event stream. `more` lists extra response headers."""
+    """One watch, sent to the client as Server-Sent Events.
+
+    The constructor's `more` argument lists extra headers to add to the HTTP response.
+    """
 
     __slots__ = ("_compacted", "_has_begun", "_has_missed", "_more", "_wanted")
 
@@ -121,7 +124,8 @@ class EventStream(StreamCall):
                 % revisions
             )
         elif self._wanted.start_revision:
-            self._send_text(b"")  # the client chose the start revision, so it needs no ID
+            # Send no event ID: the client already knows the start revision, because it chose it.
+            self._send_text(b"")
         else:
             self._send_text(b"id: %d\n\n" % revision)
 

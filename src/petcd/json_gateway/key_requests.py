@@ -76,7 +76,10 @@ class KeyRequest:
                 raise KeyRequestError(f"unknown parameter {name!r}: {self.method} accepts {listed}")
 
     def reject_parameters(self, why: str, *names: str) -> None:
-        """Raise `KeyRequestError` with the reason `why` if any named parameter is present."""
+        """Raise `KeyRequestError` if the request has any of the query parameters in `names`.
+
+        The error message is the parameter's name followed by `why`.
+        """
         for name in names:
             if name in self._options:
                 raise KeyRequestError(f"?{name} {why}")

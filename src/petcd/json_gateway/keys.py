@@ -56,7 +56,8 @@ GRANT: Final = b"/etcdserverpb.Lease/LeaseGrant"
 REVOKE: Final = b"/etcdserverpb.Lease/LeaseRevoke"
 
 _BYTES: Final[Header] = (b"content-type", b"application/octet-stream")
-_VARY: Final[Header] = (b"vary", b"accept")  # Accept selects the raw value or JSON
+# Tells caches that the Accept header decides whether the response is the raw value or JSON.
+_VARY: Final[Header] = (b"vary", b"accept")
 
 
 def serve_key(request: KeyRequest) -> Waits:

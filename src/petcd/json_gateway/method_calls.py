@@ -107,8 +107,10 @@ class _MethodCall(GatewayCall):
 
 
 class CallSequence:
-    """Makes the gRPC calls that a request's generator (`waits`) yields, one at a time. Stops if the
-    client disconnects."""
+    """Runs the generator that serves one HTTP request, and makes each gRPC call that it yields.
+
+    The calls are made one at a time. No further calls are made after the HTTP client disconnects.
+    """
 
     __slots__ = ("_done", "_loop", "_request", "_respond", "_router", "_waits")
 

@@ -82,7 +82,10 @@ _for_long_numbers: Final = json.JSONDecoder(
 
 
 def text_of(body: bytes) -> str:
-    """Decode a request body for `read_value`. Invalid UTF-8 bytes become surrogate escapes."""
+    """Decode a request body from UTF-8 to the text that `read_value` parses.
+
+    Invalid UTF-8 bytes become surrogate escapes.
+    """
     return body.decode("utf-8", _BROKEN)
 
 
@@ -203,7 +206,10 @@ def _encode_field(out: list[bytes], row: Row, value: Any, writes_zero: bool) -> 
 
 
 def _bytes_of(value: Any) -> bytes:
-    """Decode a bytes field that is not a JSON string. Go also accepts an array of numbers."""
+    """Decode the JSON value of a bytes field when that value is not a base64 string.
+
+    As in Go, an array of numbers from 0 to 255 is accepted, and null means empty bytes.
+    """
     if value is None:
         return b""
     if type(value) is not list:
@@ -249,7 +255,10 @@ def _integer(row: Row, value: Any) -> int:
 
 
 def _value_in_string(text: str) -> Any:
-    """Parse a quoted number. The string must contain exactly one JSON value."""
+    """Parse a number that was sent as a JSON string, such as `"42"`.
+
+    `text` is the content of the string, and must be exactly one JSON value.
+    """
     error = whole_json_fault(text.encode("utf-8", "replace"))
     if error:
         raise InvalidMessage(error)

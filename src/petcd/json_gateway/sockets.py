@@ -184,7 +184,7 @@ class _Socket:
         self._close(NORMAL)
 
     def reject(self, code: int, text: str) -> None:
-        """Report a malformed first request and close the WebSocket."""
+        """Send an error for the client's malformed first request, and close the WebSocket."""
         self.write([error_body(code, text)])
         self._close(NORMAL)
 
@@ -193,7 +193,10 @@ class _Socket:
         self._respond.take_more(True)
 
     def send(self, status: int, headers: Sequence[Header], body: bytes) -> None:
-        """Send a unary response and close the WebSocket. The status and headers are unused."""
+        """Send the response of a unary call as one message, and close the WebSocket.
+
+        `status` and `headers` are ignored, because a WebSocket message cannot carry them.
+        """
         self.write([body])
         self._close(NORMAL)
 

@@ -82,7 +82,11 @@ class HttpLines:
         self._respond.end()
 
     def reject(self, code: int, text: str) -> None:
-        """Send a unary error response for a malformed first request."""
+        """Reject the stream because its first request is malformed.
+
+        The error is sent as a complete HTTP response, in the same format as the error of a unary
+        call.
+        """
         self._respond.send(http_status(code), [*self._more, JSON], error_body(code, text))
 
     def resume_reading(self) -> None:
@@ -151,9 +155,10 @@ class JsonStream(StreamCall):
         return not (self.read_paused or self._is_feeding)
 
     def _feed(self) -> None:
-        """Deliver buffered requests until the handler pauses, and half-close at the end of input.
+        """Pass the buffered requests to the gRPC handler, until none is left or it pauses reading.
 
-        Yields to the event loop after every `REQUESTS_PER_ITERATION` requests.
+        After the last request of the input, tell the handler that the client has finished sending
+        (a gRPC half-close). Yields to the event loop after every `REQUESTS_PER_ITERATION` requests.
         """
         if self._is_feeding:
             return

@@ -46,7 +46,10 @@ TERM_TAG: Final = 0x20
 
 
 class _Header:
-    """Caches the constant prefix of a ResponseHeader (the two IDs), encoded and as JSON."""
+    """Caches the cluster ID and member ID with which every ResponseHeader starts.
+
+    `encoded` holds the two fields as protobuf, and `written` holds them as JSON.
+    """
 
     __slots__ = ("encoded", "written")
 
@@ -116,7 +119,8 @@ class _Field:
         self.is_list = row.is_list and not row.is_packed
         self.parts = [row.label, b"["] if self.is_list else [row.label]
         self.joined = 0
-        """The number of items at the start of `parts` that `join` does not need to join again."""
+        """The number of items at the start of `parts` that are results of earlier `join` calls. The
+        next call joins only the items after them."""
 
     def join(self) -> None:
         """Join the parts added since the last call. Joining millions of parts only at the end would

@@ -1,4 +1,8 @@
-"""The lessor's errors. Each carries its details; the API layer provides the text for clients."""
+"""The lessor's errors.
+
+Each exception carries only data, such as the lease ID. The API layer turns it into the error
+message that clients see.
+"""
 
 
 class LeaseError(Exception):

@@ -86,8 +86,9 @@ def ttl_s_min(election_ticks: int, heartbeat_ms: int) -> int:
 class _Lease:
     """One lease.
 
-    `expiry_s` is valid only if it was computed after the lessor's latest `promote`. In that case,
-    `epoch` equals the lessor's count of promotions.
+    `expiry_s` is valid only if it was computed after this member last became the leader. To detect
+    that, `epoch` records how many times `Lessor.promote` had been called when `expiry_s` was
+    computed.
     """
 
     __slots__ = ("checkpoint_due", "epoch", "expiry_s", "keys", "remaining_s", "ttl_s")
@@ -122,10 +123,11 @@ class Lessor:
         checkpoint_interval_s: float = CHECKPOINT_INTERVAL_S,
         persist_checkpoints: bool = True,
     ) -> None:
-        """Create an empty lessor. `revoke_rate` is in leases per second.
+        """Create an empty lessor.
 
-        If `persist_checkpoints` is false, checkpoints are held only in memory, which is etcd 3.5's
-        default.
+        `revoke_rate` is the target number of revocations per second, which is used to spread out
+        expiries after a leader change. If `persist_checkpoints` is false, checkpoints of remaining
+        TTLs are held only in memory, which is etcd 3.5's default.
         """
         self.granted_total = 0
         self.revoked_total = 0
@@ -147,7 +149,9 @@ class Lessor:
         self._persist_checkpoints = persist_checkpoints
         self._leases: dict[int, _Lease] = {}
         self._primary = False
-        self._epoch = 0  # counts promotions; a lease from an earlier epoch has no expiry yet
+        # Counts the calls of `promote`. If a lease's `epoch` is lower than this count, its expiry
+        # time has not been computed since the latest call.
+        self._epoch = 0
         self._promoted_s = 0.0
         self._start_s = 0.0  # when TTLs start to run: promotion time plus `extend_s`
         self._without_expiry: list[int] = []  # IDs that may have no expiry since the last promotion
@@ -210,9 +214,10 @@ class Lessor:
         return sorted(lease.keys or ())
 
     def checkpoint(self, lease_id: int, remaining_s: int, now_s: float) -> None:
-        """Record a lease's remaining TTL for the next leader. 0 clears the checkpoint.
+        """Record a lease's remaining TTL, which the next leader will use instead of the full TTL.
 
-        An unknown lease is ignored, because it may be revoked between proposal and apply.
+        A `remaining_s` of 0 clears this checkpoint. An unknown lease is ignored, because a lease
+        may be revoked after its checkpoint is proposed and before the checkpoint is applied.
         """
         lease = self._with_expiry(lease_id) if self._primary else self._leases.get(lease_id)
         if lease is None:
@@ -360,7 +365,7 @@ class Lessor:
                 self.unfinished = True
                 break
             else:
-                examined += 1  # renewed since it was queued
+                examined += 1  # The lease was renewed after its deadline was put in the heap.
             self._expiries.move_first(lease_id, expiry_s)
         return found
 
@@ -392,7 +397,10 @@ class Lessor:
         return found
 
     def skip(self, span_s: float) -> None:
-        """Age all leases by `span_s` seconds. Tests use this to advance the clock."""
+        """Act as if `span_s` seconds had passed, by moving all lease deadlines that much earlier.
+
+        Tests use this to advance the clock.
+        """
         self._assign_expiries(len(self._without_expiry))
         self._start_s -= span_s
         for lease in self._leases.values():
@@ -437,7 +445,7 @@ class Lessor:
         return lease
 
     def _assign_expiries(self, count_max: int) -> None:
-        """Assign an expiry to up to `count_max` of the leases granted before `promote`."""
+        """Compute the expiry times of up to `count_max` leases that `promote` left without one."""
         pending = self._without_expiry
         for _ in range(min(count_max, len(pending))):
             lease_id = pending.pop()
@@ -449,7 +457,9 @@ class Lessor:
 
     def _assign_expiry(self, lease_id: int, lease: _Lease) -> None:
         lease.epoch = self._epoch
-        lease.checkpoint_due = False  # a checkpoint from before `promote` was applied or lost
+        # Any checkpoint proposed before this member became the leader has been applied or lost by
+        # now.
+        lease.checkpoint_due = False
         expiry_s = self._start_s + lease.span_s()
         lease.expiry_s = expiry_s if self._spread is None else self._spread.place(expiry_s)
         self._expiries.set(lease_id, lease.expiry_s)

@@ -65,8 +65,9 @@ CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
 REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, ClusterCorrupt)
-# A member caches the decoded transactions that it proposes until it applies them. These are the
-# cache's size limit (larger than one batch of proposals) and the overhead counted per transaction.
+# A member caches the decoded transactions that it proposes until it applies them. The first
+# constant is the cache's size limit, which is larger than one batch of proposals. The second is the
+# overhead that is added to each transaction's size when it is counted against that limit.
 REMEMBERED_BYTES_MAX: Final = 16 << 20
 REMEMBERED_OVERHEAD_BYTES: Final = 2_000
 
@@ -204,7 +205,8 @@ class Applier:
             outcome = self.store.put_plain(key, value)
         self._headroom_bytes -= PUT_OVERHEAD_BYTES + len(key) + len(value)
         if self._headroom_bytes <= 0:
-            # As in etcd, the put is applied but returns NoSpace, which triggers the NOSPACE alarm.
+            # The quota is exceeded. As in etcd, the put has still been applied, but its outcome is
+            # NoSpace, which triggers the NOSPACE alarm.
             return NoSpace()
         return outcome
 

@@ -97,9 +97,9 @@ class MemberTooOld(RequestError):
     """A member's version is too old for a cluster with authentication enabled.
 
     Such a member skips permission checks on apply, so it would apply writes that the other members
-    reject. `version` is the old member's version, or "" if it does not respond. `is_found` is true
-    if the old member was discovered when authentication was already enabled, in which case the
-    local member must exit.
+    reject. `version` is the old member's version, or "" if that member does not respond. `is_found`
+    is true if authentication was already enabled when the old member was discovered. In that case
+    the member that raises this error must exit.
     """
 
     def __init__(self, name: str, version: str, *, is_found: bool = False) -> None:

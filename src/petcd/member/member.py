@@ -208,7 +208,11 @@ class Member:
         return self.node.ready() if self.node.has_ready() else None
 
     def take_urgent(self) -> list[Message]:
-        """Take the messages that a leader may send during a WAL write, mainly heartbeats."""
+        """Remove and return the outgoing Raft messages that need not wait for the current WAL
+        write.
+
+        Only a leader has such messages, and they are mainly heartbeats.
+        """
         raft = self.node.raft
         if raft.state != StateType.LEADER:
             return []
@@ -225,7 +229,10 @@ class Member:
         return states
 
     def installed(self, snapshot: Snapshot) -> None:
-        """Record that `snapshot` is durably installed in the WAL and the state machines."""
+        """Update Raft's storage and the applied index after a snapshot has been installed.
+
+        The caller must already have made `snapshot` durable in the WAL and the state machines.
+        """
         metadata = snapshot.metadata
         self.raft_storage.apply_snapshot(snapshot)
         self.applied_index, self.applied_term = metadata.index, metadata.term
@@ -260,7 +267,9 @@ class Member:
             run = applier.apply_run(entries, position) if data and data[0] == PUT_TAG else None
             if run:
                 outcomes += run
-                position += self.store.revision - revision  # Each put creates one revision.
+                # Each put creates one revision, so the revision grew by the number of entries
+                # applied.
+                position += self.store.revision - revision
                 continue
             position += 1
             self.others_applied += 1

@@ -1,4 +1,7 @@
-"""Applies configuration changes, member attributes and the cluster version to the membership."""
+"""Applies the Raft entries that update the cluster's membership data.
+
+These entries are configuration changes, and updates of member attributes or the cluster version.
+"""
 
 from petcd.cluster import MemberInfo, Membership, is_promotion
 from petcd.member.publishing import PublishRequest

@@ -62,9 +62,10 @@ def load_conf_state(backend: Lookup) -> ConfState:
 
 
 def save_wal_start(backend: Buckets, index: int, term: int) -> None:
-    """Store the index and term of the WAL snapshot record where the next startup begins.
+    """Store the position from which the next startup reads the WAL.
 
-    Call this after the record is synced. If no position is stored, startup searches the whole WAL.
+    The position is the index and term of a snapshot record in the WAL. Call this after that record
+    is synced. If no position is stored, startup searches the whole WAL.
     """
     backend.put(META, LOG_START, index.to_bytes(8, "big") + term.to_bytes(8, "big"))
 

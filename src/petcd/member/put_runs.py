@@ -36,8 +36,8 @@ PlainPut = tuple[Any, ...]
 class Revisions:
     """The outcome of a batch of puts, which got consecutive revisions starting at `first`.
 
-    The whole batch has this single outcome, which is reported under the request ID of its first
-    put.
+    The puts do not get individual outcomes. One `Revisions` object is returned for the whole batch,
+    under the request ID of the batch's first put.
     """
 
     def __init__(self, first: int) -> None:
@@ -45,7 +45,7 @@ class Revisions:
 
 
 class _Batch:
-    """Plain puts that were proposed together, with consecutive request IDs."""
+    """Puts without a lease or options that were proposed together, with consecutive request IDs."""
 
     def __init__(self, first_id: int, payloads: list[bytes], puts: PlainPuts) -> None:
         self.first_id = first_id
@@ -55,7 +55,10 @@ class _Batch:
 
 
 class PutRuns:
-    """Applies consecutive option-free puts to one store in bulk."""
+    """Applies consecutive puts in the Raft log to one store in bulk.
+
+    Only puts without a lease and without options such as `prev_kv` are applied this way.
+    """
 
     def __init__(self, store: Store) -> None:
         self._store = store
@@ -80,10 +83,11 @@ class PutRuns:
     def apply(
         self, entries: list[Entry], start: int, headroom_bytes: int
     ) -> tuple[list[tuple[int, object]], int]:
-        """Apply the consecutive plain puts that begin at `entries[start]`, if there are any.
+        """Apply consecutive puts without a lease or options, starting at `entries[start]`.
 
-        Returns (request ID, revision) for each put, and the remaining quota headroom. A batch that
-        this member proposed has a single outcome, `Revisions`.
+        Returns a list of (request ID, revision), one for each put, and the bytes that remain under
+        the quota. The list is empty if no put was applied. Puts that this member proposed as one
+        batch share a single list item, which holds a `Revisions` object in place of the revision.
         """
         known, leased = self._known, self._store.leases_by_key
         outcomes: list[tuple[int, object]] = []

@@ -25,9 +25,10 @@ def put_cost(request: PutRequest) -> int:
 
 
 def txn_cost(request: TxnRequest) -> int:
-    """Return the bytes charged for a transaction's more expensive branch.
+    """Return the bytes that a transaction counts against the quota.
 
-    Nested transactions are included.
+    This is the cost of its success branch or its failure branch, whichever is higher. Nested
+    transactions are included.
     """
     return max(_branch_cost(request.success), _branch_cost(request.failure))
 
@@ -50,7 +51,10 @@ def _operation_cost(operation: RequestOp) -> int:
 
 
 class Quota:
-    """The backend quota. A negative `bytes_max` means no limit, and 0 the default of 2 GiB."""
+    """The backend quota.
+
+    A negative `bytes_max` means no limit. A `bytes_max` of 0 selects the default of 2 GiB.
+    """
 
     __slots__ = ("bytes_max",)
 

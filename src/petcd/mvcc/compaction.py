@@ -186,7 +186,10 @@ class Compactor:
 
 
 def _hash_steps(space: KeySpace, before: int, revision: int) -> Generator[None, None, HashKV]:
-    """Compute the hash for a compaction at ``revision``, after a previous one at ``before``."""
+    """Compute the HashKV result to record for a compaction at ``revision``.
+
+    ``before`` is the revision of the previous compaction.
+    """
     keeps_any = yield from exists_any_steps(space, revision)
     if not keeps_any:
         low, high = main_bound(revision), main_bound(revision + 1)

@@ -30,7 +30,7 @@ from petcd.buckets import Rows
 from petcd.mvcc.revision import KEY_BUCKET, ROW_BYTES, main_bound
 from petcd.wire.hot import decode_kv_key_meta
 
-# Rows per time slice. A row costs up to 2 us.
+# The number of rows to read between two yields. Processing one row takes up to 2 us.
 SLICE_ROWS: Final = 500
 
 
@@ -63,7 +63,10 @@ class HashJob:
 
 
 def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
-    """Compute the CRC-32C of the job's rows, yielding after every ``SLICE_ROWS`` rows."""
+    """Compute the CRC-32C that HashKV returns, over the key bucket's rows up to ``job.revision``.
+
+    Yields after every ``SLICE_ROWS`` rows.
+    """
     compacted, revision = job.compact_revision, job.revision
     crc: int = google_crc32c.extend(0, KEY_BUCKET)
     middle, high = main_bound(compacted + 1), main_bound(revision + 1)
@@ -90,11 +93,11 @@ def hash_steps(view: Rows, job: HashJob) -> Generator[None, None, int]:
 
 
 def _rewritten(rows: list[tuple[bytes, bytes]], compacted: int) -> list[bytes]:
-    """Return the keys for which a row in ``rows`` may supersede a row at or below ``compacted``.
+    """Return the keys in ``rows`` that may also have a row at or below the revision ``compacted``.
 
-    A put is skipped if its create revision is above ``compacted``, because it cannot overwrite such
-    an old row. A tombstone does not store a create revision (the field is 0), so its key is always
-    returned.
+    A put is skipped if its create revision is above ``compacted``, because the value that it
+    overwrites cannot be that old. A tombstone does not store a create revision (the field is 0), so
+    its key is always returned.
     """
     metas = [decode_kv_key_meta(kv) for _, kv in rows]
     return [meta[0] for meta in metas if meta[1] <= compacted]

@@ -81,7 +81,7 @@ class HiddenRows:
         self.revisions[key] = tuple(sorted((*self.revisions.get(key, ()), *rows)))
 
     def written(self, key: bytes, main: int) -> None:
-        """Record a visible put of the key at revision ``main``."""
+        """Record that the key was put at revision ``main``, so its current value is not hidden."""
         if key not in self.revisions:
             return
         self.live.discard(key)
@@ -94,7 +94,7 @@ class HiddenRows:
             self.revisions[key] = (*self.revisions[key], main)
 
     def forget(self, key: bytes, mains: list[int]) -> None:
-        """Stop tracking the key's rows at the revisions ``mains``."""
+        """Remove the revisions in ``mains`` from the record of the key's hidden rows."""
         left = tuple([main for main in self.revisions.get(key, ()) if main not in mains])
         if left:
             self.revisions[key] = left

@@ -54,7 +54,7 @@ _pack: Final = Struct(">QQ").pack
 _pack_two: Final = Struct(">QQQQ").pack
 _unpack_from: Final = Struct(">QQ").unpack_from
 
-# Keys sorted per time slice. A key costs 1 to 2 us.
+# The number of keys to sort between two yields. Sorting takes 1 to 2 us per key.
 SLICE_KEYS: Final = 1000
 # A RevisionQueue frees memory once this many entries have been popped from its front.
 QUEUE_TRIM: Final = 65536
@@ -116,7 +116,10 @@ class KeyIndex:
     # ------------------------------------------------------------ writing
 
     def supersede(self, entry: Entry, main: int) -> None:
-        """Move a live entry to the history because its key is overwritten at ``main``."""
+        """Add a key's current index entry to the key's history of older revisions.
+
+        ``main`` is the revision of the write that replaces this entry.
+        """
         key = entry[4]
         record = _pack(entry[2], entry[3] << 1)
         records = self.history.get(key)
@@ -225,7 +228,7 @@ class KeyIndex:
         return None if mark & 1 else (main, mark >> 1)
 
     def puts_of(self, key: bytes) -> list[int]:
-        """Return the uncompacted revisions at which the key was put."""
+        """Return the revisions of all puts of the key that compaction has not removed."""
         records = self.history.get(key, b"")
         found = []
         for i in range(0, len(records), RECORD_BYTES):
@@ -236,9 +239,9 @@ class KeyIndex:
         return found if entry is None else [*found, entry[2]]
 
     def deleted_at(self, key: bytes, main: int) -> int:
-        """Return the revision that deleted the value put at ``main``.
+        """Return the revision of the delete that removed the value which ``key`` got at ``main``.
 
-        Returns 0 if that value is still live or was overwritten.
+        Returns 0 if that value is still current or was overwritten by a put.
         """
         records = self.history.get(key)
         n = 0 if records is None else _records_until(records, main)
@@ -333,7 +336,10 @@ class KeyIndex:
 
 
 def _records_until(records: bytearray, revision: int) -> int:
-    """Count the records with ``main <= revision``, by binary search."""
+    """Count the records in one key's history whose main revision is at most ``revision``.
+
+    The records are sorted by revision, so this is a binary search.
+    """
     low, high = 0, len(records) // RECORD_BYTES
     while low < high:
         middle = (low + high) >> 1

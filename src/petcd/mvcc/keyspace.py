@@ -121,7 +121,8 @@ class KeySpace:
         self.changes.append(Change(main, sub, PUT, key, kv, prev))
 
     def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
-        """Put each key at its own revision, starting at revision ``first``.
+        """Put the keys in order, giving each put a separate revision: ``first``, ``first + 1``,
+        etc.
 
         The caller must ensure that none of the keys currently has a lease. The new values are
         written without a lease.
@@ -155,7 +156,10 @@ class KeySpace:
         self.counts.put_bytes += size
 
     def delete(self, keys: list[bytes], main: int, sub: int) -> None:
-        """Delete live keys, given in ascending order, at (main, sub), (main, sub + 1) and so on."""
+        """Delete existing keys, which must be given in ascending order, at the revision ``main``.
+
+        The deletes get consecutive sub revisions, starting at ``sub``.
+        """
         index = self.index
         put_row = self.backend.put
         changes = self.changes

@@ -76,7 +76,8 @@ def _load_rows(space: KeySpace, rows: list[tuple[bytes, bytes]]) -> None:
     """Add one chunk of rows to the index."""
     index, lease_of = space.index, space.lease_of
     main = 0
-    varint_bytes, bound = 1, 1 << 7  # main's varint takes varint_bytes bytes while main < bound
+    # Encoded as a varint, the revision `main` is `varint_bytes` long until it reaches `bound`.
+    varint_bytes, bound = 1, 1 << 7
     for row, kv in rows:
         main, sub = unpack_row(row)
         while main >= bound:

@@ -52,7 +52,7 @@ from petcd.wire.hot import decode_kv_meta, encode_kv, kv_value, kv_without_value
 from petcd.wire.kv import RangeRequest, SortOrder, SortTarget
 from petcd.wire.varint import uvarint
 
-# Keys per time slice. A key costs 2 to 4 us.
+# The number of keys to read between two yields. Reading one key takes 2 to 4 us.
 SLICE_KEYS: Final = 500
 # The protobuf tag of RangeResponse.kvs.
 RANGE_KVS: Final = b"\x12"
@@ -85,7 +85,7 @@ class RangeResult:
 
 Steps = Generator[None, None, RangeResult]
 
-# The sort key of an index entry, for each numeric sort target.
+# Maps each numeric sort target to a function that gets the value to sort by from an index entry.
 _RANKS: dict[int, Callable[[Entry], int]] = {
     SortTarget.VERSION: itemgetter(1),
     SortTarget.CREATE: itemgetter(0),
@@ -254,7 +254,10 @@ class _Reader:
                 self._count -= hidden
 
     def _is_newest(self) -> bool:
-        """Return whether the read is at the latest revision, so that it can use the live keys."""
+        """Return whether the read is at the store's latest revision.
+
+        Such a read can use the index's list of current keys and needs no history.
+        """
         return self._revision == self._current >= self._space.revision
 
     def _ranks(self) -> tuple[int, int]:
@@ -334,9 +337,10 @@ class _Reader:
         return self._result(False, 1)
 
     def _by_rank(self, low: int, high: int, wanted: int) -> list[Entry]:
-        """Return the entries of the first ``wanted`` live keys at sorted positions [low, high).
+        """Return the index entries of the first ``wanted`` keys in a slice of the sorted live keys.
 
-        For a descending sort, return the last ``wanted`` entries instead, in reverse order.
+        The slice is [low, high). For a descending sort, return the entries of the slice's last
+        ``wanted`` keys instead, in reverse order.
         """
         index = self._space.index
         if self._request.sort_order == SortOrder.DESCEND:
@@ -347,7 +351,10 @@ class _Reader:
         return [live[key] for key in keys]
 
     def _in_key_order(self, wanted: int) -> Generator[None, None, None]:
-        """Read the first ``wanted`` keys of the range. The range must have at least that many."""
+        """Append the KeyValues of the range's first ``wanted`` keys to the result.
+
+        The range must contain at least ``wanted`` keys.
+        """
         for entries in self._walk():
             yield from self._emit(entries[: wanted - self._read])
             if self._read == wanted:
@@ -355,7 +362,11 @@ class _Reader:
             yield
 
     def _by_walk(self) -> Steps:
-        """Scan and count the whole range, then sort the needed entries and read their rows."""
+        """Serve the request by scanning the index entries of the whole range.
+
+        The scan counts the keys and applies the filters. The selected entries are then sorted, and
+        rows are read from the backend for the entries within the request's limit.
+        """
         request = self._request
         limit = max(request.limit, 0)
         early = limit and request.sort_order == SortOrder.NONE and not self._filtered
@@ -403,7 +414,11 @@ class _Reader:
         return picked, count
 
     def _complete(self, entries: list[Entry]) -> Generator[None, None, list[Entry]]:
-        """Fill in the create revision and version of entries for old values, from their rows."""
+        """Return the index entries with any missing create revision and version filled in.
+
+        The index has these two fields only for current values. For an older value, they are read
+        from the value's row in the backend.
+        """
         completed: list[Entry] = []
         left = SLICE_BYTES
         for entry in entries:
@@ -432,7 +447,11 @@ class _Reader:
         )
 
     def _sort(self, entries: list[Entry]) -> Generator[None, None, Iterator[Entry]]:
-        """Stably sort entries that are in key order: sort each chunk, then merge lazily."""
+        """Sort index entries by the request's sort target, and return an iterator over the result.
+
+        ``entries`` must be in key order, and ties keep that order. For a numeric sort target, the
+        entries are sorted in chunks, and the iterator merges the chunks as it is consumed.
+        """
         target = self._request.sort_target
         descending = self._request.sort_order == SortOrder.DESCEND
         if target == SortTarget.KEY:
@@ -452,7 +471,10 @@ class _Reader:
         return kv_value(self._space.row(entry[2], entry[3]))
 
     def _emit(self, entries: list[Entry]) -> Generator[None, None, None]:
-        """Append the entries' encoded KeyValues, yielding after every ``SLICE_BYTES`` read."""
+        """Append each entry's encoded KeyValue to the result.
+
+        Yield each time another ``SLICE_BYTES`` bytes have been read from the backend.
+        """
         row = self._space.row
         keys_only = self._request.keys_only
         kvs: list[bytes] = []
@@ -481,6 +503,9 @@ class _Reader:
 
 
 def _completed(entry: Entry, kv: bytes) -> Entry:
-    """Return the entry with the create revision and version of its encoded KeyValue."""
+    """Return a copy of an index entry, with the create revision and version taken from ``kv``.
+
+    ``kv`` is the encoded KeyValue that the entry refers to.
+    """
     create, _, version, _ = decode_kv_meta(kv)
     return create, version, entry[2], entry[3], entry[4]

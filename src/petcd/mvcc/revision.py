@@ -87,10 +87,17 @@ def tombstone_value(key: bytes) -> bytes:
 
 
 def mod_revision_field(main: int) -> bytes:
-    """Encode the mod_revision field, which a delete event appends to the tombstone's value."""
+    """Encode ``main`` as the mod_revision field of a KeyValue.
+
+    A tombstone row stores only the key. Appending this field to it gives the delete event's
+    KeyValue.
+    """
     return b"\x18" + uvarint(main)
 
 
 def main_bound(main: int) -> bytes:
-    """Return a scan bound that separates the rows before revision ``main`` from all later rows."""
+    """Return a key at which to start or end a scan of the key bucket.
+
+    It sorts after all rows of revisions below ``main``, and before all other rows.
+    """
     return max(main, 0).to_bytes(8, "big")

@@ -31,8 +31,9 @@ GROUP_RUNS: Final = 32
 # If a block has at most this many unsorted new keys, each is inserted by binary search. That is
 # cheaper than sorting the block, which reads all of its keys.
 FEW_KEYS: Final = 32
-# A prime that gives each block of keys a different size at which it is split. Otherwise blocks that
-# grow at the same rate would all be split, and therefore sorted, in the same event-loop iteration.
+# A prime multiplier that varies the size at which a block of keys is split, from block to block.
+# With a single size limit, blocks that grow at the same rate would all be split, and therefore
+# sorted, in the same event-loop iteration.
 _SCATTER: Final = 197
 
 
@@ -91,7 +92,10 @@ class SortedKeys:
         return rank + sum(self._group_sizes[:group]) + sum(self._sizes[group * GROUP_RUNS : n])
 
     def by_rank(self, low: int, high: int) -> list[bytes]:
-        """Return the keys with ranks in [low, high). Ranks past the end are ignored."""
+        """Return the keys at positions [low, high) of the sorted order.
+
+        Positions past the last key are ignored.
+        """
         wanted = min(high, self._size) - low
         if wanted <= 0:
             return []
@@ -123,7 +127,10 @@ class SortedKeys:
         return found
 
     def following(self, start: bytes) -> Iterator[bytes]:
-        """Iterate over the keys from ``start`` on. Unlike ``first``, this needs no limit."""
+        """Iterate in ascending order over the keys that are at or above ``start``.
+
+        Unlike with the method ``first``, the caller need not say in advance how many keys it wants.
+        """
         for n in range(bisect_right(self._bounds, start), len(self._runs)):
             keys = self._runs[n].in_order()
             for at in range(bisect_left(keys, start), len(keys)):
@@ -178,7 +185,10 @@ class SortedKeys:
         return n, bisect_left(keys, bounds[n], at) if n < len(bounds) else len(keys)
 
     def _resize(self, n: int, change: int) -> None:
-        """Adjust the size of run ``n`` by ``change``, and split or merge the run if necessary."""
+        """Record that the number of keys in block ``n`` has changed by ``change``.
+
+        The block is split if it is now too large, or merged with a neighbour if it is too small.
+        """
         size = self._sizes[n] = self._sizes[n] + change
         self._group_sizes[n // GROUP_RUNS] += change
         self._size += change
@@ -189,7 +199,7 @@ class SortedKeys:
             self._redistribute(n, n + 2)
 
     def _redistribute(self, first: int, stop: int) -> None:
-        """Redistribute the keys of runs [first, stop) into new runs of about ``RUN_KEYS`` keys."""
+        """Replace the blocks [first, stop) with new blocks of about ``RUN_KEYS`` keys each."""
         keys: list[bytes] = []
         for run in self._runs[first:stop]:
             keys.extend(run.in_order())

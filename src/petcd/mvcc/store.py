@@ -128,9 +128,10 @@ class Store:
         self.adopt(space)
 
     def read_steps(self, source: Buckets) -> Generator[int, None, KeySpace]:
-        """Load another backend into a new keyspace for `adopt`, without modifying this store.
+        """Build a new keyspace from the backend ``source``, without modifying this store.
 
-        Yields the number of rows read so far, every few milliseconds.
+        The caller can then pass the result to `adopt` to switch the store to it. Yields the number
+        of rows read so far, every few milliseconds.
         """
         space = KeySpace(source, self._space.leases)
         yield from load_steps(space, time_sliced=True)
@@ -198,12 +199,19 @@ class Store:
         return self._space.hidden.shown(changes)
 
     def modified_at(self, key: bytes, revision: int) -> int:
-        """Return the key's mod revision at an uncompacted revision, or 0 if it did not exist."""
+        """Return the mod revision that the key had at ``revision``, or 0 if it did not exist then.
+
+        ``revision`` must not have been compacted.
+        """
         found = self._space.index.at(key, revision)
         return 0 if found is None else found[0]
 
     def puts_of_directories(self) -> set[int]:
-        """Return the uncompacted revisions at which a key that ends with a slash was put."""
+        """Return the revisions of all puts of keys that end with a slash, such as v2 directory
+        keys.
+
+        Puts that compaction has removed are not included.
+        """
         index = self._space.index
         keys = [key for key in index.live if key.endswith(b"/")]
         keys += [key for key in index.dead if key.endswith(b"/")]
@@ -293,7 +301,11 @@ class Store:
         return prev_kv(self._space, change)
 
     def prev_revision(self, change: Change) -> tuple[int, int] | None:
-        """Look up ``prev_revision`` for a change that was read with ``with_prev=False``."""
+        """Return the (main, sub) revision of the key's value before ``change``, or None if absent.
+
+        Use this for changes that ``history`` returned with ``with_prev=False``, which lack that
+        revision.
+        """
         return self._space.index.at(change.key, change.revision - 1)
 
     def history(
@@ -356,7 +368,10 @@ class Store:
         return PutOutcome(main, prev if is_shown else None)
 
     def hide(self, keys: Iterable[bytes]) -> None:
-        """Hide from v3 clients the values that the last write put under these keys."""
+        """Hide the current values of ``keys`` from v3 clients.
+
+        The store's most recent write must have put all of these keys.
+        """
         for key in keys:
             self._space.hidden.hide(key, self._space.revision)
 
@@ -378,7 +393,11 @@ class Store:
         return outcome
 
     def delete_response_steps(self, outcome: DeleteOutcome) -> Generator[None, None, TxnReading]:
-        """Read the deleted KeyValues that a delete response still needs, in time slices."""
+        """Read the previous KeyValues for the response to a delete, in time slices.
+
+        This is needed if there was too much to read when the delete was applied
+        (``outcome.unread``).
+        """
         assert outcome.unread is not None
         return self._while_current(_read_deleted(outcome.revision, outcome.unread))
 
@@ -411,7 +430,10 @@ class Store:
         return txn.execute_puts(self._space, puts)
 
     def txn_response_steps(self, result: TxnResult) -> Generator[None, None, TxnReading]:
-        """Read the ranges that a transaction response still needs, in time slices."""
+        """Finish the response to an applied transaction, in time slices.
+
+        This reads the range results that were not read when the transaction was applied.
+        """
         return self._while_current(result.steps())
 
     def txn_read_steps(self, request: TxnRequest) -> Generator[None, None, TxnReading]:

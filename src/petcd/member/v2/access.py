@@ -73,7 +73,10 @@ class V2Access:
         return self._holds_now(who, lambda now: self.check_watch(now, path, recursive))
 
     def as_writer(self, who: Identity, event: Event) -> Event:
-        """Return a write's event, without the previous value if the user may not read it."""
+        """Return the event to send in response to a write by the user `who`.
+
+        The node's previous value is removed from the event if that user may not read it.
+        """
         prev = event.prev
         if prev is None or prev.value is None or self._may_read_now(who, prev.path):
             return event
@@ -116,7 +119,8 @@ class V2Access:
             self._users.check_root(who.user)
             return
         path = path_in_log(request.Path)
-        if path is not None:  # `V2View.apply` rejects all other paths.
+        # A path without etcd's `/1` prefix needs no check, because `V2View.apply` rejects it.
+        if path is not None:
             _deny_unless(self._may_write(self._permissions(who), path, request))
 
     def _may_write(self, permissions: Permissions, path: bytes, request: Request) -> bool:

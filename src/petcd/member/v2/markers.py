@@ -34,7 +34,10 @@ NOTED: Final = b"petcdNoted"
 
 
 def note_old_markers(store: Store, notes: Notes, backend: Buckets) -> None:
-    """Write the v2 metadata records (notes) that older data lacks, unless already done."""
+    """Add the v2 metadata records (notes) that older petcd versions did not write.
+
+    Does nothing if this backfill has already run on the backend.
+    """
     if backend.get(META, NOTED) is not None:
         return
     for revision in sorted(store.puts_of_directories()):

@@ -39,7 +39,8 @@ REMOVALS: Final = (nodes.DELETE, nodes.COMPARE_AND_DELETE, nodes.EXPIRE)
 _NUMBERS: Final = {name: number for number, name in enumerate(ACTIONS)}
 _IS_DIR, _REFRESH = 1, 2
 _HEAD: Final = Struct(">BBQq")
-# Notes examined between yields of `trim_steps`, at 5 to 10 us each.
+# The number of v2 metadata records that `trim_steps` examines between two yields. Examining one
+# takes 5 to 10 us.
 SLICE_NOTES: Final = 200
 
 
@@ -74,9 +75,10 @@ class Note:
         return self.path + b"/" if self.is_dir else self.path
 
     def keys_put(self) -> list[bytes]:
-        """Return the keys that the revision may have put, parent directories first.
+        """Return the store keys that the v2 write described by this note may have put.
 
-        The list is empty for a removal.
+        These are the keys of the node's ancestor directories, outermost first, followed by the
+        node's own key. The list is empty if the write removed the node.
         """
         if self.action in REMOVALS:
             return []

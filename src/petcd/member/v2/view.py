@@ -82,7 +82,11 @@ class V2View:
         self.load()
 
     def load(self) -> None:
-        """Rebuild the expiry times and hide the directory keys from v3, using the v2 metadata."""
+        """Restore the in-memory v2 state from the stored v2 metadata.
+
+        This rebuilds the nodes' expiration times, and hides the keys that represent v2 directories
+        (`<path>/`) from v3 clients.
+        """
         self.expiries.clear()
         self.notes.load()
         note_old_markers(self.store, self.notes, self._backend)
@@ -145,7 +149,11 @@ class V2View:
         return Node(path, None, True, 0, 0) if self.is_directory(path) else None
 
     def is_directory(self, path: bytes) -> bool:
-        """Return whether `path` is a directory, ignoring any file with the same name."""
+        """Return whether `path` is the root or has keys under `<path>/`, which makes it a
+        directory.
+
+        The result is the same whether or not a file also exists at `path`.
+        """
         return path == paths.ROOT or self.store.any_below(path + b"/")
 
     def node(self, path: bytes) -> Node:
@@ -264,7 +272,10 @@ class V2View:
         )
 
     def _post(self, path: bytes, request: Request) -> Event:
-        """Create an in-order key in the directory `path`."""
+        """Apply a v2 POST, which creates a node with a generated name in the directory `path`.
+
+        The generated names sort in creation order, so etcd calls these nodes in-order keys.
+        """
         return self._create(self.next_in_order(path), request)
 
     def next_in_order(self, path: bytes) -> bytes:
@@ -426,7 +437,10 @@ class V2View:
                 self._lessor.revoke(lease)
 
     def _expire(self, lease: int, own_keys_only: bool = False) -> None:
-        """Revoke a lease that was removed from `expiries`, and delete its node as one event."""
+        """Revoke a v2 node's lease and delete the node, so that v2 watchers see one `expire` event.
+
+        The caller must already have removed the lease from `expiries`.
+        """
         if not self._lessor.exists(lease):
             return
         own = self._owned_keys(lease)
@@ -440,7 +454,10 @@ class V2View:
         self.stats.expire_count += 1
 
     def _owned_keys(self, lease: int) -> list[bytes]:
-        """Return the keys that the v2 API attached to `lease`, but not those of v3 clients."""
+        """Return the keys that the v2 API attached to `lease`.
+
+        Keys that v3 clients attached to the same lease are excluded.
+        """
         return [key for key in self._lessor.keys(lease) if self._own_lease(key) == lease]
 
     # -- helpers -----------------------------------------------------------------------------------
@@ -471,7 +488,8 @@ class V2View:
         if not expiration_ns:
             return 0
         lease = LEASE_BASE | revision
-        while self._lessor.exists(lease):  # A client has already chosen this ID.
+        # Try another ID if a client has already granted a lease with this one.
+        while self._lessor.exists(lease):
             lease += 1 << 40
         self._lessor.grant(lease, lease_ttl_s(expiration_ns, requested_ns), self._now_s)
         self.expiries.add(lease, expiration_ns)
@@ -480,7 +498,11 @@ class V2View:
     def _write(
         self, deletes: list[bytes], puts: list[tuple[bytes, bytes, int]], note: Note
     ) -> None:
-        """Write deletes, puts and v2 metadata as one revision, and hide directory keys from v3."""
+        """Apply `deletes` and `puts` to the store in one revision, and store its v2 metadata,
+        `note`.
+
+        Any key in `puts` that represents a directory (`<path>/`) is hidden from v3 clients.
+        """
         if len(puts) == 1 and not deletes:
             self.store.put(*puts[0])
         else:

@@ -43,7 +43,8 @@ from petcd.mvcc.revision import DELETE, Change
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import decode_kv
 
-# Changes read for one watcher per `catch_up_step`, at 10 to 20 us each.
+# The number of past changes that one `catch_up_step` reads for a lagging watcher. Each change takes
+# 10 to 20 us.
 SLICE_CHANGES: Final = 150
 
 _revision_of: Final = attrgetter("revision")
@@ -53,7 +54,10 @@ Deliver = Callable[[Event | None], None]
 
 
 class V2Watch:
-    """One watcher. It closes after its first event, unless it is a stream."""
+    """One v2 watcher.
+
+    It closes after its first event, unless the client requested a stream of events (`stream=true`).
+    """
 
     __slots__ = (
         *("deliver", "ended", "history", "history_end", "next_revision"),
@@ -295,7 +299,11 @@ class V2Watchers:
     def _event_sources(
         self, revision: int, changes: list[Change]
     ) -> Iterator[tuple[bytes, Change | None, Note | None]]:
-        """Yield (path, change of its key, v2 metadata) for each event of one revision."""
+        """Yield (path, change, note) for each v2 event of one revision.
+
+        `change` is the store's change to the node's own key, or None if that key did not change.
+        `note` is the revision's v2 metadata, or None if the revision has none.
+        """
         note = self._view.notes.get(revision)
         if note is not None:
             if not note.refresh:
