@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _MARKS = (
     (codecs.BOM_UTF8, "utf-8"),
-    (codecs.BOM_UTF32_LE, "utf-32-le"),  # checked first: it starts with UTF-16's mark
+    (codecs.BOM_UTF32_LE, "utf-32-le"),  # its mark starts with UTF-16-LE's, so test it first
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
@@ -74,7 +74,10 @@ def lines(stream: BinaryIO) -> Iterator[bytes]:
 
 
 def encoding_of(data: bytes) -> tuple[str, bytes]:
-    """Detect the encoding. Return its name, and the data without a byte-order mark."""
+    """Detect the encoding of `data`.
+
+    Returns the name of the encoding, and `data` without its byte-order mark.
+    """
     for mark, encoding in _MARKS:
         if data.startswith(mark):
             return encoding, data[len(mark) :]

@@ -95,7 +95,8 @@ class RawNode:
         self._last_term = r.term
         self._last_vote = r.vote
         self._last_commit = r.log.committed
-        # Work for the next advance(), recorded by ready().
+        # The following fields hold the work that `ready()` recorded for the next call of
+        # `advance()`.
         self._self_messages: list[Message] = []
         self._stable_term = 0
         self._stable_index = 0
@@ -243,9 +244,9 @@ class RawNode:
         if r.read_states:
             ready.read_states = r.read_states
             r.read_states = []
-        # The size counts toward the limit on entries that are still being applied. Only
-        # asynchronous storage writes need it, because otherwise `advance()` reports these entries
-        # as applied before the next Ready.
+        # `size` is the encoded size of the committed entries, which counts toward the limit on
+        # bytes that are still being applied. It is computed only with asynchronous storage writes,
+        # because otherwise `advance()` reports these entries as applied before the next Ready.
         size = log.applying_bytes(committed) if committed and self._async else 0
         if self._async:
             self._order_storage_work(ready)
@@ -277,9 +278,11 @@ class RawNode:
             ready.messages.append(storage_apply_message(r, ready.committed_entries))
 
     def _note_for_advance(self, ready: Ready) -> None:
-        """Record the work for advance(), and add the responses for other nodes to this Ready.
+        """Record what `advance()` must do once the caller has processed this Ready.
 
-        Responses addressed to this node wait for advance().
+        Also distribute the responses that may be delivered only after the Ready is persisted.
+        Responses for other nodes are added to `ready.messages`, and responses addressed to this
+        node are kept until `advance()`.
         """
         r = self.raft
         if (

@@ -20,7 +20,10 @@ from petcd.raft.quorum import JointVoters
 
 
 class ReadRequest:
-    """A read request and its context. `from_` is 0 or this node's ID for a local read."""
+    """A request for a linearizable read, with the opaque `context` that identifies the request.
+
+    `from_` is the ID of the requesting node. For a read requested on this node, it may also be 0.
+    """
 
     __slots__ = ("context", "from_", "index")
 

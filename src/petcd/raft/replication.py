@@ -94,7 +94,7 @@ def _maybe_send_snapshot(r: Raft, to: int, progress: Progress) -> bool:
 
 
 def broadcast_append(r: Raft) -> None:
-    """Send an append to every other node that is not paused."""
+    """Send an append to every other node, except the nodes to which replication is paused."""
     own = r.id
     for one in r.tracker.peer_ids:
         if one != own:

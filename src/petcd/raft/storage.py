@@ -110,7 +110,11 @@ class MemoryStorage:
         return self._snapshot
 
     def apply_snapshot(self, snapshot: Snapshot) -> None:
-        """Replace the log with `snapshot`. Raises `SnapshotOutOfDate` unless it is newer."""
+        """Replace the log with `snapshot`.
+
+        Raises `SnapshotOutOfDate` if the storage already holds a snapshot with the same or a higher
+        index.
+        """
         held = self._snapshot.metadata.index
         if held != 0 and held >= snapshot.metadata.index:
             raise SnapshotOutOfDate

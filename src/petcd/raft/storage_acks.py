@@ -15,14 +15,18 @@ from petcd.raft.types import Entry, Snapshot
 
 
 def append_done(r: Raft, term: int, index: int, log_term: int, snapshot: Snapshot | None) -> None:
-    """Record that a write, and all earlier writes, are durable up to entry (index, log_term).
+    """Record that a storage write and all earlier writes are durable, up to the entry that has
+    index `index` and term `log_term`.
 
     `term` is this node's term when the write was issued. If the term has changed since, the entries
-    are not marked as stable. Comparing (index, log_term) with the log would not be enough (the ABA
-    problem): a second leader may have replaced the entries, and a third leader may have restored
-    them. The entries would then match although a write that is still in flight is about to
-    overwrite them on disk. A later write in the new term marks the entries as stable. A snapshot
-    holds committed state, so it is marked as stable even if the term has changed.
+    are not marked as stable; a later write in the new term marks them.
+
+    Checking that the log still has an entry with this index and term would not be enough (the ABA
+    problem). A second leader may have replaced the entries, and a third leader may have restored
+    them. The check would then pass, although the write of the second leader's entries is still in
+    flight and is about to overwrite the original entries on disk.
+
+    A snapshot holds committed state, so it is marked as stable even if the term has changed.
     """
     if index:
         if term == 0 or term >= r.term:

@@ -111,7 +111,7 @@ class Tracker:
         return matches[(len(matches) - 1) // 2]
 
     def quorum_active(self) -> bool:
-        """Return whether a quorum has been active since `recent_active` was last cleared."""
+        """Return whether the voters whose `Progress.recent_active` flag is set form a quorum."""
         votes = {
             one: each.recent_active for one, each in self.progress.items() if not each.is_learner
         }
@@ -126,7 +126,10 @@ class Tracker:
         self.votes.setdefault(voter, granted)
 
     def tally_votes(self) -> tuple[int, int, int]:
-        """Return (granted, rejected, `VoteResult`), ignoring learners and unknown nodes."""
+        """Return the number of granted votes, the number of rejected votes, and the `VoteResult`.
+
+        Votes from learners and from nodes outside the configuration are ignored.
+        """
         granted = 0
         rejected = 0
         for one, each in self.progress.items():

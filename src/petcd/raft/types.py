@@ -102,7 +102,8 @@ class HardState:
         self.commit = commit
 
     def is_empty(self) -> bool:
-        """True when nothing was ever stored."""
+        """Return whether the term, vote and commit index are all 0, as on a node that has never
+        stored a hard state."""
         return self.term == 0 and self.vote == 0 and self.commit == 0
 
     def __eq__(self, other: object) -> bool:
@@ -161,7 +162,8 @@ class ConfState:
         self.auto_leave = auto_leave
 
     def is_equivalent(self, other: ConfState) -> bool:
-        """Return whether both describe the same configuration, ignoring the order of IDs."""
+        """Return whether this `ConfState` and `other` describe the same configuration, ignoring the
+        order of IDs."""
         return (
             sorted(self.voters) == sorted(other.voters)
             and sorted(self.learners) == sorted(other.learners)

@@ -143,7 +143,10 @@ class Unstable:
                 self.offset_in_progress = first
 
     def slice(self, lo: int, hi: int) -> list[Entry]:
-        """Return the entries with indexes in [lo, hi). It is an error if any is not unstable."""
+        """Return the entries with indexes in [lo, hi).
+
+        The whole range must be within the unstable entries; any other range is a fatal error.
+        """
         offset = self.offset
         if lo < offset or lo > hi or hi > offset + len(self.entries):
             broken(

@@ -32,7 +32,8 @@ class AutoCompaction(Protocol):
         ...
 
     def skip(self, span_s: float) -> None:
-        """Age the history by `span_s` seconds, as if the clock had jumped forward."""
+        """Make the policy treat all existing revisions as `span_s` seconds older, as if the clock
+        had jumped forward."""
         ...
 
 

@@ -9,9 +9,10 @@ request.
     response written -> data within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` responses
                                                 no:  the budget decreases by one
 
-When the member does not poll, the gap between requests includes waking both the client and the
-member, so on a busy host a fast client would always look slow. The member therefore tries polling
-again once `TRY_AFTER` requests have arrived within `SOON_S` of the previous response.
+While the member is not polling, the time from a response to the next request includes waking both
+the client and the member. On a busy host that time exceeds `QUICK_S` even for a fast client, so
+polling would never restart. The member therefore tries polling again once `TRY_AFTER` requests have
+arrived within `SOON_S` of the previous response.
 
 The kernel's `SO_BUSY_POLL` busy-polls network cards for the same reason, and its `haltpoll` driver
 busy-polls on idle virtual CPUs. An idle member does not poll, and neither does a member whose

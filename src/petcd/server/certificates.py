@@ -27,7 +27,8 @@ from petcd.transport.tls.contexts import ClientTls, ServerTls, TlsError, TlsSett
 
 
 def tls_for(config: ServerConfig, log: LogLines) -> ServerTls | None:
-    """The TLS of the client and metrics ports, or None if no URL uses TLS. Raises ConfigError."""
+    """Return the TLS context for the client and metrics ports, or None if none of their listen URLs
+    uses TLS. Raises ConfigError."""
     urls = config.listen_client_urls + config.listen_client_http_urls + config.listen_metrics_urls
     return _served_tls(config, log, urls, "fixtures/client")
 

@@ -95,7 +95,10 @@ class Committer:
             idle()
 
     def resume(self) -> None:
-        """Undo `hold`. Commits continue unless another caller is waiting to suspend them."""
+        """End the suspension of commits that `hold` started.
+
+        If another caller of `hold` is waiting, commits stay suspended for that caller.
+        """
         self._held = False
         if self._holding:
             self.hold(self._holding.popleft())
@@ -109,7 +112,7 @@ class Committer:
         The caller must have suspended commits with `hold`, and no commit may be running.
         """
         assert self._held and not self._running, (self._held, self._running)
-        self._begun += 1  # counts as a commit, so waiting callbacks are called
+        self._begun += 1  # counts as a commit, so `when_synced` callbacks run
         self._finish(index)
 
     def commit_now(self) -> None:

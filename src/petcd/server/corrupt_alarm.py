@@ -34,9 +34,9 @@ class CorruptAlarmHandler:
 
     While the alarms do not change, `check` costs only one integer comparison.
 
-    Create the handler after the member has caught up with the Raft log. If the database was
-    repaired at startup, the member has by then applied every alarm that was raised about the old
-    database, so the handler knows whether it must clear an alarm.
+    Create the handler only after the member has caught up with the Raft log. The constructor checks
+    whether an alarm names this member, because such an alarm must be cleared if the database was
+    repaired at startup. A member that has not caught up may not have applied that alarm yet.
     """
 
     def __init__(

@@ -122,9 +122,11 @@ def corrupt_members(own_id: int, found: Comparison) -> list[int]:
 
 
 def compare(own: PeerHash, said: Mapping[int, PeerHash | None]) -> tuple[list[int], list[int]]:
-    """Return the IDs of the peers that cannot be compared, and of those whose hash is not `own`.
+    """Compare the peers' hashes in `said` with this member's hash, `own`.
 
-    A peer cannot be compared if its entry in `said` is None or has another compaction revision.
+    Returns two lists of IDs: the peers that cannot be compared, and the peers whose hash differs. A
+    peer cannot be compared if its entry in `said` is None, or if its compaction revision differs
+    from this member's.
     """
     unknown, differing = [], []
     for member_id, other in said.items():

@@ -117,9 +117,11 @@ class DataOnDisk:
             log.info("took over the data of an etcd server", **describe_plan(done, config.data_dir))
 
     async def _check_restored(self, opened: Opened, tls: PeerTls) -> None:
-        """Raise ConfigError if this member was just restored from a snapshot, but has run before.
+        """Raise ConfigError if this data directory was just restored from a snapshot, but its
+        member ID is already in use.
 
-        The evidence is a live cluster in which a member with the same ID has already started.
+        The ID counts as in use if a running cluster reports that a member with this ID has already
+        started.
         """
         if self._config.force_new_cluster:
             return

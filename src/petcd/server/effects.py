@@ -228,7 +228,7 @@ class Effects:
     def _apply(self, ready: Ready) -> list[tuple[int, object]]:
         """Apply the committed entries of `ready`, and log a warning if that is slow."""
         started_s = self._stopwatch_s()
-        # The TTL of a lease that these entries grant starts at `now_after_sync_s`.
+        # If these entries grant a lease, its TTL counts from the time `now_after_sync_s`.
         outcomes = self._member.complete(ready, self.now_after_sync_s)
         took_s = self._stopwatch_s() - started_s
         if took_s > self._slow_apply_s:

@@ -111,9 +111,9 @@ class Engine:
         # A separate job queue, so that reading or deleting a finished snapshot file does not wait
         # for a long job in `_jobs`.
         self._short_jobs = LongJobs(environment)
-        # New passwords are hashed on the first password worker, where a hash waits for at most one
-        # password check. The password workers are separate from the backend worker, so hashing and
-        # checking passwords never delay a backend commit.
+        # New passwords are hashed on the first of the password worker threads, where a hashing job
+        # waits for at most one login's password check. The password workers are separate from the
+        # backend worker, so hashing and checking passwords never delay a backend commit.
         self._password_jobs = LongJobs(environment, environment.password_workers[0])
         self._snapshots = snapshots_of(opened.backend)
         self.maintenance = Maintenance(
@@ -315,7 +315,8 @@ class Engine:
             next_request_id=runtime.next_request_id,
             name=config.name,
             client_urls=config.advertise_client_urls,
-            # A sole voter sets the cluster version immediately. Otherwise the leader sets it.
+            # A sole voter sets the cluster version itself before it calls `published`. In a cluster
+            # with more voters, the leader sets the version.
             done=lambda: (
                 self.cluster_version.decide(published) if self.member.is_sole_voter else published()
             ),

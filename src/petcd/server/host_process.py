@@ -27,8 +27,9 @@ from petcd.server.peer_port import PeerPort
 from petcd.server.runtime import die
 from petcd.server.start.opening import Opened
 
-# Reference counting frees the garbage of a request, so the collector is only needed for rare
-# reference cycles. With the default threshold of 700 objects it would run every few requests.
+# Thresholds for Python's cyclic garbage collector. Reference counting frees the objects of a
+# request, so the collector is only needed for rare reference cycles. With the default threshold of
+# 700 objects, the collector would run every few requests.
 GC_THRESHOLDS = (50_000, 20, 50)
 # How long one thread may hold the GIL while another waits. After an fsync the event loop must
 # reacquire the GIL, and with Python's default of 5 ms that could take many times longer than the
@@ -90,7 +91,8 @@ class HostProcess(Protocol):
     def backend_worker(self, threads: Worker) -> Worker:
         """Return the worker that commits, copies and hashes the backend.
 
-        This is `threads`, unless the backend does not support multiple threads.
+        `threads` is a worker that runs jobs in a thread pool. It is returned unchanged, unless the
+        backend does not support multiple threads.
         """
         ...
 

@@ -18,15 +18,16 @@ from petcd.raft.kinds import NONE, MessageType
 from petcd.raft.sizes import payloads_size
 from petcd.raft.types import Message
 
-# Limits on the buffer. A transfer completes after a few messages or fails within an election
-# timeout. Each follower forwards a bounded amount in that time, but the number of followers is
-# unbounded.
+# Limits on the buffer of forwarded proposals. A transfer completes after a few messages or fails
+# within an election timeout, and each follower forwards a bounded amount of data in that time. The
+# buffer still needs limits because a cluster can have any number of followers.
 KEPT_MAX: Final = 1_000
 KEPT_BYTES_MAX: Final = 64 << 20
 
 
 class LeadershipTransfer:
-    """Tracks whether a leadership transfer is in progress, and buffers the proposals it blocks."""
+    """Tracks whether a leadership transfer is in progress, and buffers the proposals that Raft
+    drops during the transfer."""
 
     def __init__(self, member: Member) -> None:
         self._member = member
@@ -35,7 +36,11 @@ class LeadershipTransfer:
         self._kept_bytes = 0
 
     def hear(self, message: Message) -> None:
-        """Record the new term if `message` is a TimeoutNow or a vote request of a transfer."""
+        """If `message` is part of a leadership transfer, record the term that the new leader will
+        have.
+
+        Such a message is either a TimeoutNow or a vote request that is marked as a transfer.
+        """
         if message.type == MessageType.TIMEOUT_NOW:
             self._term = message.term + 1
         elif message.context == TRANSFER:
@@ -43,7 +48,11 @@ class LeadershipTransfer:
 
     @property
     def is_under_way(self) -> bool:
-        """Whether leadership is being transferred away from this member or from its leader."""
+        """Whether a leadership transfer is in progress.
+
+        Either this member is the leader and is transferring its leadership, or this member has
+        entered the term that a transfer started and does not know that term's leader yet.
+        """
         raft = self._member.node.raft
         return raft.lead_transferee != NONE or (raft.lead == NONE and raft.term == self._term)
 

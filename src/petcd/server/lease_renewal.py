@@ -133,7 +133,8 @@ class Leases:
         lessor, lease_id = self._lessor, renewal.lease_id
         try:
             if lessor.expiring(lease_id, self._runtime.now_s):
-                # Revoke first, or the client could see the keys of a lease reported as expired.
+                # Revoke the lease before responding. Otherwise the client could be told that the
+                # lease has expired and still read its keys.
                 body = LeaseRevokeRequest(ID=lease_id).encode()
                 self._propose(LEASE_REVOKE, body, self._expired, renewal)
             elif lessor.is_checkpointed(lease_id):
@@ -149,9 +150,10 @@ class Leases:
         renewal.finish(renewal.context, self._lessor.renew(renewal.lease_id, now_s))
 
     def _now_s_of_leader(self, led_s: float) -> float:
-        """Return the current time on the lease clock.
+        """Return the current time on the clock that measures lease TTLs.
 
-        Raises NotPrimary if another member may have become the leader since `led_s`.
+        `led_s` is the last time at which this member is known to have been the leader. Raises
+        NotPrimary if another member may have become the leader since then.
         """
         now_s = self._runtime.now_s
         if now_s - led_s > self._confirmed_for_s or self._runtime.is_transferring_leadership:

@@ -76,7 +76,7 @@ class LinearReads:
         """Record a read index that Raft confirmed. Responses to earlier rounds are ignored."""
         asked_s = self._round_ids.get(context)
         if asked_s is not None:
-            if self._index is None:  # the first index suffices for this round
+            if self._index is None:  # keep the first read index that this round receives
                 self._index = index
             self.led_s = max(self.led_s, asked_s)
         elif self._round:
@@ -117,7 +117,8 @@ class LinearReads:
             self._report_slow_round(took_s, refusal)
             self._end(refusal)
         elif self._index is not None:
-            # Entries up to the read index are not applied yet. On a slow disk that takes a while.
+            # The round has its read index, but the entries up to that index are not applied yet. On
+            # a slow disk that takes a while, so the leader keeps reconfirming its leadership.
             if member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
                 self._ask(now_s)
         elif now_s - self._asked_s >= RETRY_S or self._has_new_leader():

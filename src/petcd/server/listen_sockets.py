@@ -89,7 +89,8 @@ def address_of(bound: socket.socket) -> tuple[str, int]:
 
 
 def _shares_port_with_other_family(url: str, listed: Iterable[str]) -> bool:
-    """Whether another listed URL has the same port as this URL and the other IP version."""
+    """Whether `listed` has a URL with the same port as `url` but a different IP version (one is
+    IPv4 and the other is IPv6)."""
     parts = urlsplit(url)
     others = [other for other in map(urlsplit, listed) if not other.scheme.startswith("unix")]
     return not parts.scheme.startswith("unix") and any(

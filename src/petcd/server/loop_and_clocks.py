@@ -80,7 +80,11 @@ class EndingLoop:
         return self._loop.call_at(time_s, self._call, callback, args)
 
     def call_soon_threadsafe(self, callback: Callable[..., object], /, *args: Any) -> Handle:
-        """Schedule `callback` from any thread. After `end`, do not raise if the loop is closed."""
+        """Schedule `callback` from any thread.
+
+        Once `end` has been called, a closed event loop is not an error: the callback is silently
+        dropped.
+        """
         try:
             return self._loop.call_soon_threadsafe(self._call, callback, args)
         except RuntimeError:

@@ -61,8 +61,8 @@ class Mailbox:
         heartbeat_sent: Callable[[int, int], None],
     ) -> None:
         """`heartbeat_sent` is called with the peer ID and the term for each outgoing heartbeat."""
-        # `Engine` sets these two before Raft starts. They cannot be constructor arguments because
-        # they refer to this mailbox.
+        # `Engine` sets the snapshot sender and receiver before Raft starts. They cannot be
+        # constructor arguments because they refer to this mailbox.
         self.snapshot_sender: SnapshotSender
         self.snapshot_receiver: SnapshotReceiver
         self._member = member
@@ -251,7 +251,11 @@ class Mailbox:
 
 
 def latest_acknowledgements(messages: list[Message]) -> list[Message]:
-    """Drop each append acknowledgement that a later acknowledgement to that peer supersedes."""
+    """Return `messages` without redundant append acknowledgements.
+
+    A successful APP_RESP is redundant if a later one in the list goes to the same peer, in the same
+    term, and acknowledges the same or a higher index.
+    """
     kept: list[Message] = []
     told: dict[int, Message] = {}
     for message in reversed(messages):

@@ -53,7 +53,7 @@ class Maintenance:
         die: Callable[[BaseException], None],
         log: LogLines,
     ) -> None:
-        # Duration callbacks for the metrics.
+        # Callbacks that report the duration of each operation, in seconds, to the metrics.
         self.defrag_durations_s: Callable[[float], None] = _ignore
         self.export_durations_s: Callable[[float], None] = _ignore
         self.hash_durations_s: Callable[[float], None] = _ignore
@@ -96,7 +96,8 @@ class Maintenance:
     # -- compaction ---------------------------------------------------------------------------
 
     def maybe_compact(self) -> None:
-        """Start deleting compacted rows if an applied compaction has left any."""
+        """If a compaction request has been applied but its obsolete rows are still in the backend,
+        start deleting them in the background."""
         if not self._compaction_runs and self._store.compacting:
             self._compaction_runs = True
             self._compaction_started_s = self._stopwatch_s()
@@ -145,7 +146,8 @@ class Maintenance:
     # -- defragmentation ----------------------------------------------------------------------
 
     def defragment(self, finish: Finish, context: Any) -> None:
-        """Copy the pages in use to a new file while serving requests, then swap the files."""
+        """Defragment the database: copy the pages that are in use to a new file, and then replace
+        the old file with it. The member keeps serving requests during the copy."""
         if self._defragmenting:
             self._loop.call_later(BUSY_RETRY_S, self.defragment, finish, context)
             return
@@ -228,7 +230,8 @@ class Maintenance:
         self._with_view(self._snapshots.export, made)
 
     def read_export(self, export: Download, size: int, finish: Finish, context: Any) -> None:
-        """Read the next 1 to `size` bytes of a snapshot in a worker.
+        """In a worker, read the next chunk of the snapshot download `export`: at least one byte and
+        at most `size` bytes.
 
         The caller must wait for `finish` before it starts the next read of this download.
         """
@@ -265,7 +268,7 @@ class Maintenance:
 
 
 def _ignore(duration: float) -> None:
-    """Discard a duration. The default when no metric is attached."""
+    """Discard a duration. This is the default callback for a duration that no metric records."""
 
 
 def _hash_view(view: View) -> int:

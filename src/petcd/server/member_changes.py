@@ -185,9 +185,9 @@ class MemberChanges:
         entry when they apply it. Peer URL updates (`why_not` is None) are proposed only once,
         because a duplicate could undo a later update.
 
-        The change is never proposed again once `finish` has been called. A client that got a
-        timeout may go on to remove a different member, and a late retry would then remove both
-        members.
+        The change is never proposed again once `finish` has been called. Otherwise, if a client's
+        request to remove one member timed out and the client then removed a different member, a
+        late retry of the first request would leave both members removed.
         """
         refusal = None if why_not is None else why_not()
         if refusal is not None:
@@ -294,7 +294,11 @@ class MemberChanges:
     # -- leadership transfer -----------------------------------------------------------------------
 
     def move_leader(self, to: int, finish: Finish, context: Any) -> None:
-        """Serve a MoveLeader request. The outcome is None once the member `to` is the leader."""
+        """Serve a MoveLeader request.
+
+        On success, `finish` is called with the outcome None once the member `to` has become the
+        leader.
+        """
         if not self._member.is_leader:
             finish(context, NotLeader())
             return

@@ -7,9 +7,10 @@ members reject, and their data would diverge.
 
 * This member rejects `auth enable` if any other member is old or does not report its version. The
   error names that other member.
-* This member exits if the cluster has an old etcd member and authentication was enabled without
-  that check: before this member started, by an installed snapshot, or through an etcd member. Old
-  petcd members exit by themselves.
+* Authentication can also become enabled without that version check: it may have been enabled
+  before this member started, in a snapshot that this member installs, or by a request to an etcd
+  member. This member then exits if the cluster has an old etcd member. Old petcd members exit by
+  themselves.
 * If an old etcd member joins after authentication was enabled, a petcd member removes it from the
   cluster.
 * If an existing etcd member restarts with an old version, this member exits.
@@ -31,15 +32,17 @@ from petcd.server.cluster_version import AskVersions
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Loop
 
-# For each etcd (major, minor): the first patch release with all permission checks. Every release of
-# a later minor version has them.
+# Maps an etcd (major, minor) version to its first patch release that checks permissions for nested
+# transactions and for a transaction's use of `prev_kv` or of a lease. Every release of a minor
+# version after those listed has these checks.
 PATCH_MIN = {(3, 4): 44, (3, 5): 30, (3, 6): 11}
 PETCD_LEVEL_MIN = 2
 ASK_AGAIN_S = 5.0
 
 
 def checks_permissions(version: str) -> bool:
-    """Whether this etcd version performs all permission checks when it applies an entry."""
+    """Whether this etcd version checks permissions for operations inside nested transactions, and
+    for a transaction's use of `prev_kv` or of a lease."""
     numbers = version.partition("-")[0].split(".")
     if len(numbers) != 3 or not all(number.isdecimal() for number in numbers):
         return False
@@ -73,7 +76,11 @@ class OldMembers:
         self._round = 0  # each round queries all members and supersedes earlier rounds
 
     def find(self, finish: Finish, context: Any) -> None:
-        """Check all members. The outcome is None, or MemberTooOld if one is old or unreachable."""
+        """Check that no other member is too old for authentication to be enabled.
+
+        `finish` gets None if all members pass, or MemberTooOld if a member is too old or
+        unreachable.
+        """
         members = self._others()
 
         def told(versions: Mapping[int, str | None]) -> None:
@@ -119,7 +126,10 @@ class OldMembers:
         self._check_versions(ids, self._round)
 
     def _check_versions(self, ids: Collection[int], number: int) -> None:
-        """Request these members' versions until all have responded. petcd members are skipped."""
+        """Request the versions of the members in `ids`, retrying until all have responded.
+
+        petcd members are skipped, because they publish their version through the Raft log.
+        """
         waiting = [m for m in self._others() if m.id in ids and not self._kind(m)]
         if waiting and self._users.enabled and number == self._round:
             self._ask(waiting, lambda versions: self._answered(waiting, versions, number))

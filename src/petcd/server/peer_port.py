@@ -175,10 +175,12 @@ class PeerPort:
         timeout_s: float,
         done: Callable[[int, bytes], None],
     ) -> None:
-        """Send the request, waiting first if `IDLE_CONNECTIONS_MAX` are in flight to that member.
+        """Send a request to a member. If `IDLE_CONNECTIONS_MAX` requests to that member are already
+        in flight, first wait for one of them to finish.
 
-        The limit equals the size of the connection pool. Without it, a client that renews thousands
-        of leases at once would make this member open thousands of connections to the leader.
+        The limit equals the size of the connection pool. Without the limit, a client that renews
+        thousands of leases at once would make this member open thousands of connections to the
+        leader.
         """
         limit = self._request_limits.setdefault(member_id, asyncio.Semaphore(IDLE_CONNECTIONS_MAX))
         answer: Response | None = None

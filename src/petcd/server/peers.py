@@ -13,7 +13,8 @@ from petcd.server.network import Network
 
 
 class Peers:
-    """Maintains the peer list. Invariant: it contains neither this member nor a removed member."""
+    """Maintains the network's list of peers. The list never contains this member or a removed
+    member."""
 
     def __init__(self, membership: Membership, network: Network, flush: Callable[[], None]) -> None:
         """`flush` is called before a peer is dropped, to send any messages still held for it."""

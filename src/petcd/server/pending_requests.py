@@ -19,7 +19,11 @@ from petcd.member.errors import Stopped, TimedOutByLeaderFailure
 
 
 class PendingRequests:
-    """Maps request IDs to (finish, context, arrival time), in order of arrival."""
+    """The proposals that are waiting for their outcome, in order of arrival.
+
+    `by_id` maps each request ID to (finish, context, arrival time). `finish(context, outcome)` is
+    the callback that delivers the request's outcome.
+    """
 
     def __init__(
         self,

@@ -84,6 +84,10 @@ class Publication:
         self._done()
 
     def _try_again(self, refusal: Exception) -> None:
-        """Retry, unless the member is stopping and would reject every retry immediately."""
+        """Propose the attributes again after the error `refusal`.
+
+        Does nothing if the member is stopping, because every retry would then be rejected
+        immediately.
+        """
         if not isinstance(refusal, Stopped):
             self.start()

@@ -21,7 +21,10 @@ _ESCAPES: Final = {10: "\\n", 13: "\\r", 9: "\\t", 34: '\\"', 92: "\\\\"}
 
 
 def entry_text(data: bytes) -> str:
-    """Format the request in a log entry. Empty if it is not a v3 request known to this version."""
+    """Format the request that a Raft log entry contains.
+
+    Returns "" if the entry is not a v3 request that this version of petcd can decode.
+    """
     try:
         request = InternalRaftRequest.decode(data)
     except DecodeError:

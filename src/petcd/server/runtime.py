@@ -65,9 +65,10 @@ GATHERED_PROPOSALS: Final = 64
 # hook, their entries could fill memory before the next tick runs it.
 SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
-# Placeholder waiter for a proposal that has been abandoned.
+# A stand-in for the pending-request record of an abandoned proposal. Its callback does nothing.
 _NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
-# Pause between two time slices of background work. Even 0 lets the loop poll its sockets.
+# Pause between two time slices of background work. Even a pause of 0 lets the event loop poll its
+# sockets between the slices.
 SLICE_PAUSE_S: Final = 0.0
 # Time-sliced work (see `Runtime.drive`) normally runs one slice per loop iteration. It gets one
 # extra slice for each `CYCLE_S_PER_EXTRA_SLICE` seconds that the last Raft cycle took, up to
@@ -137,7 +138,8 @@ class Runtime:
         self.connections = Connections(member, network, election_timeout_s)
         self._loop = environment.loop
         self._stopwatch_s = environment.stopwatch_s
-        self._extra_slices = 0  # earned by a long Raft cycle, shared by all `drive` calls
+        # Extra time slices allowed after a long Raft cycle, shared by all `drive` calls.
+        self._extra_slices = 0
         self._watchers = watchers
         self._committer = committer
         self._headroom = headroom
@@ -276,7 +278,8 @@ class Runtime:
         self._pending.forget(ids)
 
     def propose_as_leader(self, payloads: list[bytes]) -> None:
-        """Propose decisions that only the leader may make; drop them if this member is not leader.
+        """Propose entries that only the leader may originate. They are dropped if this member is
+        not the leader.
 
         The payloads are never queued or forwarded, and their outcomes are ignored. Call this right
         after leadership has been confirmed.
@@ -417,7 +420,10 @@ class Runtime:
             self._loop.call_soon(self._run_scheduled_cycle)
 
     def _run_scheduled_cycle(self) -> None:
-        """Run the scheduled Raft cycle, unless `received` already ran one and left no work."""
+        """Run the Raft cycle that `schedule_cycle` requested.
+
+        The cycle is skipped if the `received` method has meanwhile run a cycle that left no work.
+        """
         if self._cycle_is_redundant and not self._queue:
             self._cycle_is_redundant = self._cycle_scheduled = self._is_batching = False
         else:
@@ -491,11 +497,12 @@ class Runtime:
         self._run_cycle(is_small=False)
 
     def _run_cycle(self, is_small: bool) -> None:
-        """Run one Raft cycle. `is_small` means that it handles a single small proposal.
+        """Run one Raft cycle. `is_small` means that the cycle handles a single small proposal.
 
-        If that proposal is a plain put, it changes only one key, and the `after_cycle` hooks would
-        add a tenth to its cost. This cycle then skips the hooks, and they run at the latest in the
-        cycle after the next tick.
+        A small cycle skips the `after_cycle` hooks if, since the hooks last ran, the member has
+        applied only puts that took the bulk fast path (see `Member.others_applied`). Such a put
+        changes only one key, and the hooks would add a tenth to its cost. Skipped hooks run at the
+        latest in the cycle after the next tick.
         """
         self._cycle_scheduled = False
         if self._stopped:
@@ -585,7 +592,8 @@ class Runtime:
         return batch
 
     def _applied(self) -> None:
-        """After an apply: notify watchers, update the quota headroom, and commit if due."""
+        """Run after entries have been applied: notify watchers, recompute how many bytes remain
+        under the storage quota, and start a backend commit if one is due."""
         changes = self.member.store.take_changes()
         if changes:
             self._watchers.notify(changes)

@@ -474,7 +474,10 @@ class Server:
         await self._end_traces()
 
     async def _end_traces(self) -> None:
-        """Flush the remaining spans. This comes last because the collector may not respond."""
+        """Send the remaining trace spans to the trace collector.
+
+        This is the last step of a shutdown, because the collector may not respond.
+        """
         if self._tracing is not None:
             await asyncio.to_thread(self._tracing.stop)
 

@@ -132,7 +132,8 @@ class AuditedCall:
         self.call.on_cancel = callback
 
     def begin_login(self) -> None:
-        """Take the user name from a login request, and record the login even if it is cancelled.
+        """Read the user name from this login request, and arrange for the login to be written to
+        the audit log even if the client cancels it.
 
         Calls are normally recorded when the handler responds, but the handler never responds to a
         login whose client has disconnected.
@@ -194,9 +195,11 @@ def _open_stream(method: Method, log: AuditLog, call: Call) -> None:
 
 
 class AuditedStream:
-    """Wraps a streaming call for its handler. This base class records requests when the call ends.
+    """Wraps a streaming call, so that the stream's requests are written to the audit log.
 
-    `_asked` holds the requests whose outcome is not known yet.
+    The method's handler receives this wrapper in place of the call. `_asked` holds the requests
+    whose outcome is not known yet. This base class writes them to the audit log when the call ends;
+    subclasses write them earlier, when the response is sent.
     """
 
     _log: AuditLog
@@ -212,7 +215,11 @@ class AuditedStream:
         return getattr(self.call, name)
 
     def __setattr__(self, name: str, value: Any) -> None:
-        """Forward attributes to the wrapped call, intercepting `on_message` and `on_cancel`."""
+        """Set the attribute on the wrapped call.
+
+        An `on_message` or `on_cancel` callback is wrapped first, so that this object also sees each
+        request and the cancellation of the call.
+        """
         if name == "on_message":
             value = partial(self._receive, value)
         elif name == "on_cancel":
@@ -276,12 +283,20 @@ class AuditedWatches(AuditedStream):
             return True  # an invalid request ends the call
 
     def send(self, response: bytes) -> None:
-        """Send a response. If it belongs to a create request, record that request."""
+        """Send a watch response.
+
+        If it confirms or rejects a WatchCreateRequest, write that request and its outcome to the
+        audit log.
+        """
         self._note_if_created(response)
         self.call.send(response)
 
     def send_many(self, responses: list[bytes]) -> None:
-        """Send several responses, and record the create requests that they belong to."""
+        """Send several watch responses.
+
+        For each one that confirms or rejects a WatchCreateRequest, write that request and its
+        outcome to the audit log.
+        """
         for response in responses:
             self._note_if_created(response)
         self.call.send_many(responses)
@@ -295,7 +310,8 @@ class AuditedWatches(AuditedStream):
 
 
 class AuditedRenewals(AuditedStream):
-    """A lease keepalive stream. Records the first renewal of each lease, and any failure."""
+    """A lease keepalive stream. Writes to the audit log the first renewal of each lease on the
+    stream, and the renewals that are still unanswered when the stream ends."""
 
     _known: set[bytes]
 
@@ -304,7 +320,11 @@ class AuditedRenewals(AuditedStream):
         object.__setattr__(self, "_known", set())
 
     def send(self, response: bytes) -> None:
-        """Respond to the oldest unanswered renewal, and record it if it is the lease's first."""
+        """Send the response to the oldest unanswered renewal request.
+
+        If this is the first renewal of that lease on this stream, write the request to the audit
+        log.
+        """
         if self._asked and self._asked[0] in self._known:
             self._asked.popleft()
         elif self._asked:

@@ -81,7 +81,8 @@ class AnsweredHttp(NamedTuple):
 def _created(told: dict[str, Any]) -> bytes:
     """Return the key named in the decoded response `told`, or b"" if it names none.
 
-    The server generates the name of an in-order key (POST), so the request does not contain it.
+    For a v2 POST, which creates an in-order key, the server generates the key's name. The audit log
+    must therefore take the name from the response instead of the request.
     """
     node = told.get("node")
     return str(node.get("key", "")).encode() if isinstance(node, dict) else b""

@@ -66,7 +66,8 @@ class _Parts:
 
 
 def outline(name: str, parts: Sequence[bytes]) -> bytes:
-    """Return the response in `parts`, encoded without its key-value pairs.
+    """Return the encoded response without its key-value pairs. `parts` holds the chunks of the full
+    encoded response.
 
     `name` is the RPC method. The result is b"" for every method except Txn and DeleteRange.
     """

@@ -27,7 +27,10 @@ from petcd.wire.ranges import FROM_KEY
 SCAN_BYTES: Final = 1 << 20
 LINES_MAX: Final = 200
 _SUCCESS: Final = (b'"outcome":"OK"', b'"outcome":"2')
-"""Markers of a successful call. They cannot occur inside a string, where quotes are escaped."""
+"""Substrings that mark the audit log line of a successful call.
+
+A key or user name cannot produce a false match, because quotes inside JSON strings are escaped.
+"""
 _RANGES: Final = (b'"range_end', b'"recursive":', b'_base64":')
 """Substrings that show that a line has a key range, a recursive path or a base64 key.
 
@@ -73,7 +76,10 @@ def _whole_lines(data: bytes, is_beginning: bool) -> Iterator[tuple[int, bytes]]
 
 
 def _substring_filter(wanted: AuditLogRequest) -> Callable[[bytes], bool]:
-    """Return a cheap substring test that rules out most lines which do not match."""
+    """Return a function that cheaply tests whether an audit log line may match the search `wanted`.
+
+    The function only looks for substrings, so it rules out most, but not all, non-matching lines.
+    """
     user, key, call = _inside(wanted.user), _inside(wanted.key), _inside(wanted.call).lower()
     is_refused = wanted.is_refused
 

@@ -35,7 +35,7 @@ def apply_fallbacks(settings: Settings) -> list[str]:
     """Replace the values that etcd replaces, and return the warnings to log."""
     defaulted = [name for name in _ZERO_IS_DEFAULT if settings.value(name) <= 0]
     if any(settings.value(name) <= 0 for name in _KEEPALIVE):
-        defaulted += _KEEPALIVE  # etcd then uses gRPC's defaults for both, which equal ours
+        defaulted += _KEEPALIVE  # etcd then uses gRPC's defaults (petcd's too) for both flags
     if not settings.value("enable-distributed-tracing"):
         defaulted.append("distributed-tracing-sampling-rate")
     defaulted += [name for name in ("auto-compaction-mode",) if not settings.text(name)]

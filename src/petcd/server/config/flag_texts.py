@@ -79,7 +79,8 @@ def read_value(flag: Flag, text: str) -> Any:
 
 
 def _unit_hint(flag: Flag, text: str) -> str:
-    """Return a hint for an integer that was written with a unit, or "" for any other mistake."""
+    """Return a hint to append to the error message if `text` gives an integer flag a value with a
+    unit, such as `8GB`. Return "" for any other invalid value."""
     found = _WITH_UNIT.fullmatch(text)
     if found is None or flag.kind not in (Kind.INT, Kind.UINT):
         return ""

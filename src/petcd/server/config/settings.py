@@ -45,11 +45,11 @@ class ProxyConfig:
 
 @dataclass(frozen=True, slots=True)
 class PagesConfig:
-    """Which web pages may call the plain HTTP API from a browser.
+    """Which web pages may call the HTTP (non-gRPC) endpoints under /v3/ from a browser.
 
-    The API accepts requests from pages whose origin is in `origins`. It also accepts requests from
-    pages that the member itself serves, such as the web console. `hosts` lists the host names by
-    which the API recognizes such pages.
+    The endpoints accept requests from pages whose origin is in `origins`. They also accept requests
+    from pages that the member itself serves, such as the web console. `hosts` lists the member's
+    own host names, by which it recognizes the pages that it serves.
     """
 
     origins: tuple[str, ...]
@@ -60,8 +60,9 @@ class PagesConfig:
 class DiscoveryConfig:
     """The cluster discovery settings.
 
-    Discovery uses a v2 URL, v3 endpoints with a token, or a DNS domain. All are empty if the
-    members are listed statically. `fallback` is "proxy" or "exit".
+    Discovery uses a v2 URL, v3 endpoints with a token, or a DNS domain. The fields for all three
+    methods are empty if the members are listed statically. `fallback` is the value of
+    --discovery-fallback: "proxy" or "exit".
     """
 
     url: str
@@ -94,7 +95,10 @@ class TracingConfig:
 
 @dataclass(frozen=True, slots=True)
 class ServerConfig:
-    """The validated configuration of a server. The suffix of a time field is its unit."""
+    """The validated configuration of a server.
+
+    The name of each duration field ends in its unit, such as `_s` for seconds.
+    """
 
     name: str
     data_dir: str
@@ -321,7 +325,7 @@ def _deduplicated(urls: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def _pages_config(settings: Settings) -> PagesConfig:
-    """Decide which web pages may call the plain HTTP API.
+    """Decide which web pages may call the HTTP (non-gRPC) endpoints under /v3/ from a browser.
 
     This decision uses --cors and --host-whitelist only if the user set them explicitly, because
     their default, `*`, would allow every web page.

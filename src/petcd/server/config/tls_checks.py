@@ -16,7 +16,10 @@ _NEED_A_CA = (
 
 
 def makes_certificates(settings: Settings, role: str) -> bool:
-    """Whether the member generates a self-signed certificate for a role ("" or "peer-")."""
+    """Whether the member generates a self-signed certificate for its client or peer connections.
+
+    `role` is the prefix of the TLS flags to check: "" for clients, or "peer-" for peers.
+    """
     given = settings.text(f"{role}cert-file") or settings.text(f"{role}key-file")
     return bool(settings.value(f"{role}auto-tls")) and not given
 

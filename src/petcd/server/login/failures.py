@@ -3,8 +3,9 @@
 * After the first failed login of a user from an address, that user's next login from that address
   waits 0.1 s. The delay doubles with each further failure, up to 5 s.
 * Once more than 20 distinct user names have failed from an address, all logins from that address
-  are delayed. This delay also starts at 0.1 s, and doubles with each further name, up to 5 s. One
-  client with an outdated password therefore does not delay other users at its address.
+  are delayed. This delay also starts at 0.1 s, and doubles with each further name, up to 5 s.
+  Because of the 20-name threshold, one client with an outdated password does not delay other users
+  at its address.
 
 A failure count is reset after five minutes without a failure.
 """

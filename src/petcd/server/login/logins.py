@@ -46,7 +46,10 @@ class Logins:
         return self._tokens.random_part()
 
     def issue(self, user: str, login: Login) -> str:
-        """Return the token for an applied login entry. Raises LoginFailed if none can be issued."""
+        """Return the auth token for a login whose Raft entry has been applied.
+
+        Raises LoginFailed if this member cannot issue tokens.
+        """
         return self._tokens.issue(user, login)
 
     def identity(self, token: str) -> Identity:

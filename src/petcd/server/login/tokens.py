@@ -28,7 +28,10 @@ class Tokens(Protocol):
         ...
 
     def issue(self, user: str, login: Login) -> str:
-        """Return the token for an applied login entry. Raises LoginFailed if none can be issued."""
+        """Return the auth token for a login whose Raft entry has been applied.
+
+        Raises LoginFailed if this provider cannot issue tokens.
+        """
         ...
 
     def identity(self, token: str) -> Identity:
@@ -70,11 +73,14 @@ class SimpleTokenProvider:
         return "".join(pairs)
 
     def issue(self, user: str, login: Login) -> str:
-        """Return the token that applying the login entry created."""
+        """Return the token that was created when the login's Raft entry was applied."""
         return login.token
 
     def identity(self, token: str) -> Identity:
-        """Return the token's user at the current auth revision. Raises InvalidToken."""
+        """Return an `Identity` with the token's user and the current auth revision.
+
+        Raises InvalidToken.
+        """
         user = self._users.tokens.user_of(token, self._now_s())
         if user is None:
             raise InvalidToken
