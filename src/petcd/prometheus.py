@@ -22,7 +22,11 @@ _EXACT_FLOAT_MAX = 1e15
 
 
 class Histogram:
-    """Counts observations, usually seconds, per bucket. The last count is the +Inf bucket."""
+    """Counts observed values, usually durations in seconds, in buckets.
+
+    `counts` has one element for each upper bound in `bounds`, plus a final element for the +Inf
+    bucket.
+    """
 
     __slots__ = ("bounds", "counts", "sum")
 

@@ -21,7 +21,7 @@ CreatedAndDeleted = tuple[set[bytes], set[bytes]]
 
 
 class Turnover:
-    """The most recent key creations and deletions of one index."""
+    """Records which keys were most recently created in, or deleted from, a store's key index."""
 
     __slots__ = ("_records",)
 
@@ -57,7 +57,8 @@ class Turnover:
                 break
             if key < start or (end and key >= end):
                 continue
-            # Creations and deletions of a key alternate, so two of its records cancel out.
+            # A key is alternately created and deleted. Two consecutive records of the same key
+            # therefore cancel out: the key exists after them only if it existed before them.
             if key in created:
                 created.remove(key)
             elif key in deleted:

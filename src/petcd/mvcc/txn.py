@@ -139,7 +139,10 @@ def execute(space: KeySpace, request: TxnRequest) -> TxnResult:
 
 
 def execute_puts(space: KeySpace, puts: Puts) -> TxnResult:
-    """Execute a transaction of puts only. If it raises LeaseNotFound, nothing has changed."""
+    """Execute a transaction that consists only of puts.
+
+    Raises LeaseNotFound, without changing anything, if a put names a lease that does not exist.
+    """
     for _, _, lease in puts:
         if lease and not space.leases.exists(lease):
             raise LeaseNotFound(lease)
@@ -222,7 +225,11 @@ def _holds(space: KeySpace, compare: Compare) -> bool:
 
 
 def _operand(compare: Compare) -> int:
-    """Return the number to compare with, or 0 if the target's field is not set."""
+    """Return the version, revision or lease ID that a comparison expects.
+
+    `compare.target` selects which field of `compare` holds that number. Returns 0 if that field is
+    not set.
+    """
     number: int | None = None
     if compare.target == CompareTarget.VERSION:
         number = compare.version
@@ -295,10 +302,11 @@ def _deletes(delete: DeleteRangeRequest, key: bytes) -> bool:
 
 
 def _check_ranges(space: KeySpace, ops: list[RequestOp]) -> None:
-    """Raise FutureRevision or Compacted if one of the ranges would fail.
+    """Raise FutureRevision or Compacted if one of the range requests in `ops` would fail.
 
-    Outside a transaction, a negative revision means the current revision. In a transaction, it
-    raises Compacted if it is below the compact revision, which is -1 until the first compaction.
+    Outside a transaction, a negative revision means the current revision. Inside a transaction, a
+    negative revision is compared with the compact revision like any other revision, and Compacted
+    is raised if it is lower. The compact revision is -1 until the first compaction.
     """
     for op in ops:
         if op.request_range is None or op.request_range.revision == 0:
@@ -339,7 +347,8 @@ class _Run:
         self.budget_keys = SLICE_KEYS
         self.main = space.revision + 1
         self.sub = 0
-        # Every put of this transaction that returns no previous value has this same response.
+        # All puts of this transaction get an identical PutResponse, unless they return a previous
+        # value. Encode that response only once.
         self._put_response = put_response(_HEADER_REVISION + uvarint(self.main), None)
 
     def revision(self) -> int:
@@ -444,7 +453,11 @@ class _Run:
 
 
 def read_prev_kvs(space: KeySpace, keys: list[bytes]) -> list[bytes] | None:
-    """Return the encoded KeyValues of live keys, or None if that takes more than one time slice."""
+    """Return the current encoded KeyValue of each of `keys`, which must exist.
+
+    Returns None if there are too many keys or bytes to read in one time slice (see SLICE_KEYS and
+    SLICE_BYTES).
+    """
     if len(keys) > SLICE_KEYS:
         return None
     pairs: list[bytes] = []

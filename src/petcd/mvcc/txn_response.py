@@ -48,9 +48,10 @@ class Unread:
 
 
 class Message:
-    """A protobuf field that contains a deferred read.
+    """An embedded protobuf message that cannot be encoded yet, because it contains a deferred read.
 
-    If `tag` is empty, the pieces are only concatenated, without a tag or length.
+    Once the read is complete, `pieces` are concatenated and prefixed with the field's `tag` and
+    their total length. If `tag` is empty, that prefix is omitted.
     """
 
     __slots__ = ("pieces", "tag")
@@ -119,7 +120,10 @@ class TxnReading:
         self.parts = parts
 
     def with_header(self, header: bytes) -> list[bytes]:
-        """The parts of the TxnResponse with this encoded ResponseHeader."""
+        """Return the byte strings that, when concatenated, form the encoded TxnResponse.
+
+        `header` is the encoded ResponseHeader to put in the response.
+        """
         return [field(_HEADER, header), *self.parts]
 
 
@@ -143,7 +147,9 @@ class TxnResult:
     def steps(self) -> Generator[None, None, TxnReading]:
         """Complete the deferred reads, in time slices."""
         for each in self.unread:
-            yield  # the preceding work has already used up the current time slice
+            # Yield before each read, because applying the transaction, or the previous read, has
+            # used up the current time slice.
+            yield
             each.found = yield from each.steps
         self.unread = []
         return TxnReading(self.revision, _parts(self._response))
@@ -157,5 +163,5 @@ class TxnResult:
         return b"".join([field(_HEADER, header), *_parts(self._response)])
 
     def response(self) -> TxnResponse:
-        """Return the decoded TxnResponse. Its header has only the revision set."""
+        """Return the decoded TxnResponse. In its header, only the `revision` field is set."""
         return TxnResponse.decode(self.encode(_HEADER_REVISION + uvarint(self.revision)))

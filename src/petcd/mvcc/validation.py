@@ -131,7 +131,10 @@ def is_readonly(request: TxnRequest) -> bool:
 
 
 def is_serializable(request: TxnRequest) -> bool:
-    """Return whether a read-only transaction can be served without contacting the leader."""
+    """Return whether every operation of a transaction is a serializable range request.
+
+    A member can serve such a transaction without contacting the leader.
+    """
     ranges = [op.request_range for op in request.success + request.failure]
     return all(r is not None and r.serializable for r in ranges)
 
@@ -212,7 +215,8 @@ def _check_branch(ops: list[RequestOp]) -> tuple[set[bytes], _Intervals]:
 
 
 def _merge_inner(inner: TxnRequest, puts: set[bytes], deletes: _Intervals) -> None:
-    """Add a nested transaction's puts and deletes to those of the enclosing branch."""
+    """Add a nested transaction's puts and deletes to `puts` and `deletes`, which hold the keys put
+    and the ranges deleted by the enclosing branch."""
     then_puts, then_deletes = _check_branch(inner.success)
     else_puts, else_deletes = _check_branch(inner.failure)
     for key in then_puts | else_puts:

@@ -19,7 +19,7 @@ from operator import itemgetter
 from petcd.mvcc.index import Entry
 from petcd.slices import SLICE_BYTES
 
-# Values read per time slice. A value costs 5 to 10 us.
+# The number of values to read before yielding to the event loop. Each value takes 5 to 10 us.
 SLICE_VALUES = 250
 
 ValueOf = Callable[[Entry], bytes]
@@ -34,7 +34,8 @@ def sort_by_value(
         wanted = slice(0, limit or None)
         ordered = yield from _ascending(entries, value_of, wanted)
         return ordered[wanted]
-    # Sorting the reversed input in ascending order and reversing the result keeps ties stable.
+    # To keep entries with equal values in their original order, reverse the input, sort it in
+    # ascending order, and reverse the result.
     ordered = yield from _ascending(entries[::-1], value_of, slice(-limit, None))
     return ordered[: -limit - 1 : -1] if limit else ordered[::-1]
 
@@ -42,7 +43,11 @@ def sort_by_value(
 def _ascending(
     entries: list[Entry], value_of: ValueOf, wanted: slice
 ) -> Generator[None, None, list[Entry]]:
-    """Sort by ascending value, keeping only the slice ``wanted`` of each sorted batch."""
+    """Sort entries by ascending value: sort them in batches, then merge the batches.
+
+    `wanted` is the part of the sorted result that the caller needs (its first or last entries).
+    Only that part of each sorted batch is kept for the merge.
+    """
     runs: list[Run] = []
     firsts: list[tuple[bytes, int]] = []  # a heap of (first value, run number)
     read: list[tuple[bytes, Entry]] = []

@@ -93,7 +93,8 @@ class EventEncoder:
 
 
 def header_field(header: bytes) -> bytes:
-    """Wrap an encoded ResponseHeader as the first field of a response."""
+    """Prefix an encoded ResponseHeader with the protobuf tag and length that make it the `header`
+    field of a WatchResponse."""
     return b"\x0a" + uvarint(len(header)) + header
 
 

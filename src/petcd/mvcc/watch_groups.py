@@ -35,7 +35,11 @@ FRAGMENT: Final = 8
 
 
 class WatchSink(Protocol):
-    """Receives the responses of one stream. It must not call back into the hub or the stream."""
+    """Receives the encoded responses of one watch stream, to send them to the client.
+
+    While one of these methods is running, the sink must not call the `WatchHub` or the watch
+    stream.
+    """
 
     def ready(self) -> bool:
         """Return whether the sink can accept more responses now.
@@ -123,7 +127,8 @@ class Watcher:
         self.wants_progress = wants_progress
         self.quiet = True  # no event was sent in the current progress notification interval
         self.ended = False
-        # All events below this revision were sent. Valid only while the watcher is in no group.
+        # The watcher has been sent all its events below this revision. This field is up to date
+        # only while the watcher is in no group; otherwise the group's `position` applies.
         self.next_revision = start_revision
         self.group: WatcherGroup | None = None
         header_field = watch_response(b"", 0, b"")

@@ -116,7 +116,9 @@ class WatchHub:
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
-        self._last_served = 0  # the position of the cohort that was served last
+        # The next revision of the cohort (group of unsynced watchers) that `catch_up_step` served
+        # last.
+        self._last_served = 0
         self._signalled = False
 
     # ------------------------------------------------------------ called by the server ------------
@@ -143,9 +145,11 @@ class WatchHub:
                 self._deliver(topics, changes, 0)
 
     def skip_to(self, revision: int) -> None:
-        """Advance to `revision` without receiving the changes, after a snapshot was installed.
+        """Advance to `revision` after a snapshot was installed, although `notify` was not called
+        for the changes up to that revision.
 
-        Watchers catch up from the history. Those whose missed events were compacted are cancelled.
+        Watchers get the events that they missed from the store's history. A watcher is cancelled if
+        those events have been compacted.
         """
         if revision <= self._notified:
             return
@@ -338,7 +342,8 @@ class WatchHub:
         return changes, limit
 
     def _end_compacted(self, cohort: WatcherGroup) -> None:
-        """Cancel up to ENDED_MAX watchers of a group whose next revision has been compacted."""
+        """Cancel the watchers of a group because the next revision that they need has been
+        compacted. One call cancels at most ENDED_MAX watchers."""
         compact_revision = self._store.compact_revision
         header = self.header(0)
         for watcher in cohort.watchers()[:ENDED_MAX]:
@@ -409,7 +414,8 @@ class WatchHub:
     def _push_fragments(
         self, watchers: dict[Watcher, None], head: bytes, part: Part, touched: list[Outlet]
     ) -> None:
-        """Work like `_push`, but split a response that is too large into fragments."""
+        """Buffer the events of `part` for each watcher, as `_push` does, but split a response that
+        is too large into fragments."""
         missed: list[Watcher] = []
         for watcher in watchers:
             outlet = watcher.outlet

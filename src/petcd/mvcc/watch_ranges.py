@@ -29,9 +29,13 @@ T = TypeVar("T")
 
 
 def prefix_of(start: bytes, end: bytes) -> bytes | None:
-    """Return the prefix that is equivalent to [start, end), or None. An empty end is unbounded."""
+    """If [start, end) contains exactly the keys that begin with some prefix, return that prefix.
+
+    Otherwise return None. An empty `end` means no upper bound.
+    """
     if not end:
-        return b"" if start == b"\0" else None  # no key is shorter than one byte
+        # Keys are never empty, so the range from "\0" on contains all keys.
+        return b"" if start == b"\0" else None
     if len(start) >= len(end) and start[: len(end) - 1] == end[:-1]:
         tail = start[len(end) - 1 :]
         if tail[0] + 1 == end[-1] and tail[1:] == b"\xff" * (len(tail) - 1):
@@ -40,7 +44,11 @@ def prefix_of(start: bytes, end: bytes) -> bytes | None:
 
 
 class _Node(Generic[T]):
-    """A range and its value. `max_end` is the highest end in the subtree, or b"" if unbounded."""
+    """A node of the interval tree: the range [start, end) and the value stored for it.
+
+    `max_end` is the highest range end in this node's subtree, or b"" if a range in the subtree has
+    no upper bound.
+    """
 
     __slots__ = ("end", "height", "left", "max_end", "right", "start", "value")
 
@@ -68,7 +76,7 @@ class RangeIndex(Generic[T]):
         return len(self._values)
 
     def get(self, start: bytes, end: bytes) -> T | None:
-        """The value of exactly this range."""
+        """Return the value stored for exactly the range [start, end), or None if there is none."""
         return self._values.get((start, end))
 
     def values(self) -> list[T]:

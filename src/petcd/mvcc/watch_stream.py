@@ -118,7 +118,10 @@ class WatchStream:
             self.progress()
 
     def create(self, request: WatchCreateRequest, refusal: str = "") -> int:
-        """Create a watch and respond. Return its ID, or NO_WATCH_ID if it was rejected."""
+        """Create a watch and send the client the "created" response.
+
+        Returns the watch's ID, or NO_WATCH_ID if the request was rejected.
+        """
         key = request.key or b"\0"
         end: bytes | None = request.range_end or None
         if end == b"\0":
@@ -158,7 +161,8 @@ class WatchStream:
                 yield watcher.watch_id, watcher.key, end
 
     def cancel(self, watch_id: int, reason: str = "") -> None:
-        """Cancel a watch and respond. An unknown ID gets no response.
+        """Cancel a watch and send the client the "canceled" response. If no watch has this ID,
+        nothing is sent.
 
         `reason` is set when the server, not the client, cancels the watch.
         """
@@ -170,7 +174,8 @@ class WatchStream:
         self._respond(watch_id, canceled=True, reason=reason)
 
     def progress(self) -> None:
-        """Send a progress notification for the whole stream, but only if all watches are synced."""
+        """Send a progress notification for the whole stream, but only if every active watch has
+        been sent all its events up to the current revision."""
         watchers = [w for w in self._watchers.values() if not w.ended]
         if watchers and all(self._may_progress(w) for w in watchers):
             self._send_progress(NO_WATCH_ID)
@@ -235,7 +240,10 @@ class WatchStream:
 
 
 def options_of(request: WatchCreateRequest) -> int:
-    """Return the request's option bits (see ``watch_groups``). Unknown filters are ignored."""
+    """Return the request's options as a bit mask of NO_PUT, NO_DELETE, PREV_KV and FRAGMENT.
+
+    The bits are defined in ``watch_groups``. Unknown filters are ignored.
+    """
     options = 0
     if FilterType.NOPUT in request.filters:
         options |= NO_PUT

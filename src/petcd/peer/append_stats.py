@@ -17,7 +17,8 @@ from math import sqrt
 SAMPLES_MAX = 200
 FRESH_S = 1.0
 NEVER_MS = float(1 << 63)
-"""The minimum latency that etcd reports for a follower that has not been sent anything."""
+"""A placeholder for a follower's `minimum` latency statistic. etcd reports this value until the
+first message has been sent to the follower."""
 
 
 class AppendRate:

@@ -90,8 +90,9 @@ class Context:
     def received(self, message: Message) -> bool:
         """Deliver a peer's message to the member. Return False if the message is rejected.
 
-        Messages from removed members are rejected. So are messages addressed to another member ID,
-        which a peer sends if it believes that the other member is at this member's address.
+        A message is rejected if its sender was removed from the cluster, or if it is addressed to a
+        different member ID. The second case occurs when the sender wrongly believes that another
+        member listens at this member's address.
         """
         if message.to != self.identity.member_id or self.events.is_removed(message.from_):
             self.log.warn(
@@ -127,7 +128,11 @@ class PeerStatus:
             self._context.log.info("peer became active", peer_id=self.id)
 
     def deactivate(self, action: str, channel: str, reason: object) -> None:
-        """Mark the peer inactive after `action` failed on `channel`, and log the reason."""
+        """Mark the peer inactive after a failure, and log the reason.
+
+        `action` names the operation that failed, such as "post", and `channel` names the stream or
+        request type on which it failed.
+        """
         why = f"failed to {action} {self.id} on {channel} ({reason})"
         if self.since is None:
             self._context.log.debug("peer deactivated again", peer_id=self.id, error=why)

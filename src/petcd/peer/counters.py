@@ -64,7 +64,8 @@ class NetworkCounters:
     def __init__(self, local_id: int) -> None:
         self.sent_appends = AppendRate()
         self.received_appends = AppendRate()
-        # For received snapshots: the total time to save the file, and the time of its fsync.
+        # Two histograms for received snapshots: the total time to save each snapshot file, and the
+        # time to fsync it.
         self.snapshot_saves = Histogram(SNAPSHOT_BOUNDS_S)
         self.snapshot_syncs = Histogram(SYNC_BOUNDS_S)
         self._local = format_id(local_id)

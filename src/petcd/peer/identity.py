@@ -46,7 +46,10 @@ class Identity:
     version: str = ETCD_VERSION
 
     def headers(self, to: int | None = None) -> list[Header]:
-        """Return the request headers. To open a stream, pass the remote member's ID as `to`."""
+        """Return the headers that identify this member in a request to a peer.
+
+        For a request that opens a stream, pass the peer's member ID as `to`.
+        """
         headers = [
             (b"x-server-from", format_id(self.member_id).encode()),
             (b"x-server-version", self.version.encode()),
@@ -60,9 +63,12 @@ class Identity:
         return headers
 
     def check(self, other: Headers) -> None:
-        """Check the headers `other` of a peer's request. Raise `IncompatibleVersion` if either
-        member is too old for the other, and `ClusterIdMismatch` if the cluster ID is missing or is
-        not this cluster's."""
+        """Check that the sender of a request is compatible with this member.
+
+        `other` holds the request's headers. Raises `IncompatibleVersion` if the version of either
+        member is too old for the other member, and `ClusterIdMismatch` if the cluster ID is missing
+        or differs from this cluster's ID.
+        """
         theirs = _major_minor(other.header(b"x-server-version"))
         their_minimum = _major_minor(other.header(b"x-min-cluster-version"))
         ours = _major_minor(self.version.encode())
@@ -95,10 +101,10 @@ def parse_member_id(text: str) -> int | None:
 
 
 def _major_minor(version: bytes | None) -> tuple[int, int]:
-    """Return the major and minor version.
+    """Parse a version header into (major, minor).
 
-    A missing version means 2.0, because etcd before 2.1 did not send a version. An unparsable
-    version yields (0, 0). Both results are below `MIN_CLUSTER_VERSION`.
+    A missing version yields (2, 0), because etcd before 2.1 did not send a version. An unparsable
+    version yields (0, 0). Both of these fallback values are below `MIN_CLUSTER_VERSION`.
     """
     match = _VERSION.fullmatch(version or _DEFAULT_VERSION)
     return (int(match[1]), int(match[2])) if match is not None else (0, 0)

@@ -84,7 +84,8 @@ class IncomingFile:
         return path
 
     def discard(self) -> None:
-        """Delete the file, even if it was committed. A missing file is not an error."""
+        """Delete the file, even if `commit` has already given it its final name. A missing file is
+        not an error."""
         with self._lock:
             self._ended = True
             if self._file is not None:

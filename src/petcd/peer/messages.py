@@ -169,9 +169,12 @@ def decode_message(data: bytes, route: Route | None = None) -> Message:
 
 
 def _decode_usual(data: bytes, route: Route) -> Message | None:
-    """Decode on the fast path. If the data does not have the usual field order and the IDs of
-    `route`, or is a MsgSnap, return None or raise IndexError or `DecodeError`. The caller then uses
-    the general codec."""
+    """Decode a message whose fields are in the order that etcd and petcd members write.
+
+    This fast path cannot decode a message that has another field order, has a receiver or sender
+    other than those of `route`, or is a MsgSnap. It then returns None, or raises IndexError or
+    `DecodeError`, and the caller falls back to the general protobuf codec.
+    """
     if data[0] != 0x08 or data[1] > 127 or not data.startswith(route.prefix, 2):
         return None
     pos = route.end
@@ -259,7 +262,11 @@ def _decode_any(data: bytes) -> Message:
 
 
 def _decoded_snapshot(snapshot: raftpb.Snapshot | None, kind: int) -> Snapshot | None:
-    """Convert a decoded snapshot. An empty snapshot becomes None, except in a MsgSnap."""
+    """Convert the `snapshot` field of a decoded raftpb.Message to the raft package's type.
+
+    `kind` is the message type. An empty snapshot is converted to None, unless the message is a
+    MsgSnap.
+    """
     if snapshot is None:
         return Snapshot() if kind == _SNAPSHOT else None
     metadata = snapshot.metadata or raftpb.SnapshotMetadata()

@@ -109,7 +109,8 @@ class Peer:
         return self._appends.queued_bytes + self._messages.queued_bytes
 
     def send(self, message: Message) -> None:
-        """Queue a message. If the buffer is full, drop it and report the peer as unreachable."""
+        """Queue a message for the peer. If the send buffer is full, drop the message and report the
+        peer as unreachable."""
         if message.type == _APP and self._appends.working:
             taken = self._appends.send(message)
         elif self._messages.working:

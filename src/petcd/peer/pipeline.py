@@ -21,7 +21,8 @@ from petcd.transport.http1.response import ExchangeFailed
 IN_FLIGHT_MAX = 4
 QUEUED_MAX = 64
 POST_TIMEOUT_S = 5.0
-"""The timeout for one message, including the dial. etcd has no timeout."""
+"""The timeout for posting one message, including the time to connect. etcd sets no timeout for
+these requests."""
 _PROTOBUF: Header = (b"content-type", b"application/protobuf")
 
 

@@ -44,7 +44,8 @@ from petcd.transport.http import BodySink, Header, HttpHandler, HttpRequest, Htt
 from petcd.transport.options import TransportLimits
 
 SNAPSHOTS_MAX = 4
-"""The maximum number of concurrent incoming snapshots. A leader sends one at a time per member."""
+"""The maximum number of snapshots that this member receives at the same time. A leader sends each
+member only one snapshot at a time."""
 _JSON: Header = (b"content-type", b"application/json")
 _TEXT: Header = (b"content-type", b"text/plain; charset=utf-8")
 _RAFT = "/raft"
@@ -151,7 +152,8 @@ class PortHandler:
         return None
 
     def _record_sender(self, request: HttpRequest) -> None:
-        """Record the sender's peer URLs if it is not yet a peer."""
+        """If the request comes from a member that this member does not know yet, record the
+        sender's peer URLs so that messages can be sent to it."""
         sender = sender_of(request)
         if sender is not None and not self._context.events.is_removed(sender[0]):
             self._network.add_remote(*sender)
@@ -224,8 +226,10 @@ class PortHandler:
 
 
 def _is_raft_path(path: str) -> bool:
-    """Return whether the handler of `path` checks the cluster ID itself. The Raft message, snapshot
-    and stream handlers do, so that a request with several faults gets the same error as from etcd.
+    """Return whether the handler of `path` checks the cluster ID itself.
+
+    This is true of the handlers for Raft messages, snapshots and streams. They run their checks in
+    etcd's order, so that a request that fails several checks gets the error that etcd would return.
     """
     return path == "/raft" or path.startswith(("/raft/snapshot", _STREAMS))
 

@@ -70,7 +70,11 @@ class Versions:
 
 @dataclass(frozen=True, slots=True)
 class PeerHash:
-    """A member's HashKV result at the requested revision. `revision` is its current revision."""
+    """Another member's response to a HashKV request.
+
+    `hash` was computed at the requested revision, whereas `revision` is that member's current
+    revision.
+    """
 
     revision: int
     hash: int
@@ -80,7 +84,10 @@ class PeerHash:
 async def get_cluster_from_remote_peers(
     client: HttpClient, urls: Iterable[str], timeout_s: float = MEMBERS_TIMEOUT_S
 ) -> RemoteCluster:
-    """Return the cluster described by the first URL that responds. Raises `ClusterUnknown`."""
+    """Request the member list from each URL in turn, and return the first valid result.
+
+    Raises `ClusterUnknown` if no URL returns a member list.
+    """
     tls_error: TlsFailed | None = None
     for url in urls:
         try:

@@ -193,7 +193,8 @@ class SnapshotSink:
                 self.more_wanted()
             name = f"{index:016x}.snap.db"
             path = await loop.run_in_executor(self._executor, file.commit, name)
-        # Includes the cancellation that occurs if the sender disconnects, even during the fsync.
+        # Catch BaseException so that the file is also deleted if this task is cancelled. That
+        # happens when the sender disconnects, which it may do even during the fsync.
         except BaseException:
             self._executor.submit(file.discard)
             raise

@@ -132,7 +132,8 @@ class SnapshotUploader:
             file.close()
 
     def _failed(self, url: str, message: Message, size_bytes: int, error: Exception) -> None:
-        if not isinstance(error, PeerRejected):  # a peer that responds is reachable
+        # If the peer rejected the snapshot, it is still reachable.
+        if not isinstance(error, PeerRejected):
             self._picker.unreachable(url)
             self._status.deactivate("post", "sendMsgSnap", error)
         self._counters.sent_failures += 1

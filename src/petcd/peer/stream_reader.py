@@ -26,7 +26,10 @@ ERROR_BODY_BYTES_MAX = 1024
 
 
 class StreamReader:
-    """One stream from one peer. Call `start` and `stop` once each, and `tick` periodically."""
+    """Opens one Raft message stream to a peer and reads the peer's messages from it.
+
+    Call `start` and `stop` once each, and `tick` periodically.
+    """
 
     def __init__(
         self,
@@ -78,7 +81,10 @@ class StreamReader:
         self._close()
 
     def tick(self, now: float) -> None:
-        """Fail a stream or dial that has received nothing within the read timeout."""
+        """Treat the connection as failed if nothing has arrived on it within the read timeout.
+
+        This applies both to an open stream and to an attempt to open one.
+        """
         if self._stream is not None and now - self._received_at > self._context.timeouts.read_s:
             self.failed(Unreachable("i/o timeout"))
 

@@ -74,7 +74,11 @@ class AppendWriter:
         self._index = 0
 
     def encode(self, message: Message) -> bytes:
-        """Encode one MsgApp. The encoder is stateful, so every result must be sent, in order."""
+        """Encode one MsgApp.
+
+        The encoding of a message depends on the previous message, so the caller must send every
+        encoded message, in order.
+        """
         term = message.term
         entries = message.entries
         if self._index != message.index or self._term != message.log_term or self._term != term:
@@ -102,7 +106,8 @@ class _ChunkBuffer:
         self._wanted = 0
 
     def keep(self, rest: bytes, wanted: int) -> None:
-        """Buffer `rest`, the start of an item that is `wanted` bytes long."""
+        """Buffer `rest`, the bytes received so far of an item that cannot be decoded until `wanted`
+        bytes are available."""
         self._wanted = wanted
         self._size = len(rest)
         self._parts = [rest] if rest else []

@@ -136,7 +136,8 @@ class Authority:
         return Authority(Identity(key, certificate, (cross_certificate, own)))
 
     def without_former(self) -> "Authority":
-        """Return this CA without the cross-signed and old CA certificates."""
+        """Return a copy of this CA without the two certificates that only a CA rotation needs: the
+        cross-signed certificate and the previous CA's certificate."""
         return Authority(self.identity._replace(others=()))
 
     def trusted(self) -> bytes:
@@ -152,7 +153,11 @@ class Authority:
         lifetime: datetime.timedelta,
         now: datetime.datetime,
     ) -> Identity:
-        """Issue a new key and a certificate that expires no later than the CA. Raises Unusable."""
+        """Generate a private key and issue a certificate for it.
+
+        The certificate expires no later than the CA's own certificate. Raises `Unusable` if the CA
+        has expired.
+        """
         own = self.identity.certificate
         key = ec.generate_private_key(ec.SECP256R1())
         begin = max(now - CLOCK_SKEW, own.not_valid_before_utc)
