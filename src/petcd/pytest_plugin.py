@@ -45,7 +45,7 @@ def pytest_addoption(parser: pytest.Parser, pluginmanager: pytest.PytestPluginMa
     marked = getattr(hook, "_must_rewrite", None)
     if isinstance(marked, set) and "petcd" in marked:
         marked.discard("petcd")
-        hook.mark_rewrite()  # Clear the hook's cache of earlier decisions.
+        hook.mark_rewrite()  # Clear pytest's cache of which modules get assertion rewriting.
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -46,7 +46,8 @@ class EndpointSync:
                 self._upstreams.replace(urls)
                 self._connections.keep_only(urls)
             for client in self._clients:
-                with suppress(ClientError):  # `_ask` logs failures to fetch the member list.
+                # Ignore the error here: `_ask` already logs when the member list cannot be fetched.
+                with suppress(ClientError):
                     await client.members.sync()
 
     async def _ask(self) -> list[str]:

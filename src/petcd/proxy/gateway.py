@@ -39,7 +39,11 @@ BACKLOG = 1024
 
 
 class _Side(asyncio.Protocol):
-    """One of two paired sockets. `partner` is the other side, if that is already connected."""
+    """One of the two sockets between which the gateway copies bytes: the socket to the client, or
+    the socket to the endpoint.
+
+    `partner` is the other socket's `_Side`, or None until that socket is connected.
+    """
 
     def __init__(self, gateway: Gateway, partner: _Side | None = None) -> None:
         self.gateway = gateway
@@ -94,8 +98,11 @@ class _Side(asyncio.Protocol):
 
 
 class _Client(_Side):
-    """The client's side. If data arrives before an endpoint is connected, it buffers that data and
-    pauses reading."""
+    """The gateway's socket to a client.
+
+    If the client sends data before the gateway has connected to an endpoint, this object buffers
+    the data and pauses reading.
+    """
 
     def __init__(self, gateway: Gateway) -> None:
         super().__init__(gateway)

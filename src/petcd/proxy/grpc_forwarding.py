@@ -42,11 +42,14 @@ from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 
 PROXIED = (b"petcd-proxied", b"true")
-"""Metadata that tells a petcd member that the TLS certificate is the proxy's, not the client's."""
+"""gRPC metadata that marks a call as forwarded. It tells a petcd member that the connection's TLS
+client certificate identifies the proxy, not the original client."""
 REPLAY_BYTES_MAX = 4 << 20
-"""A call that sends more than this before the response starts is not retried on another member."""
+"""The maximum number of request bytes that the proxy buffers in order to retry a call. If the
+client sends more before the response starts, the call is not retried on another member."""
 QUEUED_BYTES_MAX = 64 << 10
-"""The proxy stops reading from one side while more than this is queued for the other side."""
+"""The proxy stops reading from the client while more than this many bytes are waiting to be sent to
+the member, and vice versa."""
 READING = frozenset(
     (
         *(b"/etcdserverpb.KV/Range", b"/etcdserverpb.Watch/Watch"),
@@ -95,7 +98,11 @@ class GrpcForwarding:
         self.pass_on(call, call.head.first(b":path") or b"")
 
     def pass_on(self, call: Call, path: bytes) -> None:
-        """Forward a call to the method at `path`. The call need not have arrived over gRPC."""
+        """Forward a call to the gRPC method at `path` on a member.
+
+        `call` does not have to come from a gRPC client: the web console also forwards its requests
+        with this method.
+        """
         if self._readonly and path not in READING:
             call.fail(UNIMPLEMENTED, "httpproxy: this proxy is read-only")
             return
@@ -188,8 +195,9 @@ class _ForwardedCall:
             return
         if self._sent_bytes > REPLAY_BYTES_MAX:
             self._kept = None
-            # `sid` is 0 while the member's limit on concurrent streams prevents the call from
-            # starting. Fail the call instead of buffering more of its messages.
+            # The stream ID `sid` is 0 if the call has not started on the member yet, because the
+            # member's limit on concurrent streams has been reached. In that case, fail the call
+            # instead of buffering more of its messages.
             if not upstream.sid:
                 self._over = True
                 upstream.cancel()

@@ -167,8 +167,8 @@ class _Exchange:
     async def _try(self, url: str) -> bool | None:
         """Send the request to one member.
 
-        Returns None if the member responds, and otherwise whether the request may be retried on
-        another member.
+        Returns None if the member responds. Otherwise returns True if the request may be retried on
+        another member, and False if it must not be.
         """
         forwarding, method = self._forwarding, self._request.method
         data = request_bytes(self._request, urlsplit(url).netloc)
@@ -264,7 +264,8 @@ class _Exchange:
             return
         body = bytes(self._gathered)
         if self._request.method == "HEAD":
-            body = bytes(int(head.header(b"content-length") or 0))  # Only the length is sent.
+            # A response to HEAD has no body. This dummy body only sets the Content-Length header.
+            body = bytes(int(head.header(b"content-length") or 0))
         self._respond.send(head.status, self._headers(head), body)
 
     def failed(self, error: Exception) -> None:
@@ -276,7 +277,8 @@ class _Exchange:
             self._refuse(502, "unable to get response from 1 endpoint(s)")
         elif self._head is not None:
             if self._head.header(b"content-length") is None and _is_watch(self._request.target):
-                self._respond.end()  # As in etcd; the client then starts a new watch.
+                # End the watch response normally, as etcd does. The client then starts a new watch.
+                self._respond.end()
             else:
                 self._respond.cut()
 

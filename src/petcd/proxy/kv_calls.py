@@ -104,8 +104,12 @@ class KvCalls:
                 await asyncio.sleep(RETRY_S)
 
     def passed(self, call: Call, message: bytes) -> None:
-        """Record the revision in a forwarded response that this class did not handle. A response to
-        an Auth call other than Authenticate also clears the caches."""
+        """Inspect a member's response to a call that the proxy forwarded without using this class,
+        and record the revision in its header.
+
+        If the call was to any Auth method other than Authenticate, also clear the range cache and
+        the leasing cache.
+        """
         path = call.head.first(b":path") or b""
         if path.startswith(AUTH) and path != AUTH + b"Authenticate":
             self.cache.clear()  # Permissions may have changed.
@@ -129,7 +133,9 @@ class KvCalls:
                     return
         request.serializable = was_serializable
         if self.leasing is not None and not who and self.leasing.read(call, request):
-            return  # Reads with credentials skip leasing: only a member can check permissions.
+            # The leasing cache serves the read. It never serves a read with credentials, because
+            # only a member can check permissions.
+            return
         self._ask_range(call, body, request, cache_key)
 
     def _ask_range(
@@ -203,8 +209,11 @@ class KvCalls:
     def _write(
         self, call: Call, name: bytes, body: bytes, writes: list[Write], operation: RequestOp
     ) -> None:
-        """Forward a write. Its keys are evicted from the cache both before and after the write,
-        because a concurrent read may cache old data in between."""
+        """Forward a write to a member.
+
+        The written keys are evicted from the cache before the write is sent, and again after the
+        response arrives, because a concurrent read may cache old data in between.
+        """
 
         def on_response(message: bytes, _: str) -> None:
             self._wrote(writes)
@@ -235,8 +244,12 @@ class KvCalls:
         lagging: str = "",
         on_no_response: Callable[[], bool] | None = None,
     ) -> None:
-        """Send a client's request to the KV method `name` of a member, applying the namespace. The
-        member with the URL `lagging` is tried last. `UnaryForwarder` describes the callbacks."""
+        """Send a client's request to the KV method `name` of a member.
+
+        If `--namespace` is set, its prefix is added to the request's keys and removed from the
+        response's keys. The member with the URL `lagging` is tried last. `UnaryForwarder` describes
+        the callbacks.
+        """
         path = KV + name
         rewriting = self._rewritings.get(path, _AS_IT_IS)
 

@@ -92,8 +92,12 @@ class LeasedWrite:
         )
 
     def _guard(self, write: Write) -> Compare:
-        """Build a comparison that fails if a key in `write` has an ownership key that this proxy
-        does not know it holds. Usually that means that another proxy has cached the key."""
+        """Build a transaction comparison that fails if another proxy may have cached a key in
+        `write`.
+
+        A proxy creates an ownership key for each key that it caches. The comparison fails if a
+        written key has an ownership key that this proxy has not recorded as its own.
+        """
         key, range_end = write
         owned = None if range_end else self._leasing.owned.get(key)
         known = self._known.get(write, 0) if owned is None else owned.since
@@ -139,8 +143,11 @@ class LeasedWrite:
     # -- owners ----------------------------------------------------------------------------------
 
     def _other_owners(self, response: TxnResponse) -> list[KeyValue]:
-        """Return the ownership keys that a failed transaction read and that this proxy does not
-        hold."""
+        """Return the ownership keys in `response` that this proxy does not hold.
+
+        `response` is from a write transaction whose comparisons failed, so that it read the
+        ownership keys of the written keys instead of writing.
+        """
         others = []
         for write, result in zip(self._writes, response.responses, strict=True):
             assert result.response_range is not None and response.header is not None

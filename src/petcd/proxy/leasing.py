@@ -69,10 +69,9 @@ REVOKED_S = 2.0
 """How long the proxy waits before it tries again to acquire a key that it lost or failed to
 acquire. The wait limits load, because every attempt is a write to the cluster."""
 RESPONSE_S_MAX = 10.0
-"""If the response to an acquisition takes longer than this, the proxy releases the key immediately.
-The ownership may have been revoked in the meantime, and the record of that revocation may already
-have been evicted from `_lost`.
-"""
+"""If the response to the transaction that acquires a key takes longer than this many seconds, the
+proxy releases the key immediately. A writer may have revoked the ownership during that time, and
+`_lost`, which records revocations, may already have evicted its entry for the key."""
 OWNED_MAX = 10_000
 LOST_MAX = 100_000
 """The maximum number of keys for which the proxy remembers losing ownership. The same limit applies
@@ -129,8 +128,9 @@ class Leasing:
         self._time = asyncio.get_running_loop().time
         self._lease: AsyncLease | None = None
         self._lost: OrderedDict[bytes, tuple[int, float]] = OrderedDict()
-        """For each key whose ownership ended: a revision, and the time at which the proxy noticed.
-        Any ownership of the key acquired at or before that revision has ended."""
+        """Maps each key that this proxy has stopped owning to (revision, time at which the proxy
+        noticed the loss). If the proxy acquired the key at or before that revision, it no longer
+        owns the key."""
         self._refused: OrderedDict[bytes, float] = OrderedDict()
         """For each key, the time at which this proxy last failed to acquire it. Entries are dropped
         after `REVOKED_S`, because clients can read an unlimited number of distinct keys."""
@@ -144,7 +144,8 @@ class Leasing:
     # -- the lease -------------------------------------------------------------------------------
 
     def start(self) -> None:
-        """Start acquiring keys, until `stop` is called."""
+        """Start the background task that lets this proxy take ownership of keys and cache them. The
+        task runs until `stop` is called."""
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     async def stop(self) -> None:
@@ -179,7 +180,7 @@ class Leasing:
             finally:
                 self._lease = None
                 self.owned.clear()
-                with suppress(ClientError):  # If no member responds, the lease expires.
+                with suppress(ClientError):  # If the lease cannot be revoked, it expires by itself.
                     await lease.revoke(timeout=RETRY_S)
 
     def _lose(self, key: bytes, revision: int) -> None:
@@ -260,7 +261,8 @@ class Leasing:
         if owned.response is None:
             self._ask_again(call, request, owned)
         else:
-            # The key has not been written, so its value is also valid at the latest known revision.
+            # No write has changed the key since it was cached, so the cached value is also valid at
+            # the highest revision that this proxy has seen.
             owned.header.revision = max(owned.header.revision, self.sender.revision)
             self.sender.saw(call.peer, owned.header.revision)
             call.reply(_response_of(owned.response, owned.header, request))
@@ -271,7 +273,8 @@ class Leasing:
 
         def on_response(message: bytes, _: str) -> None:
             response = RangeResponse.decode(message)
-            if is_quiet and owned.writes == writes:  # Otherwise the value may predate a write.
+            # Cache the value only if no write overlapped this read. Otherwise it may be stale.
+            if is_quiet and owned.writes == writes:
                 self._learn(request.key, owned, response)
             call.reply(_response_of(response.kvs, response.header, request))
 
@@ -306,9 +309,10 @@ class Leasing:
             call.reply(_response_of(found.kvs, found.header, request))
 
         def on_no_response() -> bool:
-            """Fall back to a plain read, which returns any error to the client.
+            """Read the key with an ordinary Range request, because the transaction got no response.
+            If that request also fails, the client gets its error.
 
-            The acquisition may have succeeded anyway; `_release_leftover` handles that case.
+            The transaction may have acquired the key anyway; `_release_leftover` handles that case.
             """
             if not call.has_ended:
                 body = request.encode()
@@ -387,5 +391,6 @@ def _without_value(pair: KeyValue) -> KeyValue:
 
 
 def range_end_of(prefix: bytes, range_end: bytes) -> bytes:
-    """Return the range end that covers the ownership keys of a range."""
+    """Convert the end of a key range into the end of the matching range of ownership keys, which
+    are stored under `prefix`."""
     return prefix_end(prefix) if range_end == b"\0" else range_end and prefix + range_end

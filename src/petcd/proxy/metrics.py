@@ -21,7 +21,7 @@ class ProxyMetrics:
     """The metrics of one proxy."""
 
     def __init__(self) -> None:
-        # Each mapping is keyed by label values.
+        # In each of these mappings, the key is the tuple of a time series' label values.
         self._requests: Counter[tuple[str, ...]] = Counter()
         self._handled: Counter[tuple[str, ...]] = Counter()
         self._dropped: Counter[tuple[str, ...]] = Counter()

@@ -40,8 +40,9 @@ CONFIG_PATH = "/v2/config/local/proxy"
 IDLE_CONNECTIONS_MAX = 128
 """The maximum number of idle HTTP/1.1 connections to one member, as in etcd's proxy."""
 EAGER_BELOW_S = 30.0
-"""If the refresh interval is at least this long and the proxy knows no members, the proxy refreshes
-every `EAGER_S` seconds instead."""
+"""While the proxy knows no members, it fetches the member list every `EAGER_S` seconds instead of
+at the configured refresh interval. This applies only if the configured interval is at least this
+many seconds."""
 EAGER_S = 1.0
 STOP_GRACE_S = 1.0
 
@@ -174,7 +175,8 @@ class Proxy:
             target = (parts.hostname or "", parts.port or 0)
             own = own_address(target, self._listening)
         except (OSError, ValueError):
-            return False  # An address that cannot be resolved cannot cause a loop.
+            # An address that cannot be resolved cannot make the proxy forward to itself.
+            return False
         if own is not None:
             self._log.warn("ignored an endpoint that is this proxy", endpoint=url)
         return own is not None

@@ -58,7 +58,8 @@ class RangeCache:
         self._places: dict[tuple[bytes, bytes], set[CacheKey]] = {}
         """For each (key, range_end) that was read, the `CacheKey`s of its cached responses."""
         self._ranges: set[tuple[bytes, bytes]] = set()
-        """The keys of `_places` that are ranges rather than single keys."""
+        """The (key, range_end) pairs in `_places` that describe a range rather than a single key.
+        """
         self._writes: deque[tuple[bytes, bytes]] = deque(maxlen=WRITES_KEPT)
         self.written = 0
         """The number of writes so far. Callers save this value when they send a read and pass it to
@@ -117,12 +118,16 @@ class RangeCache:
 
     def saw(self, client: str, revision: int) -> None:
         """Record that a revision was sent to a client."""
-        self._seen[client] = max(revision, self._seen.pop(client, 0))  # now the most recent entry
+        # Remove and reinsert the client, so that it becomes the last to be evicted.
+        self._seen[client] = max(revision, self._seen.pop(client, 0))
         if len(self._seen) > CLIENTS_MAX:
             self._seen.popitem(last=False)
 
     def wrote(self, key: bytes, range_end: bytes = b"") -> None:
-        """Evict the entries that overlap a write. Called before and after the write."""
+        """Evict the cached responses whose key range overlaps the written key or range.
+
+        The proxy calls this method both before and after it forwards a write.
+        """
         self.written += 1
         write = (key, range_end)
         self._writes.append(write)

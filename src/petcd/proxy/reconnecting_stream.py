@@ -31,8 +31,8 @@ NO_LEADER = "etcdserver: no leader"
 RETRIED = frozenset((CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN))
 """The status codes with which a member ends a stream when it stops or has no leader."""
 WAIT_S_MIN, WAIT_S_MAX = 0.05, 1.0
-"""The minimum and maximum wait, in seconds, after all members have been tried. The wait doubles
-each time, and is reset when a member responds."""
+"""The minimum and maximum backoff, in seconds, before the stream tries all members again after none
+of them worked. The backoff doubles each time, and is reset when a member responds."""
 
 
 class StreamOwner(Protocol):
@@ -91,7 +91,8 @@ class ReconnectingStream:
         self._task = asyncio.get_running_loop().create_task(self._run())
 
     def send(self, message: bytes) -> None:
-        """Send a request message. Valid only between `opened` and `lost`."""
+        """Send a request message. The stream's owner may call this method only after its `opened`
+        callback and before its `lost` callback."""
         assert self._call is not None
         self._call.send(message)
 
@@ -150,7 +151,9 @@ class ReconnectingStream:
         call.on_message = self._received
         call.on_end = partial(ended.set_result, None)
         self._owner.opened()
-        if call.status is None:  # On a closing connection the call has already ended.
+        # If the connection was already closing, the call has ended and there is nothing to wait
+        # for.
+        if call.status is None:
             await ended
         self._call = None
         self._owner.lost()

@@ -69,7 +69,10 @@ class ClientWatch(Protocol):
     source: MemberWatch | None
 
     def created(self, response: WatchResponse) -> bool:
-        """Handle the watch's creation on the member. Returns False to have the watch removed."""
+        """Handle the member's confirmation that the watch was created.
+
+        If this method returns False, the caller removes the watch.
+        """
         ...
 
     def refused(self, response: WatchResponse) -> None:
@@ -86,7 +89,8 @@ class ClientWatch(Protocol):
 
 
 class SharedResponse:
-    """A response for several watches. Everything except the watch ID is encoded only once."""
+    """A watch response that is sent to several client watches. Everything except the watch ID is
+    encoded only once."""
 
     __slots__ = ("_head", "_tail", "message")
 
@@ -152,7 +156,8 @@ class SharedWatches:
         self._watches: dict[int, MemberWatch] = {}
         self._by_selection: dict[Selection, list[MemberWatch]] = {}
         self._creating: deque[tuple[MemberWatch, int]] = deque()
-        """Pending create requests, each with its start revision."""
+        """The watches whose create requests the member has not answered yet, each with the
+        requested start revision."""
         self._progress_callbacks: dict[Callable[[ResponseHeader], None], None] = {}
         self._is_open = False
 
@@ -209,7 +214,8 @@ class SharedWatches:
         self._is_open = True
         self._creating.clear()
         for watch in self._watches.values():
-            # Skip history that no remaining client needs: it may have been compacted.
+            # Resume at the lowest revision that a client still needs, because older revisions may
+            # have been compacted.
             first = min([client.position for client in watch.clients])
             watch.position = max(watch.position, first)
             self._create(watch, watch.position)
@@ -261,9 +267,9 @@ class SharedWatches:
         self._join(watch.selection)
         if watch.clients and start > now:
             self._recreate(watch, 0)
-        # The replacement for a watch with a future start revision began at the current revision,
-        # but the cluster has already reached `watch.position`. Restart from there, so that no event
-        # is missed.
+        # The client asked for a future start revision, so the proxy created the member's watch at
+        # the current revision instead. Meanwhile the cluster has reached the requested revision,
+        # `watch.position`. Recreate the watch from that revision, so that no event is missed.
         elif watch.clients and not start and watch.position <= now:
             self._recreate(watch, watch.position)
 
@@ -313,7 +319,8 @@ class SharedWatches:
     # -- merging -----------------------------------------------------------------------------------
 
     def _join(self, selection: Selection) -> None:
-        """Merge the watches with this selection that have caught up with the current revision."""
+        """Among the watches on the member that have the key range and options of `selection`, merge
+        those that have caught up with the current revision into one watch."""
         alike = self._by_selection.get(selection, ())
         if len(alike) < 2:
             return

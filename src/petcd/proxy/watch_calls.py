@@ -102,8 +102,11 @@ class _SharedStream:
         self._time = asyncio.get_running_loop().time
         self._report_no_leader_at: float | None = None
         """The event loop time from which clients that require a leader get the "no leader" error.
-        None while a member serves the stream. Set to infinity when no member is reachable, so that
-        clients wait instead of failing until a member serves the stream again."""
+
+        The value is None while a member serves the stream. It becomes infinity when no member is
+        reachable, and stays so until a member serves the stream again. During that time, clients
+        wait instead of failing.
+        """
         self._stream: ReconnectingStream = ReconnectingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,

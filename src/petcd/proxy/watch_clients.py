@@ -80,7 +80,8 @@ class ClientWatch:
         return self.stream.created(self, response)
 
     def refused(self, response: WatchResponse) -> None:
-        # etcd's members add the status prefix to the reason, but etcd's proxy does not.
+        # An etcd member starts the cancel reason with "rpc error: code = ... desc = ". etcd's proxy
+        # does not, so remove that prefix.
         reason = plain_reason(response.cancel_reason)
         self.stream.refused(self, response.header, reason, response.compact_revision)
 
@@ -108,7 +109,7 @@ class ClientWatch:
             # UNAVAILABLE makes the client reconnect, authenticate and resume from its revision.
             self.stream.call.end(UNAVAILABLE, f"httpproxy: cannot resume the watch: {reason}")
             return
-        self.is_over = True  # Its ID stays in use until the client also cancels the watch.
+        self.is_over = True  # The watch's ID stays in use until the client also cancels the watch.
         response.created, response.watch_id = False, self.watch_id
         self.stream.send(response.encode())
 
@@ -191,7 +192,11 @@ class WatchClient:
     # -- results of create requests ----------------------------------------------------------------
 
     def created(self, watch: ClientWatch, response: WatchResponse) -> bool:
-        """Confirm to the client that a watch was created. Returns False if its ID is in use."""
+        """Confirm to the client that a watch was created, and return True.
+
+        If the client asked for a watch ID that is already in use, reject the watch instead and
+        return False.
+        """
         if watch.asked_id in self._watches and watch.asked_id:
             self.refused(watch, response.header, REASON_DUPLICATE_ID)
             return False

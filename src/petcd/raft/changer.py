@@ -150,7 +150,10 @@ def _remove(config: GroupConfig, progress: dict[int, Progress], node: int) -> No
 
 
 def _checked(config: GroupConfig, progress: dict[int, Progress]) -> Configuration:
-    """Check the invariants and return the arguments. An empty configuration is allowed."""
+    """Check the invariants of a configuration, and return `config` and `progress` unchanged.
+
+    Raises `ConfChangeRejected` if an invariant is violated. An empty configuration is allowed.
+    """
     voters = config.voters
     for group in (voters.ids(), config.learners, config.learners_next):
         for one in group:

@@ -186,7 +186,10 @@ class Raft:
         self.msgs.append(message)
 
     def append_entries(self, entries: list[Entry]) -> None:
-        """Append entries of the current term. They count toward the quorum once persisted."""
+        """Append entries of the current term to the leader's own log.
+
+        The leader's copy counts toward the quorum only after it has been persisted.
+        """
         last = self.log.append(entries)
         self.msgs_after_append.append(Message(_APP_RESP, self.id, self.id, self.term, 0, last))
 
@@ -243,10 +246,10 @@ class Raft:
             broken(f"invalid transition [{STATE_NAMES[state][5:].lower()} -> {to}]")
 
     def _reset(self, term: int) -> None:
-        """Reset the state that belongs to a role, at the start of a role change.
+        """Reset the role-specific state, such as the known leader, at the start of a role change.
 
-        Waiting reads are dropped and their callers retry. A node must never confirm a read that it
-        received during an earlier period as leader.
+        Pending linearizable reads are dropped, and their callers retry. A node must never confirm a
+        read that it received during an earlier period as leader.
         """
         if self.term != term:
             self.term = term

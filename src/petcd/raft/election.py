@@ -102,7 +102,7 @@ def handle_vote_request(r: Raft, m: Message) -> None:
     node's term, so that a candidate with an older term learns the current term.
     """
     can_vote = (
-        r.vote == m.from_  # a repeat of the vote already cast
+        r.vote == m.from_  # This node has already voted for this candidate.
         or (r.vote == 0 and r.lead == 0)
         or (m.type == MessageType.PRE_VOTE and m.term > r.term)
     )

@@ -59,9 +59,10 @@ def _record_leader_contact(r: Raft, m: Message) -> None:
 def handle_append(r: Raft, m: Message) -> None:
     """Append the leader's entries, or reject them with a hint of where the logs may match.
 
-    The hint is the last index at or before `m.index` whose term is at most `m.log_term`. This
-    node's entries after the hint, up to `m.index`, have terms above `m.log_term`, but the leader's
-    entries at those indexes do not. Those entries cannot match, so the leader need not probe them.
+    The hint is the last index at or before `m.index` whose term is at most `m.log_term`. Between
+    the hint and `m.index`, this node's entries have terms above `m.log_term`, whereas the leader's
+    entries have terms of at most `m.log_term`. The two logs cannot match at those indexes, so the
+    leader need not probe them.
     """
     log = r.log
     if m.index < log.committed:

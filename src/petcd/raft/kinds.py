@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import Final
 
 NONE: Final = 0
-"""Placeholder ID for no leader, no vote or no transferee."""
+"""The node ID that means "no node": there is no leader, no vote, or no target of a leadership
+transfer."""
 
 LOCAL_APPEND_THREAD: Final = (1 << 64) - 1
 """Target of `STORAGE_APPEND` messages (asynchronous storage writes)."""

@@ -89,7 +89,8 @@ def _step_about_peer(r: Raft, m: Message) -> None:
 
 
 def propose(r: Raft, entries: list[Entry]) -> None:
-    """Append proposed entries and replicate them. Only their type and data are used.
+    """Append proposed entries and replicate them. Only each entry's type and data are used; the
+    leader assigns the term and index.
 
     Raises `ProposalDropped` during a leadership transfer, after this node was removed, or if too
     many bytes are uncommitted. A configuration change that is not allowed at this point is replaced
@@ -114,7 +115,8 @@ def propose(r: Raft, entries: list[Entry]) -> None:
 
 
 def propose_data(r: Raft, payloads: list[bytes]) -> None:
-    """Append and replicate normal payloads. This is the fast path of `propose`."""
+    """Append one normal entry (not a configuration change) for each payload, and replicate the
+    entries. This is the fast path of `propose`."""
     if not payloads:
         broken(f"{r.id:x} stepped empty MsgProp")
     _check_accepts_proposals(r)
@@ -269,7 +271,8 @@ def _handle_rejection(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
-    """Mark the follower as active and count its response toward waiting reads.
+    """Handle a heartbeat response: mark the follower as active, and count the response toward the
+    quorum that confirms pending linearizable reads.
 
     If the follower lacks entries or is in the PROBE state, the leader also sends it an append, even
     if that append has no entries. This restarts replication if earlier appends were lost.
@@ -281,11 +284,11 @@ def _handle_heartbeat_resp(r: Raft, m: Message, progress: Progress) -> None:
 
 
 def _handle_snapshot_status(r: Raft, m: Message, progress: Progress) -> None:
-    """Handle the caller's report on a sent snapshot.
+    """Handle the application's report of whether a snapshot was successfully sent to a follower.
 
-    In both cases, appends to the follower stay paused until the follower responds. After a success,
-    the leader expects the acknowledgement of the snapshot. After a failure, the next heartbeat
-    response ends the pause.
+    Whether the transfer succeeded or failed, appends to the follower stay paused until the follower
+    responds. After a success, the leader waits for the follower to acknowledge the snapshot. After
+    a failure, the next heartbeat response ends the pause.
     """
     if progress.state != ProgressState.SNAPSHOT:
         return

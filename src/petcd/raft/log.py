@@ -149,8 +149,11 @@ class RaftLog:
         return self._extend(entries, hi, max_size)
 
     def _extend(self, entries: list[Entry], hi: int, max_size: int) -> list[Entry]:
-        """Extend `entries`, which end where the unstable tail starts, with the unstable entries
-        before index `hi`, as long as the total stays within `max_size` bytes."""
+        """Return `entries` followed by the unstable (not yet persisted) entries before index `hi`.
+
+        `entries` must end just before the first unstable entry. Unstable entries are added only
+        while the total size stays within `max_size` bytes.
+        """
         unstable = self.unstable.slice(self.unstable.offset, hi)
         if max_size >= NO_LIMIT:
             return entries + unstable
@@ -217,7 +220,8 @@ class RaftLog:
         return last_new
 
     def _find_conflict(self, entries: list[Entry]) -> int:
-        """Return the index of the first entry that is missing or has a different term, or 0."""
+        """Return the index of the first of `entries` that this log lacks or holds with a different
+        term. Return 0 if the log already contains all of them."""
         last = self.last_index()
         for entry in entries:
             if entry.index > last:

@@ -106,7 +106,8 @@ class Progress:
         self.inflights.clear()
 
     def become_probe(self) -> None:
-        """Enter PROBE. Probing starts after `match`, or after the snapshot that was sent."""
+        """Enter PROBE. The next append starts after index `match`, or, if the node was in SNAPSHOT
+        and the snapshot's index is higher, after that index."""
         base = self.match
         if self.state == _SNAPSHOT and self.pending_snapshot > base:
             base = self.pending_snapshot
@@ -143,8 +144,10 @@ class Progress:
 
     def can_bump_commit(self, commit: int) -> bool:
         """Return whether sending the commit index `commit` could advance the node's commit index.
-        It cannot if the node was already sent `commit`, or a commit index that covers every entry
-        sent to the node."""
+
+        The result is False if the node was already sent a commit index of at least `commit`, or a
+        commit index that covers every entry sent to the node.
+        """
         return commit > self.sent_commit and self.sent_commit < self.next - 1
 
     def acknowledge(self, index: int) -> bool:
@@ -171,7 +174,10 @@ class Progress:
         return self.state == _SNAPSHOT and self.match + 1 >= first_index
 
     def resume_after(self, index: int, first_index: int) -> None:
-        """Resume replication after an ack of `index`. The leader's log starts at `first_index`."""
+        """Resume replication after the node has acknowledged the entries up to `index`.
+
+        `first_index` is the index of the first entry in the leader's log.
+        """
         if self.state == _PROBE:
             self.become_replicate()
         elif self.can_leave_snapshot(first_index):
@@ -218,7 +224,8 @@ class Progress:
         self.flow_paused = True
 
     def unreachable(self) -> None:
-        """Record that the node is unreachable, so the appends in flight are probably lost."""
+        """Record that the node is unreachable. If it is in REPLICATE, switch to PROBE, because the
+        appends in flight are probably lost."""
         if self.state == _REPLICATE:
             self.become_probe()
 
