@@ -29,7 +29,10 @@ class Rows(Protocol):
     """Ordered scans over a backend or over a read view of a backend."""
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None) -> Iterator[Row]:
-        """Yield the rows with ``start <= key < end`` in order. `end` None means no upper bound."""
+        """Yield the rows with ``start <= key < end`` in key order.
+
+        If `end` is None, the range has no upper bound.
+        """
         ...
 
     def scan_chunks(
@@ -60,11 +63,12 @@ class Buckets(Lookup, Rows, Protocol):
         ...
 
     def scan(self, bucket: bytes, start: bytes, end: bytes | None, limit: int = 0) -> Iterator[Row]:
-        """Yield the rows with ``start <= key < end`` in order, including pending writes.
+        """Yield the rows with ``start <= key < end`` in key order, including uncommitted writes.
 
-        `end` None means no upper bound, and `limit` 0 means no limit. The iterator remains valid
-        across other calls. It reads ahead in chunks, and sees later writes that are beyond its
-        current chunk.
+        If `end` is None, the range has no upper bound. If `limit` is 0, the number of rows is
+        unlimited. The caller may use other backend methods while iterating. The iterator reads rows
+        ahead in chunks, so it sees a write made during the iteration if the written key sorts after
+        the chunk that it has already read.
         """
         ...
 

@@ -79,8 +79,8 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
         UNAVAILABLE,
         "etcdserver: request timed out, possibly due to connection lost",
     ),
-    # The code is DATA_LOSS because no etcd client retries that code automatically. A retry would
-    # apply the write twice.
+    # This error has the code DATA_LOSS because no etcd client retries that code automatically. The
+    # write has already been applied, so a retry would apply it a second time.
     member.ResponseLost: (
         DATA_LOSS,
         "petcd: the write was applied, but its response was lost because the member installed a "

@@ -1,4 +1,4 @@
-"""The plain HTTP endpoints of the client port: health, version, metrics.
+"""The HTTP (non-gRPC) endpoints of the client port, such as health, version and metrics.
 
     /health              {"health":"true","reason":""}, or 503 with the reason
     /livez, /readyz      "ok", or 503 with one line per check; ?verbose, ?exclude=NAME
@@ -298,9 +298,9 @@ class Origins:
         else:
             origin = (request.header(b"origin") or b"").decode("latin-1")
             found = cors_headers(origin) if origin in self._origins else []
-        # Requests to /v3/keys, a petcd extension, may also send If-Match and If-None-Match. A
-        # second Access-Control-Allow-Headers header can allow them, because browsers merge repeated
-        # headers.
+        # Requests to /v3/keys, a petcd extension, may also send the headers If-Match and
+        # If-None-Match. The response allows these two in a second Access-Control-Allow-Headers
+        # header. That works because browsers merge repeated headers.
         return [*found, _CONDITIONS] if found and request.target.startswith("/v3/keys") else found
 
 

@@ -116,13 +116,18 @@ class Leases(Protocol):
     """Lease operations that only the leader can serve. A follower forwards them to the leader."""
 
     def renew(self, lease_id: int, finish: Finish, context: Any) -> None:
-        """Renew a lease. The outcome is its TTL in seconds, or 0 if the lease does not exist."""
+        """Renew a lease.
+
+        The outcome passed to `finish` is the lease's TTL in seconds, or 0 if the lease does not
+        exist.
+        """
         ...
 
     def time_to_live(self, lease_id: int, keys: bool, finish: Finish, context: Any) -> None:
-        """Look up a lease. The outcome is ((remaining TTL, granted TTL), keys) or LeaseNotFound.
+        """Look up a lease's TTL and, if `keys` is true, the keys attached to the lease.
 
-        The keys are listed only if `keys` is true.
+        The outcome passed to `finish` is the tuple ((remaining TTL, granted TTL), attached keys),
+        or a LeaseNotFound error.
         """
         ...
 
@@ -185,7 +190,11 @@ class Logins(Protocol):
         ...
 
     def issue(self, user: str, login: Login) -> str:
-        """Return the token for a user whose login entry was applied. Raises LoginFailed."""
+        """Return the token for a user, after the Raft entry of the user's login was applied.
+
+        Raises LoginFailed if this member cannot issue tokens, for example because it has no private
+        key to sign JWTs.
+        """
         ...
 
     def identity(self, token: str) -> Identity:
@@ -203,7 +212,10 @@ class Callers(Protocol):
 
     @property
     def are_checked(self) -> bool:
-        """Whether authentication is enabled. Check this before calling the other methods."""
+        """Whether authentication is enabled.
+
+        Call the other methods of this interface only while this property is true.
+        """
         ...
 
     def who(self, call: UnaryCall) -> Identity:
@@ -211,7 +223,10 @@ class Callers(Protocol):
         ...
 
     def denial(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
-        """Run `check(user, *what)` for the call's user. Returns the error raised, or None."""
+        """Run the permission check `check(user, *what)`, where `user` is the user who made `call`.
+
+        Returns the AuthError if the user is denied, and None if the user is allowed.
+        """
         ...
 
     def should_retry(self, call: UnaryCall, outcome: object) -> bool:
@@ -262,8 +277,9 @@ class Host(Protocol):
     header_prefix: bytes
     max_request_bytes: int
     max_txn_ops: int
-    # The remaining quota in bytes, refreshed once per Raft cycle (one batch of messages, proposals
-    # and reads). A write that needs at least this many bytes is rejected.
+    # The number of bytes left before the backend reaches its storage quota. The value is refreshed
+    # once per Raft cycle (one batch of messages, proposals and reads). A write that needs at least
+    # this many bytes is rejected.
     headroom_bytes: int
     # The quota for the bytes in use in the backend. A negative value disables the quota.
     quota_bytes: int

@@ -26,10 +26,11 @@ from petcd.wire.kv import DeleteRangeRequest, PutRequest, RequestOp, TxnRequest
 
 
 class AccessRules:
-    """Permission checks. Each returns if the request is allowed, and raises AuthError if not.
+    """The permission checks for each kind of request.
 
-    Use the checks only while authentication is enabled. `keys_of_lease` returns the keys attached
-    to a lease, and no keys for an unknown lease.
+    Each check returns normally if the request is allowed, and raises AuthError otherwise. Use the
+    checks only while authentication is enabled. The callback `keys_of_lease` returns the keys
+    attached to a lease, and no keys for an unknown lease.
     """
 
     __slots__ = ("_keys_of_lease", "_users")

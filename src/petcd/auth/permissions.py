@@ -8,7 +8,11 @@ from petcd.wire.auth import Permission, PermissionType
 
 
 class Permissions:
-    """A user's permissions. `is_root` allows everything, including changes to users and roles."""
+    """A user's permissions.
+
+    If `is_root` is true, the user has the root role and may do everything, including changing users
+    and roles.
+    """
 
     __slots__ = ("_read", "_write", "is_root")
 

@@ -44,10 +44,10 @@ ENABLED, REVISION = b"authEnabled", b"authRevision"
 # length of etcd's database. petcd rejects longer names. An etcd member accepts a longer name from a
 # client, and every etcd member then crashes when it applies the entry.
 NAME_BYTES_MAX = 32_768
-# etcd iterates only over user and role names that sort before this key, and petcd reproduces the
-# effects. A user whose name starts with the byte 0xff is not listed, and keeps a role after the
-# role is deleted. The permissions of that user's roles are ignored, unless the user has the root
-# role.
+# When etcd iterates over all users or roles, it stops at this key, and so misses names that start
+# with the byte 0xff. petcd reproduces the effects of that behavior. A user with such a name is not
+# listed, and keeps a role after the role is deleted. The permissions of that user's roles are
+# ignored, unless the user has the root role.
 NAMES_END = b"\xff"
 ROOT = "root"
 # The role for requests without credentials. Only the v2 API accepts such requests.
@@ -87,7 +87,7 @@ class AuthStore:
         self._permissions.clear()
         self._guest = None
         self._hashes.clear()
-        self.tokens.clear()  # a snapshot may contain a password change that revoked tokens
+        self.tokens.clear()  # a snapshot may include a password change, which invalidates tokens
         self.enabled = self._backend.get(AUTH, ENABLED) == b"\1"
         self.revision = int.from_bytes(self._backend.get(AUTH, REVISION) or b"", "big") or 1
 
@@ -139,7 +139,11 @@ class AuthStore:
             raise e.PermissionDenied
 
     def as_root(self) -> Identity:
-        """Return the identity for entries that the member proposes on its own behalf."""
+        """Return the identity to put into Raft entries that the member proposes for itself.
+
+        This is the root user while authentication is enabled, and the empty identity `NOBODY`
+        otherwise.
+        """
         return Identity(ROOT, self.revision) if self.enabled else NOBODY
 
     def _cached_permissions(self, name: str) -> Permissions | None:

@@ -156,7 +156,7 @@ class Found:
 
     @property
     def groups(self) -> list[Group]:
-        """The groups in the path, including the target if it is a group."""
+        """The command groups in `path`, including the last element if that is a group."""
         return [node for node in self.path if isinstance(node, Group)]
 
     def inherited(self) -> list[Flag]:

@@ -58,7 +58,11 @@ def _name_of(program: str) -> str:
 
 
 def _quoted(text: str) -> str:
-    """Single-quote `text`. Removing backslashes and quotes makes the result valid in any shell."""
+    """Return `text` in single quotes, for use in a shell script.
+
+    Backslashes and single quotes are removed from `text`, so that the result is valid in every
+    shell without escaping.
+    """
     return "'" + text.replace("\\", "").replace("'", "") + "'"
 
 

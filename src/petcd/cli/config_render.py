@@ -102,7 +102,7 @@ def _config_file(session: Session, warn: Callable[[str], None]) -> str:
 
 @contextmanager
 def _exit_codes() -> Iterator[None]:
-    """Convert a reader's exceptions to CommandError with the matching exit code."""
+    """Convert errors from reading keys to a CommandError with the matching exit code."""
     try:
         yield
     except (Unreachable, OutageTooLong) as error:
@@ -125,7 +125,8 @@ def _open_reader(
         return
     page_timeout_s = timeout_s if "command-timeout" in session.flags.given else LATER_TIMEOUT_S
     try:
-        # Do not log failed attempts, because the reader expects some requests to be denied.
+        # The empty logger name turns off the logging of failed requests. `V3Reader` expects some of
+        # its requests to be denied, so those failures are not worth logging.
         channel = session.open_channel(session.endpoint_texts, "")
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None

@@ -102,11 +102,15 @@ class AuthHandler:
 
     @staticmethod
     def _enable(exchange: Exchange, context: None, old_member: object) -> None:
-        """Enable authentication, unless `old_member` is an error about a member that is too old.
+        """Enable authentication, unless a member's version is too old to support it.
 
-        To match v2 semantics, this first grants the root role to the root user, and creates a guest
-        role with full access if there is no guest role. Clients without credentials have the guest
-        role's permissions, so they keep full access until an administrator changes that role.
+        `old_member` is the result of the version check: an exception if a member is too old, in
+        which case the request fails.
+
+        To match v2 semantics, this method first grants the root role to the root user, and creates
+        a guest role with full access if there is no guest role. Clients without credentials have
+        the guest role's permissions, so they keep full access until an administrator changes that
+        role.
         """
         if isinstance(old_member, Exception):
             exchange.fail(Failure(409, str(old_member)))

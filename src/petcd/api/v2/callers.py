@@ -185,7 +185,11 @@ class _AccessCheck:
         host.read(_recheck, self)
 
     def recheck(self, failure: object) -> None:
-        """After the linearizable read, check again if users or roles changed; otherwise reject."""
+        """Continue with a denied request after the linearizable read has finished.
+
+        If the read succeeded and users or roles have changed since the denial, repeat the access
+        check. Otherwise reject the request with the original error.
+        """
         assert self._rejection is not None
         if failure is None and self._callers.users.revision != self._revision:
             self.begin()

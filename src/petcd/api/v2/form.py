@@ -43,7 +43,11 @@ class BadEscape(ValueError):
 
 
 class Form:
-    """The name=value pairs of a form. If the form is malformed, it is empty and `error` is set."""
+    """The name=value pairs of a query string or URL-encoded body.
+
+    If the input has an invalid percent escape, the form has no pairs and `error` holds the error
+    message.
+    """
 
     __slots__ = ("_fields", "_unsplit", "error")
 
@@ -110,9 +114,10 @@ def _decoded(text: bytes) -> bytes:
 
 
 def _decoded_names(pairs: bytes) -> bytes:
-    """Decode all escapes except those for %, & and =, which would be mistaken for syntax.
+    """Decode the percent escapes in a form's text, except the escapes for %, & and =.
 
-    `Form.get` decodes these three escapes when it returns a value.
+    Once decoded, those three characters would be mistaken for the form's own syntax. `Form.get`
+    decodes their escapes when it returns a value.
     """
     for kept in (b"%25", b"%26", b"%3D", b"%3d"):
         pairs = pairs.replace(kept, b"%25" + kept[1:])

@@ -31,19 +31,27 @@ def node_json(node: Node, now_ns: int) -> bytes:
 
 
 def text_at(fragment: Fragment, now_ns: int) -> bytes:
-    """Return the bytes of a piece of JSON, with any remaining TTL computed from `now_ns`."""
+    """Return a JSON fragment as bytes.
+
+    If the fragment has a TTL field, the field is set to the time that remains at Unix time
+    `now_ns`.
+    """
     return fragment if isinstance(fragment, bytes) else fragment.at(now_ns)
 
 
 def leaf_of(node: Node) -> Fragment:
-    """Return the JSON fragment for a node without its children. `text_at` fills in any TTL."""
+    """Return the JSON fragment for a node without its children.
+
+    If the node expires, its remaining TTL is not yet in the fragment. `text_at` inserts it when it
+    converts the fragment to bytes.
+    """
     if node.value is not None and not node.expiration_ns:
         return file_json(node.path, node.value, node.modified, node.created)
     return _fragment(node, closing_of(node))
 
 
 def opening_of(node: Node) -> Fragment:
-    """Return the JSON fragment with the fields that precede a directory's children."""
+    """Return the start of a directory's JSON object: the fields that precede its children."""
     return _fragment(node, b"")
 
 

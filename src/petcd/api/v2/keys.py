@@ -144,7 +144,11 @@ class KeysHandler:
         return True
 
     def _plain_body(self, path: bytes) -> bytes:
-        """Return the response body for a file without a TTL, or b"" for any other path."""
+        """Return the body of the response to a GET of `path`, and cache the body if it is small.
+
+        This fast path serves only an existing file (a v2 key that is not a directory) that has no
+        TTL. For any other path, the result is b"".
+        """
         kv = self._store.get(path)
         if kv is None:
             return b""
@@ -202,7 +206,10 @@ class KeysHandler:
         respond: HttpResponder,
         more: Sequence[Header],
     ) -> None:
-        """Handle any request. `path` is the decoded part of the path after the prefix."""
+        """Handle a request under /v2/keys without using a fast path.
+
+        `path` is the percent-decoded part of the URL path after /v2/keys.
+        """
         method = request.method
         if method not in _METHODS:
             send_not_allowed(respond, ",".join(_METHODS), more)
@@ -258,10 +265,10 @@ class KeysHandler:
     def _propose_if_allowed(self, write: tuple[int, bytes, Context], rejection: object) -> None:
         """After a linearizable read, propose a v2 write, or fail it if v2 writes are not allowed.
 
-        v2 writes are rejected while the cluster may contain etcd members. Each petcd member
-        identifies itself as petcd in a Raft entry. The linearizable read ensures that this member
-        has applied all such committed entries, so that it does not reject the write because of
-        stale information.
+        v2 writes are rejected while the cluster may contain etcd members. To show that it is not an
+        etcd member, each petcd member announces itself in a Raft entry. The linearizable read
+        ensures that this member has applied all committed announcements, so that it does not reject
+        the write because of stale information.
         """
         request_id, body, context = write
         is_refused = self._host.member.membership.v2_writes == REFUSED

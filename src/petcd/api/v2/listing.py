@@ -36,9 +36,10 @@ from petcd.slices import SLICE_BYTES
 
 # The number of keys that one call of `Listing.step` processes. Each key takes 4 to 8 microseconds.
 SLICE_KEYS: Final = 250
-# In addition to SLICE_KEYS, each call of `Listing.step` processes as many keys as have changed
-# since the previous call, so that the backlog of changed keys cannot grow. This constant limits
-# that extra number. It equals the maximum number of puts in one event-loop iteration.
+# In addition to SLICE_KEYS keys, each call of `Listing.step` processes one extra key for each key
+# that has changed since the previous call, so that the backlog of changed keys cannot grow. This
+# constant is the maximum number of extra keys per call. It equals the maximum number of puts in one
+# event-loop iteration.
 ARRIVED_KEYS_MAX: Final = 1_000
 # The budget for rebuilding the chunks' JSON in one call of `Listing.step`, in the cost units that
 # `Chunk.join` returns. It corresponds to about half a millisecond.
@@ -121,7 +122,11 @@ class Listing:
         return self._fragments
 
     def begin(self, now_ns: int) -> None:
-        """Set the Unix time from which remaining TTLs are computed until the next `begin`."""
+        """Prepare the listing for a request made at Unix time `now_ns`.
+
+        The remaining TTLs in the listing are computed as of that time, until `begin` is called
+        again.
+        """
         self._now_ns = now_ns
         self._arrived = 0
         self._fragments.forget_times()
@@ -156,7 +161,7 @@ class Listing:
     # -- internals----------------------------------------------------------------------------
 
     def _is_slice_full(self) -> bool:
-        """Return whether the current call of `step` has reached its limit on added bytes."""
+        """Return whether the listing has grown by SLICE_BYTES during the current call of `step`."""
         return self._fragments.memory_bytes >= self._full_at_bytes
 
     def _make_due(self, key: bytes) -> None:

@@ -29,13 +29,15 @@ from typing import Final
 OPEN, LEAF, CLOSE = 0, 1, 2
 NONE: Final = -1
 
-# A chunk with several fragments is split in two when it exceeds either limit.
+# A chunk is split in two when it has more than CHUNK_FRAGMENTS_MAX fragments or more than
+# CHUNK_BYTES_MAX bytes. A chunk with only one fragment is never split.
 CHUNK_FRAGMENTS_MAX: Final = 512
 CHUNK_BYTES_MAX: Final = 256 << 10
 # The memory that a fragment uses in addition to its sort key and its JSON. The JSON is stored
 # twice: in the fragment, and in the chunk's concatenated bytes.
 _FRAGMENT_OVERHEAD_BYTES: Final = 80
-# The estimated cost of joining a chunk is one unit per fragment, plus one per this many bytes.
+# `Chunk.join` estimates the work of concatenating a chunk's fragments in cost units: one unit for
+# each fragment, plus one unit for every _BYTES_PER_COST bytes.
 _BYTES_PER_COST: Final = 1024
 
 # The separator between two fragments, indexed by first kind * 3 + second kind.
@@ -74,7 +76,11 @@ Fragment = bytes | Timed
 
 
 def order_of(path: bytes) -> bytes:
-    """Return the sort key of a path. A slash sorts before every other byte."""
+    """Return the sort key of a path.
+
+    The sort key encodes each slash so that it sorts before every other byte. Paths are thus ordered
+    segment by segment.
+    """
     if b"\0" in path or b"\1" in path:
         path = path.replace(b"\1", b"\1\2").replace(b"\0", b"\1\1")
     return path.replace(b"/", b"\0")
@@ -220,7 +226,11 @@ class Fragments:
         return chunk.kinds[at] if at < len(chunk.orders) and chunk.orders[at] == order else NONE
 
     def is_empty_directory(self, order: bytes) -> bool:
-        """Return whether the fragment at `order` is an OPEN followed directly by a CLOSE."""
+        """Return whether `order` is the sort key of a directory that has no children.
+
+        In the listing, the OPEN fragment of such a directory is followed directly by its CLOSE
+        fragment.
+        """
         if self.kind_at(order) != OPEN:
             return False
         number = bisect_right(self._firsts, order) - 1
@@ -255,9 +265,10 @@ class Fragments:
         return False
 
     def parts(self, opening: bytes, closing: bytes) -> list[bytes]:
-        """Return the directory's JSON as byte strings, from `opening` to `closing`.
+        """Return the directory's JSON as a list of byte strings.
 
-        Call this only after `join` has returned False.
+        The list starts with `opening` and ends with `closing`, which are the parts of the JSON
+        before and after the directory's children. Call this only after `join` has returned False.
         """
         parts = [opening]
         last = OPEN

@@ -28,10 +28,12 @@ LISTINGS_MAX: Final = 16
 # The memory limit for all listings together. A listing of 100,000 files with short values uses a
 # third of this limit.
 MEMORY_BYTES_MAX: Final = 96 << 20
-# A sweep runs at this interval and drops each listing that was not requested since the last one.
+# The interval between calls of `Listings.sweep`, which drops each cached listing that no client has
+# requested since the previous call.
 SWEEP_INTERVAL_S: Final = 60.0
-# The number of chunks of a dropped listing that one call of `Listings.step` frees. They hold about
-# 10,000 JSON fragments, and freeing them takes half a millisecond.
+# A listing that was dropped from the cache is freed gradually, this many chunks per call of
+# `Listings.step`. That many chunks hold about 10,000 JSON fragments, and freeing them takes half a
+# millisecond.
 FREED_CHUNKS: Final = 24
 # The maximum number of waiting requests that receive a finished listing in one time slice.
 RESPONSES_MAX: Final = 8
@@ -133,7 +135,11 @@ class Listings:
                 self._drop(known)
 
     def forget_all(self, revision: int) -> None:
-        """Invalidate all listings, because the store reached `revision` through unknown changes."""
+        """Invalidate all cached listings.
+
+        Call this when the store has reached `revision` and the caller cannot tell which keys
+        changed.
+        """
         self._revision = revision
         for known, listing in list(self._listings.items()):
             if listing.waiters:

@@ -72,7 +72,11 @@ class RoleAccess(NamedTuple):
         return sorted(pattern_of(*keys) for keys, kinds in self.of.items() if kind in kinds)
 
     def granted(self, patterns: Patterns) -> "RoleAccess":
-        """Return a copy with `patterns` granted. Raises AlreadyGranted or BadPattern."""
+        """Return a copy of the role's permissions, with the permissions in `patterns` added.
+
+        Raises AlreadyGranted if the role already has one of them, and BadPattern if a pattern is
+        invalid.
+        """
         after = dict(self.of)
         for kind, pattern in _each(patterns):
             keys = self._keys_of(pattern)
@@ -82,9 +86,9 @@ class RoleAccess(NamedTuple):
         return RoleAccess(after)
 
     def revoked(self, patterns: Patterns) -> "RoleAccess":
-        """Return a copy with `patterns` revoked. Raises BadPattern.
+        """Return a copy of the role's permissions, with the permissions in `patterns` removed.
 
-        A pattern that the role does not have is ignored.
+        A pattern that the role does not have is ignored. Raises BadPattern if a pattern is invalid.
         """
         after = dict(self.of)
         for kind, pattern in _each(patterns):

@@ -25,7 +25,11 @@ class AppendStats(Protocol):
 
 
 class StatsHandler:
-    """Handles /v2/stats/*. It reports the time of its own creation as the member's start time."""
+    """Handles requests under /v2/stats/.
+
+    The start time that the statistics report for the member is the time when this handler was
+    created.
+    """
 
     def __init__(
         self, host: Host, clock_ns: Callable[[], int], appends: AppendStats | None = None

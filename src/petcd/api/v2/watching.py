@@ -106,7 +106,11 @@ class Watching:
                 yield
 
     def _begin(self, parsed: KeysRequest) -> tuple[int, int]:
-        """Return the start index, and how many events at that index the client already has."""
+        """Return the index at which a watch starts, and the number of events to skip at that index.
+
+        The events to skip are those that earlier long polls on the same connection have already
+        returned.
+        """
         index, told = self._left.pop((parsed.peer, parsed.path, parsed.recursive), (0, 0))
         if told and parsed.wait_index == index + 1 and index > self._store.compact_revision:
             return index, told

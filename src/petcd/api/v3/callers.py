@@ -47,7 +47,10 @@ class Callers:
         return known
 
     def denial(self, call: UnaryCall, check: Callable[..., None], *what: Any) -> Exception | None:
-        """Run `check(user, *what)` for the call's user. Returns the AuthError raised, or None."""
+        """Run the permission check `check(user, *what)`, where `user` is the user who made `call`.
+
+        Returns the AuthError if the user is denied, and None if the user is allowed.
+        """
         try:
             check(self.who(call), *what)
         except AuthError as rejection:

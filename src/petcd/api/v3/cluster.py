@@ -71,7 +71,10 @@ class ClusterService:
         self._respond((call, MemberListResponse), outcome)
 
     def member_add(self, call: Call, body: bytes) -> None:
-        """Handle MemberAdd. The response has the new, unstarted member and all members."""
+        """Handle MemberAdd.
+
+        The response contains the new member, which has not started yet, and the full member list.
+        """
         try:
             request = MemberAddRequest.decode(body)
             urls = read_peer_urls(request.peerURLs)

@@ -38,7 +38,11 @@ class HealthService:
             call.reply(HealthCheckResponse(status=ServingStatus.SERVING).encode())
 
     def watch(self, call: Call) -> None:
-        """Handle Watch. Sends the status only once, because it never changes while serving."""
+        """Handle the health service's Watch method.
+
+        The stream reports the health status only once, because the status never changes while the
+        server is running.
+        """
 
         def on_message(body: bytes) -> None:
             try:

@@ -125,7 +125,11 @@ def respond_with(call: CancellableCall, steps: Waits) -> None:
 def handler_of(
     kind: type[MessageT], waits: Callable[[CancellableCall, MessageT], Waits]
 ) -> Callable[[CancellableCall, bytes], Any]:
-    """Return a unary handler that decodes a request of type `kind` and runs `waits` on it."""
+    """Return a unary gRPC handler for a method that is implemented as a generator.
+
+    The handler decodes the request as the message type `kind`, runs the generator `waits(call,
+    request)` to completion, and responds with the message that the generator returns.
+    """
 
     def handle(call: CancellableCall, body: bytes) -> None:
         try:

@@ -1,7 +1,8 @@
 """Internal watches, for services that wait for key changes on behalf of a client.
 
-The callback is not called while the watch hub is distributing events to its streams. The events are
-queued and delivered afterwards, so the callback can safely create and cancel watches.
+A service receives the changes through a callback. That callback never runs while the store's
+`WatchHub` is distributing events to the watch streams. The events are queued and delivered
+afterwards, so the callback can safely create and cancel watches.
 """
 
 from __future__ import annotations

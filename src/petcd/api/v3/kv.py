@@ -59,7 +59,7 @@ from petcd.wire.kv import (
 )
 
 _SERVICE: Final = b"/etcdserverpb.KV/"
-SLASH: Final = 0x2F  # only a key that ends with a slash can be hidden from v3 clients
+SLASH: Final = 0x2F  # only v2 directory markers, which end with "/", are hidden from v3 clients
 # The maximum size of the tag and length that precede a key accepted by `parse_range_key`.
 KEY_HEAD_BYTES_MAX: Final = 3
 # A Range result is a list of buffers of encoded key-value pairs. Up to this many buffers are
@@ -108,7 +108,10 @@ class KvService:
         return header_bytes(self._header_prefix, revision, self._member.node.raft.term)
 
     def _header_now(self) -> bytes:
-        """Return the encoded header field for the current revision, cached between writes."""
+        """Return the encoded `header` field of a response, with the current revision and Raft term.
+
+        The encoding is cached until the revision or the term changes.
+        """
         revision, term = self._store.revision, self._member.node.raft.term
         if revision != self._last_revision or term != self._last_term:
             self._last_revision, self._last_term = revision, term
@@ -131,7 +134,9 @@ class KvService:
         except (DecodeError, MvccError) as error:
             call.fail(*status_of(error))
             return
-        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX  # no other option is possible
+        # `parse_range_key` accepts no option except `serializable`, so a body that is longer than
+        # the encoded key must have that option set.
+        is_serializable = len(body) - len(key) > KEY_HEAD_BYTES_MAX
         if is_serializable or self._member.read_is_confirmed():
             self._respond_key(call, key)
         else:
@@ -355,7 +360,7 @@ class KvService:
             call, lambda: self.txn(call, body), self._rules.check_txn, request
         ):
             return
-        if any(end in body for end in EMPTY_RANGE_ENDS):  # a false match only re-encodes
+        if any(end in body for end in EMPTY_RANGE_ENDS):  # a false match is harmless
             body = request.encode()
         propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
 

@@ -146,7 +146,7 @@ class LeaseService:
         else:
             assert isinstance(outcome, tuple), outcome
             (response.TTL, response.grantedTTL), response.keys = outcome
-        if response.keys:  # listed by the leader; catch up with it before checking permissions
+        if response.keys:  # the keys came from the leader, so catch up before checking permissions
             self._host.read(self._respond_with_keys, (call, response))
         else:
             call.reply(response.encode())

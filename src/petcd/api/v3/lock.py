@@ -34,7 +34,10 @@ class LockService:
         return LockResponse(header=waiter.header, key=waiter.key)
 
     def _unlock(self, call: CancellableCall, request: UnlockRequest) -> Waits:
-        """Handle Unlock. Deletes the key, regardless of which client created it."""
+        """Handle Unlock by deleting the lock key that the request names.
+
+        The key is deleted even if another client created it.
+        """
         delete = DeleteRangeRequest(key=request.key)
         deleted: bytes = yield inner_call(call, self._queues.kv.delete_range, delete)
         return UnlockResponse(header=DeleteRangeResponse.decode(deleted).header)

@@ -190,14 +190,14 @@ class Waiter:
             self._queues.waiting.discard(self)
 
     def _predecessor(self, lost: str) -> Waits:
-        """Return the next older waiter, or None if this waiter is first.
+        """Return the waiter directly ahead of this one in the queue, or None if this one is first.
 
         The result is (that waiter's key, its create revision, the store revision of this read).
         Raises CallError with the message `lost` if this waiter's own key is gone.
 
         The read need not be linearizable. The local store has applied the creation of this waiter's
-        key, and so of all older keys. Any older key that the store lacks has therefore been
-        deleted.
+        key, so it has also applied the creation of every older key. If an older key is missing from
+        the store, that key must therefore have been deleted.
         """
         if self._end is not None:
             raise self._end

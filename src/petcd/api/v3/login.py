@@ -93,7 +93,7 @@ class _Attempt:
 
     def _propose(self, entry: bytes) -> None:
         if not self.has_ended:
-            context = self._call, self  # the slow-request log reads the call from index 0
+            context = self._call, self  # the slow-request log needs the call to come first
             propose_body(self._host, self._call, AUTHENTICATE, entry, _applied, context)
 
     def applied(self, outcome: object) -> None:

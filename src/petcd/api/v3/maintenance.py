@@ -181,7 +181,10 @@ class MaintenanceService:
             call.fail(*status_of(outcome))
 
     def hash_kv(self, call: Call, body: bytes) -> None:
-        """Handle HashKV. For the same history, all petcd and etcd members return the same hash."""
+        """Handle HashKV, which hashes the key-value history up to a revision.
+
+        petcd and etcd members that have the same history return the same hash.
+        """
         try:
             request = HashKVRequest.decode(body)
         except DecodeError as error:

@@ -1,9 +1,9 @@
-"""Proposes and responds to puts without options in batches, one batch per socket read.
+"""Handles puts in batches: the puts that arrive in one socket read are proposed together.
 
-Each put remains its own request and its own Raft entry. The responses are sent together only if the
-batch's entries are applied together, with no other entry between them. Otherwise each put gets its
-response separately. Puts are batched only if they could not fail any check in `KvService.put`, such
-as for permission, size or quota.
+Only puts that set no options are batched. Each put remains its own request and its own Raft entry.
+The responses are sent together only if the batch's entries are applied together, with no other
+entry between them. Otherwise each put gets its response separately. Puts are batched only if they
+are certain to pass every check in `KvService.put`, such as the permission, size and quota checks.
 """
 
 from itertools import repeat
@@ -22,8 +22,11 @@ ENTRY_OVERHEAD_BYTES: Final = 160
 
 
 class PutBatches:
-    """Batches puts. `finish_one` receives the context (call, body) and the outcome of each put that
-    is applied or rejected separately from its batch."""
+    """Proposes puts in batches and responds to them.
+
+    If a put is applied or rejected separately from the rest of its batch, the callback
+    `finish_one((call, body), outcome)` is called to respond to that put.
+    """
 
     def __init__(self, host: Host, finish_one: Finish) -> None:
         self._host = host

@@ -97,7 +97,10 @@ class RangeStreamSender:
         self._resume()
 
     def _whole(self, context: None, outcome: object) -> None:
-        """Send the result of a count or a single-key read as one message."""
+        """Send the whole result as one message, for a request that needs no chunks.
+
+        Such a request only counts keys, or reads a single key.
+        """
         if isinstance(outcome, RangeResult):
             self._send_last(b"".join(outcome.kvs), outcome.revision, outcome.more, outcome.count)
         else:

@@ -46,7 +46,10 @@ def platform_tag(libraries: list[Path]) -> str:
 
 
 def macos_tag(platform: str, libraries: list[bytes]) -> str:
-    """Returns the tag on macOS. `platform` is Python's own, such as `macosx-11.0-arm64`."""
+    """Return the wheel's platform tag on macOS.
+
+    `platform` is the platform name that Python reports, such as `macosx-11.0-arm64`.
+    """
     _, release, architecture = platform.split("-")
     found = {MACH_O_ARCHITECTURES.get(library[:8], "") for library in libraries} - {""}
     if len(found) == 1:

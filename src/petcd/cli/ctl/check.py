@@ -94,7 +94,11 @@ class Check:
             )
 
     def drive(self, load: Load, key_bytes: int, value_bytes: int, in_seconds: bool) -> Outcome:
-        """Write random keys. The progress line counts seconds if `in_seconds`, else writes."""
+        """Run the workload `load`, writing random keys, and show a progress line.
+
+        Progress is measured in elapsed seconds if `in_seconds` is true, and in the number of writes
+        otherwise.
+        """
         session = self.session
         progress = Progress(
             console=session.console,

@@ -33,10 +33,11 @@ def apply(
     log: Log,
     known: Sequence[str] = (),
 ) -> None:
-    """Set the inherited flags from their variables, as etcdctl does.
+    """Set the global and command-group flags in `inherited` from their `ETCDCTL_*` variables.
 
-    `known` lists other variables that must not cause a warning. If both a flag and its variable are
-    set, logs the conflict and raises Ended.
+    This follows etcdctl's rules. An unrecognized `ETCDCTL_*` variable causes a warning, unless it
+    is listed in `known`. If both a flag and its variable are set, this function logs the conflict
+    and raises Ended, which makes the command exit.
     """
     used = {API_VARIABLE, *known}
     given = {variable_of(flag.name) for flag in inherited if flag.name in flags.given}

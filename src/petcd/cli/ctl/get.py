@@ -92,7 +92,11 @@ def reject_both(flags: FlagSet, one: str, other: str) -> None:
 
 
 def revision_bounds(flags: FlagSet, what: str) -> tuple[int, int]:
-    """Return the values of `--min-<what>-rev` and `--max-<what>-rev`. Raises CommandError."""
+    """Return the values of `--min-<what>-rev` and `--max-<what>-rev`.
+
+    `what` is "create" or "mod". Raises CommandError if both flags are set and the minimum exceeds
+    the maximum.
+    """
     low, high = (max(flags.integer(f"{end}-{what}-rev"), 0) for end in ("min", "max"))
     if low > high > 0:
         raise CommandError(

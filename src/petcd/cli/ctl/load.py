@@ -185,7 +185,10 @@ class LoadDriver:
         return bool(self.load.calls) and self._made + self._waiting >= self.load.calls
 
     def _plan(self, now: float) -> None:
-        """Queue the requests that the target rate makes due by `now`, up to one per client."""
+        """Queue the requests that should have been sent by `now` to keep up the target rate.
+
+        The queue holds at most one request per client. Requests that do not fit are skipped.
+        """
         capacity = self.load.clients - self._waiting
         if not self.load.rate:
             left = self.load.calls - self._made - self._waiting if self.load.calls else capacity

@@ -115,7 +115,10 @@ def watch_key(channel: Channel, key: bytes) -> None:
 
 
 def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
-    """Yield the election's current leader and value, then every change. Raises WatchLost."""
+    """Yield the key and value of the election's leader, and again whenever either changes.
+
+    Raises WatchLost if the server cancels the watch.
+    """
     leader = first_waiter(name)
     while True:
         found = read(channel, leader)
@@ -131,9 +134,10 @@ def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
 
 
 def _puts(channel: Channel, keys: tuple[bytes, bytes], revision: int) -> Iterator[RangeResponse]:
-    """Yield each put from `revision` on. For a single key, stop when the key is deleted.
+    """Watch a key range, and yield each put to it from `revision` on.
 
-    `keys` is a key and a range end. Raises WatchLost.
+    `keys` is the pair (key, range end). If it selects a single key, the iteration stops when that
+    key is deleted. Raises WatchLost if the server cancels the watch.
     """
     watcher = Watcher(channel, persistent=True)
     watcher.create(
@@ -141,7 +145,7 @@ def _puts(channel: Channel, keys: tuple[bytes, bytes], revision: int) -> Iterato
             key=keys[0],
             range_end=keys[1],
             start_revision=revision,
-            progress_notify=True,  # keeps an idle watch's resume revision ahead of compaction
+            progress_notify=True,  # so an idle watch does not resume at a compacted revision
         )
     )
     try:

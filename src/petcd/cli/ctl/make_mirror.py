@@ -168,7 +168,7 @@ def _follow(channel: Channel, names: Names, mirror: Mirror, revision: int) -> No
             key=key,
             range_end=end,
             start_revision=revision,
-            progress_notify=True,  # keeps an idle watch's resume revision ahead of compaction
+            progress_notify=True,  # so an idle watch does not resume at a compacted revision
         )
     )
     while True:

@@ -101,7 +101,10 @@ def run_replace(session: Session) -> None:
 
 
 def _check_others(session: Session, others: list[Member], old: Member) -> None:
-    """Raise CommandError unless the other healthy voters form a quorum without `old`."""
+    """Raise CommandError unless the cluster has a quorum of healthy voters without `old`.
+
+    `old` is the member being replaced, and `others` holds the remaining members.
+    """
     voters = [member for member in others if not member.isLearner]
     needed = (len(voters) + (not old.isLearner)) // 2 + 1
     urls = {url: member.ID for member in voters for url in member.clientURLs}
@@ -116,7 +119,10 @@ def _check_others(session: Session, others: list[Member], old: Member) -> None:
 
 
 def _check_stopped(session: Session, old: Member) -> None:
-    """Raise CommandError if the member is running, for example from another data directory."""
+    """Raise CommandError if `old`, the member being replaced, is still running.
+
+    It could be running from another data directory, for example.
+    """
     for url in old.clientURLs:
         try:
             channel = session.open_channel([url], logger="")

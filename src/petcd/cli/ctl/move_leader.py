@@ -38,7 +38,11 @@ def run(session: Session) -> None:
 
 
 def _find_leader(session: Session) -> tuple[int, Channel] | None:
-    """Find the leader among the endpoints. Return its ID and a channel. Raises ClientError."""
+    """Return the leader's member ID and an open channel to the leader.
+
+    Returns None if none of the endpoints is the leader. Raises ClientError if a request to an
+    endpoint fails.
+    """
     for endpoint in session.endpoint_texts:
         channel = session.open_channel([endpoint])
         status = session.call(

@@ -47,15 +47,18 @@ def _array(items: Sequence[str]) -> str:
 def _flat(header: ResponseHeader | None, *members: str) -> str:
     """Return one JSON object that has the response header's fields at its top level.
 
-    `members` are further fields, already encoded as `"name":value`. etcd's lease commands print
-    this layout instead of a nested `header` object.
+    The lease commands of etcd's etcdctl print this layout instead of a nested `header` object.
+    `members` holds additional JSON fields for the object, each already encoded as `"name":value`.
     """
     inside = message_json(header)[1:-1] if header is not None else ""
     return "{" + ",".join([part for part in (inside, *members) if part]) + "}"
 
 
 class JsonPrinter(Printer):
-    """Prints responses as JSON. In this format, `--hex` changes only the IDs of `member list`."""
+    """Prints responses as JSON.
+
+    In this format, the only effect of `--hex` is that `member list` prints IDs in hexadecimal.
+    """
 
     name = "json"
 

@@ -160,9 +160,10 @@ class Printer:
         self.unsupported()
 
     def member_changed(self, what: str, member_id: int, response: MemberChange) -> None:
-        """Print a membership change.
+        """Print the result of a membership change.
 
-        `what` is "added to", "removed from", "updated in" or "promoted in".
+        `what` is the phrase that describes the change to the cluster in the printed message: "added
+        to", "removed from", "updated in" or "promoted in".
         """
         self.unsupported()
 
@@ -170,7 +171,10 @@ class Printer:
         self.unsupported()
 
     def downgraded(self, what: str, response: DowngradeResponse) -> None:
-        """Print a downgrade response. `what` is the message for the simple format."""
+        """Print a downgrade response.
+
+        `what` is the message to print with `--write-out=simple`.
+        """
         self.unsupported()
 
     def alarms(self, response: AlarmResponse) -> None:
@@ -195,7 +199,10 @@ class Printer:
         self.unsupported()
 
     def access_changed(self, what: str, response: AccessChange) -> None:
-        """Print a change to a user or role. `what` is the message for the simple format."""
+        """Print the result of a change to a user or role.
+
+        `what` is the message to print with `--write-out=simple`.
+        """
         self.unsupported()
 
     def user_get(self, name: str, response: AuthUserGetResponse) -> None:

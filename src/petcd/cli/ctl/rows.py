@@ -70,7 +70,7 @@ def status_rows(found: Sequence[tuple[str, StatusResponse]]) -> list[list[str]]:
 
 
 def hash_rows(found: Sequence[tuple[str, HashKVResponse]]) -> list[list[str]]:
-    """Return one row with the hash per endpoint."""
+    """Return one row per endpoint, with the endpoint and its HashKV hash."""
     return [[endpoint, str(response.hash)] for endpoint, response in found]
 
 

@@ -179,7 +179,10 @@ def run_status(session: Session) -> None:
 
 
 def _verified_status(path: str, console: Console) -> Status:
-    """Return the status of a snapshot or database file, and verify its SHA-256 if present."""
+    """Return the status of a snapshot or database file.
+
+    If the file ends with a SHA-256 checksum, also verify that checksum.
+    """
     size = os.path.getsize(path)
     if is_lmdb(path):
         with read_database_copy(path) as buckets:

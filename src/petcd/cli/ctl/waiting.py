@@ -80,7 +80,7 @@ class Ownership:
         channel, key, wake = dedicated_channel(self._session), self.waiter.key, self._wakeup.wake
 
         def watch() -> None:
-            with suppress(ClientError):  # without the watch, lease renewal still detects expiry
+            with suppress(ClientError):  # if this watch fails, renewals still detect lease expiry
                 watch_key(channel, key)
                 wake()
 

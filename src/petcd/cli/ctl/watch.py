@@ -45,9 +45,10 @@ class Watching:
         self.commands[self.watcher.create(line.request)] = line.command
 
     def show(self, updates: list[WatchUpdate]) -> None:
-        """Print the updates, and run each watch's command, if it has one, for every event.
+        """Print the watch responses in `updates`.
 
-        Raises Ended if a command fails.
+        If a watch was given a command to execute, also run that command once for each of the
+        watch's events. Raises Ended if the command fails.
         """
         console = self.session.console
         for update in updates:
@@ -126,7 +127,10 @@ def _run_interactive(watching: Watching, env_keys: list[str]) -> None:
 
 
 def _wait_for_input(watcher: Watcher, fd: int) -> tuple[list[WatchUpdate], bool]:
-    """Wait for updates or for input on `fd`. Return the updates and whether `fd` is readable."""
+    """Wait until a watch response arrives or the file descriptor `fd` has input.
+
+    Returns the watch responses received, and whether `fd` is readable.
+    """
     if watcher.session.idle and not watcher.is_open:
         poll = select.poll()
         poll.register(fd, select.POLLIN)

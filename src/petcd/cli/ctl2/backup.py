@@ -17,8 +17,10 @@ from petcd.server.start.backup import BackupFailed, BackupPaths, back_up
 from petcd.storage.errors import PidConflict, StorageError
 
 CHILD = "PETCD_BACKUP_CHILD"
-"""The environment variable that marks the child process which retries the backup after a PID
-conflict. The marked child does not start another retry."""
+"""If this process has the same PID as the running member, the backup is retried in a child process.
+
+This environment variable is set for that child, so that the child does not start another retry.
+"""
 
 
 def run(session: Session) -> None:

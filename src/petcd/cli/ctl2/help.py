@@ -43,7 +43,11 @@ def of_group(root: Group, group: Group, help_flag: Flag) -> str:
 
 
 def of_command(path: Sequence[Group | Entry], command: Command) -> str:
-    """Return a command's help. `path` leads from the root group to the command."""
+    """Return a command's help text.
+
+    `path` lists the command's enclosing groups, starting with the root group, and then the
+    command's own entry.
+    """
     name = " ".join([node.name for node in path])
     options = "[command options] " if command.flags else ""
     sections = [

@@ -41,7 +41,11 @@ class File(NamedTuple):
 
 
 def _timestamp(text: str) -> float:
-    """Convert an RFC 3339 time to Unix time. Go's zero time and "" give 0. Raises ValueError."""
+    """Convert an RFC 3339 time to Unix time.
+
+    Returns 0 for an empty string and for Go's zero time (year 1). Raises ValueError if `text` is
+    malformed.
+    """
     if not text or text.startswith("0001-"):
         return 0.0
     moment = datetime.fromisoformat(text)
