@@ -15,19 +15,20 @@ DEFAULT_WINDOW: Final = 65_535
 WINDOW_MAX: Final = (1 << 31) - 1
 """A window above this is an error (RFC 9113, 6.9.1)."""
 FRAME_BYTES_MAX: Final = 16_384
-"""The largest frame payload that petcd accepts: the protocol's default, as in grpc-go. It bounds
-the reassembly buffer."""
+"""The largest frame payload that petcd accepts. This is HTTP/2's default, which grpc-go also uses.
+It limits the size of the buffer that holds a partly received frame."""
 FRAME_BYTES_SEND_MAX: Final = 65_536
 """The largest DATA frame that petcd sends, even if the peer allows more, so that streams share a
 connection fairly."""
 
 # -- receive windows and buffers -------------------------------------------------------------------
 STREAM_WINDOW: Final = 65_535
-"""A stream's receive window, as in grpc-go. A longer message gets additional flow-control credit
-from `RESERVE_BYTES`."""
+"""A stream's receive window in the server, which is the same as in grpc-go. A message that is
+longer than this window borrows additional flow-control credit from a reserve of `RESERVE_BYTES`
+that the connection's streams share."""
 CLIENT_STREAM_WINDOW: Final = 1 << 20
-"""A stream's receive window in the client. It is larger because responses can be long and a client
-uses only its own memory."""
+"""A stream's receive window in the client. It is larger than the server's `STREAM_WINDOW`, because
+responses can be long and because a client buffers only responses that it requested itself."""
 CONNECTION_WINDOW: Final = 16 << 20
 """A connection's receive window. The connection returns flow-control credit for received bytes
 without waiting for a handler to process them, because each stream's own window already limits
@@ -57,7 +58,8 @@ through many references to one large HPACK table entry (CVE-2016-6581)."""
 HEADER_TABLE_BYTES: Final = 4096
 """The maximum size of the HPACK dynamic table. This is the protocol's default."""
 HEADER_CACHE_ENTRIES_MAX: Final = 128
-"""Header blocks cached per connection. Real clients send about one distinct block per method."""
+"""The most header blocks that are cached per connection. Real clients send about one distinct block
+per gRPC method."""
 ANNOUNCED_TABLE_BYTES: Final = 3072
 """The HPACK table size that the server announces. Go clients add a 52-byte `grpc-timeout` entry for
 every call. A table of this size holds few enough of these entries that every index fits in one
@@ -69,7 +71,8 @@ string. The cache takes at most 300 KB."""
 TIMEOUT_CACHE_ENTRIES_MAX: Final = 16_384
 """How many parsed `grpc-timeout` values the process caches. The cache takes at most 4 MB."""
 HEADER_CACHE_BLOCK_BYTES_MAX: Final = 4096
-"""Longer header blocks are not cached, which keeps the cache below 512 KiB per connection."""
+"""Header blocks longer than this are not cached, which keeps the cache below 512 KiB per
+connection."""
 
 # -- abuse -----------------------------------------------------------------------------------------
 RAPID_RESET_AGE_S: Final = 1.0
@@ -83,8 +86,8 @@ IDLE_FRAMES_MAX: Final = 10_000
 IDLE_FRAMES_WITHIN_S: Final = 60.0
 """A peer may send at most `IDLE_FRAMES_MAX` control frames (SETTINGS, PING, PRIORITY, RST_STREAM,
 WINDOW_UPDATE, empty DATA, unknown types) within this time, unless request or response data comes in
-between. If the frames arrive more slowly, the count restarts: a watch that is idle for a day
-legitimately causes many pings."""
+between. The count restarts after this time, so that frames at a low rate never reach the limit. For
+example, a watch that is idle for a day legitimately causes many pings."""
 SETTINGS_ENTRIES_MAX: Final = 64
 """The most entries in a SETTINGS frame. The protocol defines eight settings."""
 PING_STRIKES_MAX: Final = 2
@@ -101,10 +104,12 @@ a peer that does not read."""
 
 # -- output ----------------------------------------------------------------------------------------
 OUTPUT_CHUNK_BYTES: Final = 256 << 10
-"""The most queued DATA in one socket write. The next chunk follows once the socket accepts it."""
+"""The most bytes of queued DATA frames that are passed to the socket in one write. The next write
+follows once the socket has accepted the previous one."""
 STREAM_OUTPUT_HIGH_BYTES: Final = 64 << 10
-"""A stream with more unsent bytes gets no more receive credit, so a peer that does not read cannot
-keep sending requests."""
+"""While a stream has more than this many bytes of unsent output, the peer gets no more flow-control
+credit on that stream. A peer that does not read its responses therefore cannot keep sending
+requests."""
 STREAM_OUTPUT_LOW_BYTES: Final = 16 << 10
 """`on_drain` is called when a stream's unsent output falls to this many bytes."""
 
@@ -115,7 +120,8 @@ UNLIMITED_STREAMS: Final = (1 << 32) - 1
 HTTP_HEADER_BYTES_MAX: Final = 64 << 10
 """The maximum size of the request line plus headers. Go's net/http allows 1 MiB."""
 HTTP_PIPELINE_BYTES_MAX: Final = 128 << 10
-"""Pipelined input buffered while a request is in progress. Beyond this size, reading pauses."""
+"""The most bytes of pipelined requests that are buffered while an earlier request is being served.
+Beyond this size, the server stops reading from the socket."""
 HTTP_REQUESTS_PER_ITERATION: Final = 16
 HTTP_OUTPUT_PER_ITERATION: Final = 64 << 10
 """In one event-loop iteration, a connection serves at most `HTTP_REQUESTS_PER_ITERATION` requests,

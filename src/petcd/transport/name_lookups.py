@@ -47,11 +47,13 @@ class HostAddress(NamedTuple):
 
 
 LookUp = Callable[[str], "asyncio.Future[Sequence[HostAddress]]"]
-"""Starts the lookup of a name. The future fails with OSError."""
+"""A function that starts a DNS lookup of a host name and returns a future of its addresses. If the
+lookup fails, the future raises OSError."""
 
 
 class NameLookups:
-    """Shares lookups between callers. Use an instance from only one event loop."""
+    """Resolves host names. Concurrent callers that ask for the same name share one lookup. Use an
+    instance from only one event loop."""
 
     def __init__(self, look_up: LookUp | None = None) -> None:
         self._look_up = look_up or look_up_in_thread

@@ -18,8 +18,8 @@ class TransportLimits:
     """The most concurrent streams per connection (`--max-concurrent-streams`). The server announces
     the limit to clients if it is below 2^32-1."""
     hard_concurrent_streams: int = 100_000
-    """Streams beyond this number are rejected even if no limit is announced. etcd has no such
-    limit."""
+    """The server rejects streams beyond this number per connection, even if it has announced no
+    stream limit to the client. etcd has no such limit."""
     max_connections: int = 20_000
     """The most connections per listener. Further connections are closed immediately. etcd has no
     such limit."""
@@ -27,11 +27,12 @@ class TransportLimits:
     """The largest gRPC request message for methods that set no limit of their own. The default is
     etcd's default `--max-request-bytes` (1.5 MiB) plus 512 KiB."""
     max_http_body_bytes: int = 4 << 20
-    """The largest plain HTTP request body. The limit allows for a 1.5 MiB value, which takes 2 MiB
-    as base64 in a JSON request."""
+    """The largest body of a non-gRPC HTTP request. The limit allows for a 1.5 MiB value, which
+    takes 2 MiB as base64 in a JSON request."""
     long_body_target: str = ""
-    """The only request target whose body limit is `max_long_body_bytes` instead of
-    `max_http_body_bytes`."""
+    """An HTTP request target (URL path) that has its own body size limit. For requests to this
+    target, the limit is `max_long_body_bytes` instead of `max_http_body_bytes`. The peer port uses
+    this for Raft messages."""
     max_long_body_bytes: int = 0
     output_bytes_max: int = 16 << 20
     """While a connection has more unsent bytes than this, its new requests wait."""

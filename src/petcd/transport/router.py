@@ -94,7 +94,9 @@ class Method:
         self.msg_sent = 0
 
     def offer(self, calls: list[Any], bodies: list[bytes]) -> bool:
-        """Offer the calls to `take_many`, and return whether it handled them."""
+        """Pass a batch of calls to the method's batch handler, `take_many`, and return whether it
+        handled them. Return False if there is no batch handler, or if `handler` has been replaced.
+        """
         if self.take_many is None or self.handler is not self._first_handler:
             return False
         return self.take_many(calls, bodies)

@@ -35,8 +35,8 @@ from petcd.transport.tls.handshakes import Handshakes
 from petcd.transport.tls.source_addresses import SourceAddresses
 
 _DEADLINE_TICK_S = 0.02
-"""The listener's timer first checks a new call's deadline at most this long after the call starts.
-"""
+"""The longest time between the start of a call that has a deadline and the listener's first check
+of that deadline."""
 DEADLINE_GRACE_S = 0.05
 """How long after a call's deadline the server ends the call with DEADLINE_EXCEEDED.
 
@@ -100,9 +100,10 @@ class ServerConnection(asyncio.Protocol):
         self.closing = self.draining = False
         self.reading = True
         self.taken = 0
-        """A counter that grows whenever the client receives data (`_delivered_bytes`), as of the
-        last timeout check (`sweep`). It is updated only while the socket's send buffer is full or
-        the connection is closing."""
+        """The value of `_delivered_bytes` at the last timeout check (`sweep`). That value grows
+        whenever the client receives data, so comparing the two shows whether the client is still
+        reading. This attribute is updated only while the socket's send buffer is full or the
+        connection is closing."""
 
     # -- asyncio's callbacks ---------------------------------------------------------------------
 
@@ -372,8 +373,8 @@ class ConnectionGroup:
         self._all_gone: asyncio.Future[None] | None = None
         self.held = False
         self.is_closed = False
-        """Whether the listener has closed. A socket that was accepted just before `close` checks
-        this flag when its `connection_made` runs, and aborts."""
+        """Whether the listener has closed. A socket may be accepted just before the listener
+        closes. Its connection then sees this flag in `connection_made`, and aborts."""
         self.stop_reason = ""
         """The reason for a graceful stop in progress, or empty."""
         self._date = b""

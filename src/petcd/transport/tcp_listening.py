@@ -20,7 +20,8 @@ def bind_tcp(
 ) -> socket.socket:
     """Return a socket that is bound but not yet listening. Raises OSError.
 
-    With `own_family`, `0.0.0.0` binds only IPv4 and `::` binds only IPv6.
+    By default, a wildcard host accepts both IPv4 and IPv6 connections. If `own_family` is true,
+    `0.0.0.0` binds only IPv4 and `::` binds only IPv6.
     """
     takes_both = host in WILDCARDS and not own_family
     family, address = _to_bind(host or "0.0.0.0", port, takes_both)

@@ -215,7 +215,8 @@ class Message(metaclass=_MessageType):
     _tables: ClassVar[Tables | None]
 
     def __init__(self, **values: Any) -> None:
-        """Set the given fields, all others to their defaults; TypeError on an unknown name."""
+        """Set the given fields, and set all other fields to their defaults. Raises TypeError for an
+        unknown field name."""
         for name, zero in self._plain:
             setattr(self, name, zero)
         for name in self._lists:

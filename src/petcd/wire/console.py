@@ -62,7 +62,8 @@ class SearchRequest(Message):
 
 
 class Found(Message):
-    """A matching key. For a search in values, ``excerpt`` is the match with its context."""
+    """A key that matches a search. If the search included values, ``excerpt`` is the matching part
+    of the value with some surrounding text."""
 
     key: bytes = field(1, BYTES)
     excerpt: bytes = field(2, BYTES)

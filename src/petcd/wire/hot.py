@@ -369,12 +369,13 @@ _NUMBERS: Final = frozenset(f.number for f in InternalRaftRequest.FIELDS)
 _ID_TAG: Final = 0x08
 _HEADER_NUMBER: Final = 100
 _LENGTH_TYPE: Final = 2
-# Indexed by the ID's size in bytes: the tag and length of a ``header`` field that contains only the
-# ID, followed by the ID's tag.
+# `_HEADER_START[n]` encodes the start of an InternalRaftRequest's ``header`` field that contains
+# only a request ID whose varint has `n` bytes. It consists of the field's tag, the field's length
+# and the ID's tag.
 _HEADER_START: Final = [b"\xa2\x06" + bytes((1 + id_bytes, 0x08)) for id_bytes in range(11)]
-# Cache of request IDs' high bits (all but the lowest 14), keyed by the ID's varint without its
-# first two bytes. A member's IDs are sequential, so the high bits rarely change, and the cache
-# avoids the slow decoding of a long varint.
+# A cache that speeds up decoding request IDs, which are long varints. The key is the varint without
+# its first two bytes, and the value is what those remaining bytes encode: all bits of the ID except
+# the lowest 14. A member's IDs are sequential, so these high bits rarely change.
 _ID_HIGH_BITS_MAX: Final = 64
 _id_high_bits: Final[dict[bytes, int]] = {}
 
@@ -421,7 +422,8 @@ def parse_internal(data: bytes) -> tuple[int, int, bytes]:
     (see the ``v2request`` module).
     """
     size = len(data)
-    # Fast path: a request in field 2 to 11, shorter than 16 KiB, followed by {header: {ID}}.
+    # Fast path: the message consists of one request field (numbered 2 to 11, and shorter than 16
+    # KiB), followed by a header that contains only the request ID.
     if size > 2 and 0x10 < data[0] < 0x60 and data[0] & 7 == _LENGTH_TYPE:
         length = data[1]
         pos = 2
@@ -478,7 +480,8 @@ def parse_signed(data: bytes) -> tuple[int, int, bytes, str, int]:
     results of ``parse_internal`` and ``parse_internal_header``.
     """
     size = len(data)
-    # Fast path: a short request in field 2 to 11, then {header: {ID, username, auth_revision}}.
+    # Fast path: the message consists of one short request field (numbered 2 to 11), followed by a
+    # header that contains the request ID, the username and the auth revision.
     if size > 2 and 0x10 < data[0] < 0x60 and data[0] & 7 == _LENGTH_TYPE:
         length = data[1]
         start = 2

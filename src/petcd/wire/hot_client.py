@@ -97,7 +97,8 @@ def read_put(data: bytes) -> tuple[int, Pair | None]:
 def _walk_header(data: bytes) -> tuple[int, int]:
     """Decode a response's header into (revision, position after the header).
 
-    The position is negative unless the response starts with a header that has all four fields.
+    The position is negative unless the response starts with a header that has all four fields:
+    cluster ID, member ID, revision and Raft term.
     """
     global _known_ids
     if data[0] != 0x0A or data[1] > 127 or data[2] != 0x08:

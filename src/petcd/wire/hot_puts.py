@@ -91,7 +91,7 @@ class PairEncoder:
         self, key: bytes, create: int, revision: int, version: int, value: bytes, lease: int
     ) -> bytes:
         """Encode a KeyValue. ``create`` is its create revision, and ``revision`` is its mod
-        revision. Both revisions and the version must be positive."""
+        revision. ``create``, ``revision`` and ``version`` must all be positive."""
         low = revision - self._base
         if lease or not 0 <= low < 128:
             if lease or revision < 128:

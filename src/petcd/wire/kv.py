@@ -80,7 +80,8 @@ class RangeRequest(Message):
 
 
 class RangeResponse(Message):
-    """The matching key-value pairs. ``count`` covers the whole range, regardless of the limit."""
+    """The key-value pairs that a RangeRequest selected. ``count`` is the number of keys in the
+    whole range, even if the request's limit cut the list short."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     kvs: list[KeyValue] = field(2, KeyValue, REPEATED)

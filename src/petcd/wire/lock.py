@@ -10,7 +10,8 @@ from petcd.wire.header import ResponseHeader
 
 
 class LockRequest(Message):
-    """Acquire the lock ``name``, waiting if necessary. With lease 0, the server grants a lease."""
+    """Acquire the lock ``name``, waiting if necessary. If ``lease`` is 0, the server grants a new
+    lease and attaches the lock to it."""
 
     name: bytes = field(1, BYTES)
     lease: int = field(2, INT64)

@@ -59,7 +59,9 @@ def joined_at(response: TxnResponse) -> int:
 
 
 def previous_waiter(name: bytes, revision: int, *, keys_only: bool = False) -> RangeRequest:
-    """Build a request for the waiter just ahead of the key created at ``revision``."""
+    """Build a RangeRequest that finds a waiter's predecessor in the queue ``name``. ``revision`` is
+    the create revision of the waiter's own key, and the predecessor is the newest key created
+    before that revision."""
     key, end = waiter_range(name)
     return RangeRequest(
         key=key,

@@ -140,7 +140,8 @@ class MoveLeaderResponse(Message):
 
 
 class HashRequest(Message):
-    """Hash the whole database. The result differs between members."""
+    """Hash the member's whole database. The result can differ between healthy members, so use
+    HashKVRequest to compare members."""
 
 
 class HashResponse(Message):

@@ -89,7 +89,8 @@ class Entry(WireMessage):
 
 
 class ConfState(WireMessage):
-    """The voters and learners. A joint configuration has two sets of voters."""
+    """The IDs of a Raft configuration's voters and learners. During joint consensus, ``voters`` is
+    the new set of voters and ``voters_outgoing`` is the old set."""
 
     voters: list[int] = field(1, UINT64, REPEATED)
     learners: list[int] = field(2, UINT64, REPEATED)

@@ -20,7 +20,8 @@ from petcd.wire.codec import ALWAYS, BOOL, INT64, OPTIONAL, RAW_STRING, UINT64, 
 
 
 class Request(Message):
-    """A v2 request; the data of an entry, or field 2 of InternalRaftRequest."""
+    """A v2 API request. It is stored either directly as the data of a Raft log entry, or in field 2
+    of an InternalRaftRequest."""
 
     ID: int = field(1, UINT64, ALWAYS)
     Method: str = field(2, RAW_STRING, ALWAYS)  # GET, PUT, POST, DELETE, QGET, SYNC

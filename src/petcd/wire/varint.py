@@ -19,7 +19,8 @@ if TYPE_CHECKING:
 MASK_64: Final = 0xFFFF_FFFF_FFFF_FFFF
 SIGN_64: Final = 1 << 63
 
-# A varint carries 64 bits in groups of 7.  More bytes are an error in every implementation.
+# A varint carries up to 64 bits, 7 per byte, so it needs at most ten bytes. Every protobuf
+# implementation rejects a longer varint.
 VARINT_BYTES_MAX: Final = 10
 
 # `uvarint` builds a varint from two tables. `MORE` supplies each leading byte: a 7-bit group with
@@ -40,7 +41,7 @@ class DecodeError(ValueError):
 
 
 def uvarint(n: int) -> bytes:
-    """Encode ``0 <= n < 2**64``; 1 to 10 bytes.  ValueError outside that range."""
+    """Encode ``n`` as a varint of 1 to 10 bytes. Raises ValueError unless ``0 <= n < 2**64``."""
     if n < _ENDS:
         if n < 0:
             raise ValueError(f"{n} is negative")
@@ -54,7 +55,8 @@ def uvarint(n: int) -> bytes:
 
 
 def svarint(n: int) -> bytes:
-    """Encode ``-2**63 <= n < 2**63`` as 64-bit two's complement; ValueError outside."""
+    """Encode a signed number as the varint of its 64-bit two's complement. Raises ValueError unless
+    ``-2**63 <= n < 2**63``."""
     if n >= SIGN_64 or n < -SIGN_64:
         raise ValueError(f"{n} does not fit into 64 bits")
     return uvarint(n & MASK_64)

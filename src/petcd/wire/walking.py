@@ -221,9 +221,11 @@ def merge(message: Any, tables: Tables, data: bytes, pos: int, end: int, depth: 
 
 
 def _from_varint(kind: int, number: int) -> Any:
-    """Convert an unsigned 64-bit number to a value of the field's kind, dropping excess bits.
+    """Convert an unsigned 64-bit number to a value of the protobuf type ``kind``, dropping any bits
+    that do not fit that type.
 
-    The return type is Any because compiled code would convert bools to ints if it were int.
+    The return type is declared as Any. If it were declared as int, the code that mypyc generates
+    would convert a returned bool to an int.
     """
     if kind == BOOL:
         return number != 0

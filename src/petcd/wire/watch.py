@@ -18,7 +18,8 @@ class FilterType(EnumType):
 
 
 class WatchCreateRequest(Message):
-    """Watch [key, range_end) from ``start_revision`` on (0: from now)."""
+    """Watch the keys in [key, range_end), starting at ``start_revision``. If ``start_revision`` is
+    0, only future changes are reported."""
 
     key: bytes = field(1, BYTES)
     range_end: bytes = field(2, BYTES)

@@ -24,7 +24,8 @@ _HEX: Final = frozenset(b"0123456789abcdefABCDEF")
 
 
 class BodyReader:
-    """Reads one body. `_left` is the number of bytes missing from the current chunk or the body."""
+    """Reads one HTTP/1.1 body. `_left` is the number of bytes still to be read from the current
+    chunk or, if the body is not chunked, from the whole body."""
 
     __slots__ = (
         "_chunked",

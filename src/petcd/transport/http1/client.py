@@ -33,7 +33,7 @@ from petcd.transport.tls.contexts import ClientTls, TlsError
 from petcd.transport.tls.handshake_errors import reason_of
 
 IDLE_MAX_S = 4.5
-"""A connection that has been idle for longer is not reused."""
+"""A pooled connection that has been idle for longer than this many seconds is not reused."""
 IDLE_CONNECTIONS_MAX = 128
 """The maximum number of idle connections kept per address.
 
@@ -186,7 +186,7 @@ class HttpClient:
             async with asyncio.timeout(timeout_s):
                 address = address_of(url)
                 connection = self._take_idle(address) or await self.connect(address)
-                began = perf_counter()  # the loop's time is constant within an iteration
+                began = perf_counter()  # `loop.time()` may not advance within an iteration
                 connection.begin(request, sink)
                 head, answer = await sink.done
         except TimeoutError:
@@ -206,11 +206,12 @@ class HttpClient:
         stall_s: float,
         answer_s: float,
     ) -> Response:
-        """POST a body of `length` bytes in chunks, over a dedicated connection.
+        """POST a body of `length` bytes, which the generator `pieces` yields in chunks, over a
+        dedicated connection.
 
-        Fails if the socket accepts no data for `stall_s`, or if the response takes longer than
-        `answer_s` after the last chunk. Raises the exceptions of `fetch` and of the chunk
-        generator.
+        The request fails if the socket accepts no data for `stall_s` seconds, or if the response
+        takes longer than `answer_s` seconds after the last chunk. This method raises the same
+        exceptions as `fetch`, and also propagates any exception that `pieces` raises.
         """
         announced = [*headers, (b"content-length", b"%d" % length)]
         sink = _BufferingSink(self.loop)
@@ -249,7 +250,12 @@ class HttpClient:
     # -- connections -------------------------------------------------------------------------------
 
     async def connect(self, address: Address) -> Connection:
-        """Open a new connection. Raises `OSError`, `Unreachable` and `TlsFailed`."""
+        """Open a new connection.
+
+        Raises `OSError` if connecting fails, and `TlsFailed` if the TLS handshake or a certificate
+        check fails. Raises `Unreachable` if connecting times out, or if the address needs TLS and
+        this client has no TLS settings.
+        """
         host, port, secure = address
         shown = f"https://{host}:{port}" if port else f"unixs://{host}"
         if secure and self._tls is None:

@@ -43,10 +43,10 @@ class ResponseSink(Protocol):
         """Receive the next chunk of the body."""
 
     def end(self) -> None:
-        """The response is complete. This is the last call."""
+        """Called when the response is complete. The sink receives no further calls."""
 
     def failed(self, error: Exception) -> None:
-        """The response is missing or incomplete. This is the last call."""
+        """Called when the response is missing or incomplete. The sink receives no further calls."""
 
 
 class Connection(asyncio.Protocol):

@@ -49,11 +49,12 @@ class RequestLine:
 
 
 class HeaderSection:
-    """Header fields with lower-case names, and the framing that they specify.
+    """A parsed header section: its fields, with lower-case names, and what they say about the
+    body's length and the connection.
 
-    `length` is the body size, or -1 if the body is chunked. `close` and `keep_alive` are the
-    options in the Connection header. `expects_continue` means that the client waits for `100
-    Continue`.
+    `length` is the body size, or -1 if the body is chunked. `close` and `keep_alive` are true if
+    the Connection header contains `close` or `keep-alive`, respectively. `expects_continue` means
+    that the client waits for `100 Continue` before it sends the body.
     """
 
     __slots__ = ("close", "expects_continue", "fields", "has_host", "keep_alive", "length")

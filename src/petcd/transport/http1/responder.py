@@ -190,7 +190,9 @@ class Http1Responder:
         self.on_close: Callable[[], Any] | None = None
         self.on_drain: Callable[[], Any] | None = None
         self.is_endless = False
-        """Whether the response can stay open or pending until the client disconnects."""
+        """Whether the response has no fixed end, like a watch or a wait for a lock. If the client
+        half-closes the connection, the server assumes that the client has left and does not keep
+        such a response open."""
 
     @property
     def started(self) -> bool:
@@ -273,7 +275,8 @@ class Http1Responder:
         self._engine.response_finished()
 
     def abandon(self) -> None:
-        """Close the response without completing it, and call `on_close`."""
+        """Mark an unfinished response as closed without sending the rest of it, and call the
+        handler's `on_close` callback."""
         if not self.closed:
             self.closed = True
             if self.on_close is not None:

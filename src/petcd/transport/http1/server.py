@@ -134,7 +134,8 @@ class Http1ServerEngine(Http1Output):
         self._since = 0.0
         self._working = False
         self._switched: Callable[[bytes], None] | None = None
-        """Receives all input after a protocol switch."""
+        """The callback that receives all input after the connection has switched from HTTP to
+        another protocol, such as WebSocket."""
         self._takes_more = True
         """Whether `_switched` currently wants more input."""
 
@@ -447,13 +448,15 @@ class Http1ServerEngine(Http1Output):
             responder.on_drain()
 
     def pause_writing(self) -> None:
-        """Handle a full socket. The driver takes no output until `resume_writing`."""
+        """Called when the socket's send buffer is full. The code that owns the socket does not call
+        `take_output` again until it has called `resume_writing`."""
         self.write_paused = True
         self._paused_at = self.now
         self._read_switched()
 
     def resume_writing(self) -> None:
-        """Handle a socket that is writable again. The driver calls `take_output` next."""
+        """Called when the socket's send buffer has room again. The code that owns the socket calls
+        `take_output` next."""
         self.write_paused = False
         self._read_switched()
 

@@ -58,7 +58,8 @@ def frame(opcode: int, payload: bytes) -> bytes:
 
 
 def close_frame(status: int, why: str = "") -> bytes:
-    """Encode a close frame. The reason is truncated to fit."""
+    """Encode a close frame. The reason text, `why`, is truncated to fit the size limit of a
+    WebSocket control frame."""
     return frame(CLOSE, status.to_bytes(2, "big") + why.encode()[: _CONTROL_BYTES_MAX - 2])
 
 
@@ -70,7 +71,8 @@ class WebSocketReader:
         self._rest = bytearray()
         self._opcode = 0
         self._parts = bytearray()
-        """The fragments of an incomplete message. `_opcode` is 0 if there is no such message."""
+        """The fragments received so far of an incomplete message. `_opcode` is that message's
+        opcode, or 0 if no message is incomplete."""
 
     def feed(self, data: bytes) -> list[tuple[int, bytes]]:
         """Consume `data`, and return the messages that it completes, as (opcode, payload). Raises

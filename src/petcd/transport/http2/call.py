@@ -177,7 +177,8 @@ class Call(ResponseStream):
 
     @property
     def on_drain(self) -> Callable[[], None] | None:
-        """Called when `queued_bytes` falls to 16 KiB or less after output was queued."""
+        """An optional callback that tells the handler when it can send more. It is called when this
+        call's unsent output (`queued_bytes`) has fallen to 16 KiB or less."""
         return None if self.sender is None else self.sender.on_drain
 
     @on_drain.setter
@@ -337,7 +338,8 @@ class Http2Dispatcher(Http2Responses):
             self.dispatch(call, body)
 
     def guard(self, call: Call, callback: Callable[..., Any], *args: object) -> None:
-        """Run a handler's callback. An exception ends the call but not the connection."""
+        """Run one of a handler's callbacks. If the callback raises an exception, report it to
+        `on_failure` and end the gRPC call with INTERNAL. The connection stays open."""
         try:
             callback(*args)
         except Exception as error:

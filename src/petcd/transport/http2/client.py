@@ -67,7 +67,8 @@ acknowledgement is sent with the next call. There is no delay if data is waiting
 credit. Without the delay, the server would send a new PING for each short call, and the client
 would have to wake up for two more packets: the PING and its acknowledgement."""
 _NEVER: Final = b"\xff" * 5
-"""A frame header that matches no valid frame."""
+"""A placeholder for `head_start` and `end_start` while no response is cached. No valid frame starts
+with these bytes, so the fast path's comparison always fails."""
 
 
 class Http2ClientEngine(CallSender):
@@ -193,8 +194,13 @@ class Http2ClientEngine(CallSender):
         super().ack_ping(pong)
 
     def _begin(self, call: ClientCall) -> None:
-        """Start or queue a call on the slow path. The call may send a lot of data, so any delayed
-        PING acknowledgement is sent first, which lets the server grow its flow-control windows."""
+        """Start a call without the fast path, or queue the call if the server's limit on concurrent
+        streams is reached.
+
+        If the client has been delaying a PING acknowledgement, send that first. The call may send a
+        lot of data, and the server grows its flow-control windows only after it gets the
+        acknowledgement.
+        """
         if self.due_pong:
             self._send_pong()
         if self.closed or self.goaway is not None:
@@ -274,7 +280,8 @@ class Http2ClientEngine(CallSender):
         self.rest = data[pos:]
 
     def _whole_response(self, data: bytes, pos: int, end: int) -> int:
-        """The fastest path: a complete, successful response with exactly one message.
+        """The fastest receive path: handle a successful response with exactly one message, if the
+        whole response is in `data` at `pos`.
 
         Returns the position after the response. For any other input, returns -1 and changes
         nothing.
@@ -379,7 +386,8 @@ class Http2ClientEngine(CallSender):
         fields = decode_block(self.decoder, block)
         if changes != self.decoder.changes or len(self.heads) >= HEADER_CACHE_ENTRIES_MAX:
             self.heads.clear()
-            # the cached blocks may decode differently now
+            # The fast path must forget its saved header blocks too: after a change to the HPACK
+            # table, the same bytes may decode to different headers.
             self.head_start = self.end_start = _NEVER
         if changes == self.decoder.changes and len(block) <= HEADER_CACHE_BLOCK_BYTES_MAX:
             self.heads[block] = fields

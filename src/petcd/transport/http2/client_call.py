@@ -78,7 +78,8 @@ class ClientCall(MessageStream):
         callback."""
 
     def send(self, body: bytes, last: bool = False) -> None:
-        """Send a message. `last` also half-closes the call. Does nothing after the call ends."""
+        """Send a request message. If `last` is true, also tell the server that no more messages
+        follow. Does nothing if the call has already ended."""
         self.engine.send(self, b"\0" + len(body).to_bytes(4, "big") + body, last)
 
     def half_close(self) -> None:

@@ -260,8 +260,9 @@ class Http2Connection(Http2Output):
                 raise Http2Error(f.FLOW_CONTROL_ERROR, "initial window too large")
             grown = value > self.peer_window
             self.peer_window = value
-            # The loop below visits every stream, so charge the peer one extra control frame per 16
-            # streams toward its limit, `IDLE_FRAMES_MAX`.
+            # The loop below visits every stream, which is expensive if there are many. To limit
+            # abuse, count this frame as one additional control frame for every 16 streams, so that
+            # the peer reaches the limit `IDLE_FRAMES_MAX` sooner.
             self.idle_frames += len(self.streams) >> 4
             for stream in self.streams.values():
                 sender = stream.sender
@@ -484,7 +485,11 @@ class Http2Connection(Http2Output):
 
 
 def decode_block(decoder: HpackDecoder, block: bytes) -> list[Field]:
-    """Decode a header block. Raises Http2Error, because a bad block corrupts the HPACK table."""
+    """Decode a header block.
+
+    An invalid block raises Http2Error, which closes the whole connection. Resetting only the stream
+    would not be enough, because the HPACK table that all streams share may now be out of sync.
+    """
     try:
         return decoder.decode(block)
     except HpackError as error:

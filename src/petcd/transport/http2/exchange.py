@@ -1,4 +1,4 @@
-"""Plain HTTP (non-gRPC) requests over HTTP/2, and their responses.
+"""Non-gRPC HTTP requests over HTTP/2, and their responses.
 
 A request body is buffered completely. Each body must fit within the listener's body size limit, and
 all buffered requests of a connection must together fit within `KEPT_BYTES_MAX`. Responses use
@@ -24,7 +24,7 @@ _DROPPED: Final = frozenset((b"connection", b"keep-alive", b"transfer-encoding",
 
 
 class Http2Exchange(Stream):
-    """One plain HTTP request and its response. Implements `HttpResponder`."""
+    """One non-gRPC HTTP/2 request and its response. Implements `HttpResponder`."""
 
     __slots__ = (
         "body",
@@ -70,7 +70,7 @@ class Http2Exchange(Stream):
         self.body.clear()
 
     def reject(self, status: int, text: bytes) -> None:
-        """Send an error response before the request is complete."""
+        """Reject the request with an error status, without waiting for the rest of its body."""
         self.send(status, [(b"content-type", b"text/plain; charset=utf-8")], text)
 
     def ended(self) -> None:
@@ -174,11 +174,12 @@ class Http2Exchange(Stream):
 
 
 class Exchanges:
-    """Passes a connection's complete plain HTTP requests to the handler, a limited number per
-    event-loop iteration.
+    """Passes a connection's complete non-gRPC HTTP requests to the handler. Only a limited number
+    of requests are served per event-loop iteration.
 
-    Unsent responses from earlier iterations delay requests only if they exceed the connection's
-    output limit, because a client may send more requests before it reads any response.
+    Responses from earlier iterations may still be unsent. They delay new requests only if their
+    total size exceeds the connection's output limit. Waiting for all of them could deadlock,
+    because a client may send more requests before it reads any response.
     """
 
     __slots__ = ("_budget", "_engine", "_left_bytes", "_waiting")

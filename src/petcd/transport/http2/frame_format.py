@@ -1,8 +1,8 @@
 """HTTP/2 frame layouts, constants and frame builders (RFC 9113).
 
-The engines represent a stream ID (`sid`) by its four wire bytes. It can be copied from input to
-output without conversion, works as a dictionary key, and sorts like the number because it is
-big-endian.
+petcd's HTTP/2 code represents a stream ID (`sid`) by its four wire bytes instead of an int. These
+bytes can be copied from input to output without conversion and work as a dictionary key. They are
+big-endian, so they sort in the same order as the numeric IDs.
 """
 
 from __future__ import annotations

@@ -28,11 +28,14 @@ _HEAD_BLOCK: Final = b"\x88\xbf"
 content-type at index 63 of the client's table."""
 
 SMALL_BODY: Final = 1024
-"""Frame headers are precomputed for bodies shorter than this."""
+"""`DATA_START` and `MESSAGE_PREFIX` hold precomputed bytes for every message size below this number
+of bytes."""
 DATA_START: Final = [_HEAD_BLOCK + (n + 5).to_bytes(3, "big") + b"\0\0" for n in range(SMALL_BODY)]
-"""Indexed by body size: the response's header block, then its DATA frame up to the stream ID."""
+"""`DATA_START[n]` is the middle part of a successful response whose message has `n` bytes. It
+consists of the HPACK-encoded response headers and the first five bytes of the following DATA frame
+(length, type and flags)."""
 MESSAGE_PREFIX: Final = [b"\0" + n.to_bytes(4, "big") for n in range(SMALL_BODY)]
-"""Indexed by body size: the prefix of an uncompressed gRPC message."""
+"""`MESSAGE_PREFIX[n]` is the five-byte gRPC prefix of an uncompressed message of `n` bytes."""
 
 _CONTENT_TYPE: Final = (b"content-type", b"application/grpc")
 _OK: Final = (b"grpc-status", b"0")
@@ -61,7 +64,8 @@ class ResponseBlocks:
         self.indexed = False
 
     def begin(self) -> bytes:
-        """Return the table size update that must precede the next block, or empty bytes."""
+        """Return the pending HPACK dynamic table size update, which must come at the start of the
+        next header block. Return empty bytes if no update is pending."""
         resize = self._resize
         self._resize = b""
         return resize

@@ -22,12 +22,14 @@ from petcd.transport.router import Router
 
 
 class HeaderCache:
-    """Maps header blocks to `RequestHeaders`.
+    """Maps encoded header blocks to parsed `RequestHeaders`.
 
-    The server's fast path may read the `heads` dictionary directly, because each entry's
-    `timeout_s` is the request's timeout. The headers that `read` and `read_new` return may be
-    shared by requests with different timeouts, so after calling either method, take the timeout
-    from `HeaderCache.timeout_s` instead.
+    Where to find a request's timeout depends on how its headers were looked up:
+
+    * The server's fast path may read the `heads` dictionary directly. Each entry belongs to one
+      exact header block, so the entry's own `timeout_s` is correct.
+    * `read` and `read_new` may return one `RequestHeaders` object for requests with different
+      timeouts. After calling either method, take the timeout from `HeaderCache.timeout_s` instead.
     """
 
     __slots__ = ("_decoder", "_http", "_router", "_shapes", "_timed", "heads", "timeout_s")

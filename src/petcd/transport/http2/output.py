@@ -91,7 +91,8 @@ class Http2Output:
         self.sent_since_ping = False  # whether response data was sent since the peer's last PING
 
     def on_drained(self, stream: Stream) -> None:
-        """Called when a stream's queue has fallen to the low-water mark."""
+        """Called when a stream's queue of unsent output has shrunk to `STREAM_OUTPUT_LOW_BYTES` or
+        less."""
         raise NotImplementedError
 
     def on_queue_shrunk(self) -> None:
@@ -152,8 +153,9 @@ class Http2Output:
             self.wake()
 
     def set_fast_limit(self) -> None:
-        """Compute the largest DATA payload that a new stream may send on the fast path. A value of
-        -1 disables the fast path."""
+        """Update `fast_limit`, the largest DATA payload that a new stream may send on the fast
+        path, which writes frames directly instead of queueing them. While the socket's send buffer
+        is full, the limit is -1, which disables the fast path."""
         self.fast_limit = -1 if self.write_paused else min(self.peer_window, self.peer_frame_bytes)
 
     def sender_of(self, stream: Stream) -> Sender:

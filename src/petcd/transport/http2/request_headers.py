@@ -103,7 +103,8 @@ class RequestHeaders:
 
 
 def classify_request(fields: list[Field], router: Router, http: bool) -> RequestHeaders:
-    """Classify a request. `http` says whether there is a handler for requests that are not gRPC."""
+    """Decide from a request's header fields whether it is a gRPC call, a non-gRPC HTTP request, or
+    a request to reject. `http` says whether the server has a handler for non-gRPC requests."""
     head = RequestHeaders(fields)
     head.malformed = _malformed(fields)
     if head.malformed:

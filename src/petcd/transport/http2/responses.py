@@ -159,7 +159,8 @@ class Http2Responses(Http2Connection):
             self.wake()
 
     def has_unbatched_response(self) -> bool:
-        """Whether the pending output consists of exactly one write by the fast path of `reply` or
+        """Whether the output buffer holds only one item, and that item is a successful unary
+        response written by the fast path of `reply`, or a group of such responses written by
         `reply_many`."""
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 

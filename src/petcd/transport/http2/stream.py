@@ -133,14 +133,16 @@ class Stream:
         return 0
 
     def drop_request(self) -> None:
-        """Discard the bytes that `kept_bytes` counts."""
+        """Discard the buffered request data that no handler has received yet, whose size
+        `kept_bytes` returns."""
 
     def aborted(self, code: int) -> None:
         """Called when the peer has reset the stream or the connection has closed."""
         raise NotImplementedError
 
     def last_frames(self) -> bytes:
-        """Return the frames that end the sending half. The default is an empty DATA frame."""
+        """Return the frames that tell the peer that this side has finished sending on the stream.
+        The default is an empty DATA frame with END_STREAM."""
         return f.EMPTY_DATA_END_START + self.sid
 
     def sent(self) -> None:
@@ -205,7 +207,8 @@ class MessageStream(Stream):
         raise NotImplementedError
 
     def take_compressed(self, message: bytes) -> None:
-        """Consume a complete compressed message. Needed only if `accepts` allows compression."""
+        """Consume a complete compressed message. A subclass must implement this method only if its
+        `accepts` method allows compressed messages."""
         raise NotImplementedError
 
 

@@ -33,15 +33,19 @@ from petcd.transport.limits import HEADER_CACHE_ENTRIES_MAX, TIMEOUT_CACHE_ENTRI
 
 _NAME: Final = b"grpc-timeout"
 _LITERAL: Final = 0x7E
-"""A literal with incremental indexing that reuses the name of the newest entry."""
+"""The first byte of an HPACK "literal header field with incremental indexing" that takes its name
+from the newest entry in the dynamic table (index 62)."""
 _FIRST_DYNAMIC: Final = 0xBE
 _LAST_SHORT: Final = 0xFE
 _UNFIT: Final = 0xFF
 _EVICTED_MAX: Final = 2
-"""The most HPACK table entries that inserting a timeout can evict. A timeout entry takes at most 53
-bytes: 12 for the name, 9 for the value and 32 of overhead. A block is served from the cache only if
-its fields after the timeout do not refer to this many oldest entries, which the insertion may
-evict."""
+"""The most HPACK table entries that inserting one timeout can evict. A timeout entry takes at most
+53 bytes: 12 for the name, 9 for the value and 32 of overhead.
+
+The fields after the timeout in a header block are decoded after this eviction. If any of them
+refers to one of the table's `_EVICTED_MAX` oldest entries, the block is therefore not served from
+the cache.
+"""
 
 
 def _shift(inserted: int) -> bytes:
@@ -126,9 +130,12 @@ class TimedHeaders:
         return known[0]
 
     def learn(self, block: bytes, at: int, fields: int, changes: int, head: RequestHeaders) -> None:
-        """Cache a header block that has just been decoded. `fields` is its number of fields, `at`
-        is the timeout's position, and `changes` is the value of `HpackDecoder.changes` before
-        decoding."""
+        """Cache a header block that has just been decoded, with its parsed headers `head`.
+
+        `fields` is the number of header fields in the block, and `at` is the byte offset of its
+        `grpc-timeout` field. `changes` is the value of the HPACK table's change counter before this
+        block was decoded (`HpackDecoder.changes`).
+        """
         if at + 2 > len(block) or block[at] != _LITERAL or not at:
             return
         stop = at + 2 + (block[at + 1] & 0x7F)

@@ -32,7 +32,7 @@ class MalformedCertificate(ValueError):
 
 
 class Certificate:
-    """One certificate. Its signature and validity have not been checked."""
+    """A parsed X.509 certificate. Parsing checks neither its signature nor its validity."""
 
     def __init__(self, der: bytes) -> None:
         """Parse a DER-encoded certificate. Raises MalformedCertificate."""

@@ -81,7 +81,8 @@ class ClientContext(ssl.SSLContext):
     sslobject_class = VerifiedObject
     sslsocket_class = VerifiedSocket
     verifier: Verifier | None
-    """None if every server is trusted."""
+    """Verifies server certificates. None if verification is disabled, so that every server is
+    trusted."""
 
     def wrap_bio(  # type: ignore[override]
         self,

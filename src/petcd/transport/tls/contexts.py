@@ -39,8 +39,8 @@ class _ReloadingTls(Generic[_Context]):
     """How error messages refer to the remote side: "the client" or "the server"."""
 
     def __init__(self, settings: TlsSettings, on_fault: Callable[[str], None]) -> None:
-        """Load the files in `settings`. If it names no files, the context is created on first use.
-        Raises TlsError."""
+        """Create the TLS context from the files named in `settings`. If `settings` names no files,
+        creating the context is postponed until it is first used. Raises TlsError."""
         self.settings = settings
         self._on_fault = on_fault
         self._revoked: frozenset[int] = frozenset()

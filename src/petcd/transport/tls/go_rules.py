@@ -104,7 +104,7 @@ def chain_problem(chain: Sequence[Certificate], usage: Usage, now: datetime.date
 
 
 def subtrees(constraints: x509.NameConstraints) -> list[x509.GeneralName]:
-    """The permitted and the excluded names."""
+    """Return both the permitted and the excluded names of a name constraints extension."""
     return [*(constraints.permitted_subtrees or ()), *(constraints.excluded_subtrees or ())]
 
 
@@ -151,16 +151,22 @@ def _signature_problem(certificate: Certificate) -> str | None:
 
 
 def _is_plain_pss(parameters: padding.PSS, digest: hashes.HashAlgorithm) -> bool:
-    """Whether RSA-PSS uses `digest` as its mask hash, with a salt as long as the digest. This reads
-    two private fields, because `cryptography` has no public accessors for them."""
+    """Whether the RSA-PSS parameters use the hash `digest` in their mask generation function, and
+    specify a salt as long as that hash's output. This function reads two private attributes,
+    because `cryptography` has no public accessors for them."""
     mask_digest = getattr(parameters.mgf, "_algorithm", None)
     salt_bytes = getattr(parameters, "_salt_length", None)
     return isinstance(mask_digest, type(digest)) and salt_bytes == digest.digest_size
 
 
 def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> str | None:
-    """Checks an issuer's subject, path length limit and excluded names against `issued`, the part
-    of the chain below the issuer, leaf first."""
+    """Return why Go would not accept `issuer` as the CA of the certificates in `issued`, or None.
+    `issued` is the part of the chain below the issuer, leaf first.
+
+    Three things are checked: that the issuer's subject equals the issuer name in the last
+    certificate of `issued`, the issuer's path length limit, and the DNS names that its name
+    constraints exclude.
+    """
     # Go compares the names byte for byte. OpenSSL ignores case, spaces and string types.
     if issued[-1].issuer != issuer.subject:
         return f'the issuer name differs from the subject of the CA "{issuer.name}"'

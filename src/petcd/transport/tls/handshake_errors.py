@@ -8,7 +8,7 @@ from __future__ import annotations
 import ssl
 
 _NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
-"""OpenSSL's reasons when the first bytes are not a TLS record."""
+"""The error reasons that OpenSSL reports when the first bytes received are not a TLS record."""
 _UNTRUSTED = (18, 19, 20)
 """OpenSSL's X509_V_ERR codes: self-signed leaf, self-signed CA, unknown issuer."""
 
@@ -18,7 +18,8 @@ class HandshakeFailed(Exception):
 
 
 def reason_of(error: ssl.SSLError, other: str) -> str:
-    """Describe an error of Python's `ssl`."""
+    """Return a log message for an error raised by Python's `ssl` module. `other` names the remote
+    side: "the client" or "the server"."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return describe_rejection(error, other)
     return describe((error.reason or str(error)).lower().replace("_", " "), other)
@@ -31,7 +32,8 @@ def describe_rejection(error: ssl.SSLCertVerificationError, other: str) -> str:
 
 
 def describe(reason: str, other: str) -> str:
-    """Describe one of OpenSSL's reason strings."""
+    """Turn an OpenSSL error reason into a log message. `other` names the remote side: "the client"
+    or "the server"."""
     if reason in _NOT_TLS:
         return f"{other} does not speak TLS"
     _, is_alert, alert = reason.partition("alert ")
@@ -39,7 +41,8 @@ def describe(reason: str, other: str) -> str:
 
 
 def text_of(error: BaseException) -> str:
-    """Describe a client's connection error. An alert from the server gets Go's wording."""
+    """Return the message for an error that a client got while connecting. If the server sent a TLS
+    alert, the message has the same form as in Go: "remote error: tls: ..."."""
     reason = str(getattr(error, "reason", None) or error)
     _, alert, meaning = reason.partition("_ALERT_")
     if alert:

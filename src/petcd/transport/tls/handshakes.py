@@ -20,9 +20,9 @@ HANDSHAKES_MAX = 1000
 """The most handshakes in progress at one time."""
 BUDGET_MIN_S = 0.002
 BUDGET_MAX_S = 0.02
-"""The bounds on the time spent on handshakes in one event-loop iteration. Within these bounds,
-handshakes get half as much time as other work has just taken. The remaining handshakes wait for the
-next iteration."""
+"""The minimum and maximum time budget for handshakes in one event-loop iteration. Within these
+bounds, the budget is half of the time that the event loop has just spent on other work. Handshakes
+that do not fit into the budget wait for the next iteration."""
 _TOO_SLOW = "the TLS handshake took too long"
 
 

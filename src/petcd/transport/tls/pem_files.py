@@ -125,7 +125,8 @@ def _is_key_of(key: PrivateKey, certificate: Certificate) -> bool:
 
 
 def _describe(data: bytes, wanted: str, openssl_command: str) -> str:
-    """What a file contains instead of the wanted PEM block."""
+    """Describe, for an error message, what a file contains instead of a PEM block with the label
+    `wanted`."""
     labels = [label.decode() for label in dict.fromkeys(_BEGIN.findall(data))]
     if wanted in labels:
         return "the PEM block is incomplete"

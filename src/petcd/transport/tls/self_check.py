@@ -31,7 +31,7 @@ _ROUND_TRIPS_MAX = 4
 
 
 class Problem(NamedTuple):
-    """One finding about a certificate file."""
+    """A problem that the check found in a certificate file, with its cause and a suggested fix."""
 
     file: str
     cause: str
@@ -44,7 +44,8 @@ class Problem(NamedTuple):
 
 
 def check_client_port(settings: TlsSettings) -> list[Problem]:
-    """Check the certificate that clients see. Raises TlsError for unusable files."""
+    """Return the problems with the server certificate of the client port. Raises TlsError if a
+    configured file is unusable."""
     problems = _negotiation_problems(settings)
     if settings.trusted_ca_file:
         # Clients may trust a different CA than the server does, so a chain that fails against the

@@ -60,7 +60,7 @@ class ServerContext:
         context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # saves 34 KiB for each idle connection
         _use_key_pair(context, settings.cert_file, settings.key_file)
         self.verifier: Verifier | None = None
-        """None if clients need no certificate."""
+        """Verifies client certificates. None if clients need no certificate."""
         if settings.requires_client_certificate():
             self.verifier = Verifier(read_trusted(settings.trusted_ca_file), Usage.CLIENT)
         try:
@@ -85,9 +85,10 @@ class ServerSession:
         self._tls.set_app_data(_Screening(context.verifier))
         self._partial_record = b""
         self._unread_records = 0
-        """An upper bound on the TLS records that are received but not yet decrypted. With this
-        count, `read` need not call OpenSSL until it raises WantReadError, which is slower than a
-        successful read."""
+        """An upper bound on the number of TLS records that have been received but not yet
+        decrypted. `read` calls OpenSSL at most this many times. Without the count, `read` would
+        have to keep calling until OpenSSL raised WantReadError, and that failing call is slower
+        than a successful one."""
         self._is_trusted = False
         self.chain: Sequence[Certificate] = ()
         """The client's verified certificate, followed by the other certificates that it sent."""
@@ -97,7 +98,8 @@ class ServerSession:
         """Whether the client has ended the session or sent an invalid record."""
 
     def receive(self, data: bytes) -> None:
-        """Take bytes from the socket."""
+        """Pass encrypted bytes from the socket to OpenSSL. An incomplete TLS record is buffered
+        until the rest of it arrives."""
         if self._partial_record:
             data = self._partial_record + data
         size, end = len(data), 0
@@ -156,7 +158,8 @@ class ServerSession:
         return b"".join(chunks) if self._is_trusted else b""
 
     def decrypt(self, data: bytes) -> bytes:
-        """`receive` and `read` in one call, with a fast path for exactly one record."""
+        """Decrypt bytes from the socket and return the application data. This is equivalent to
+        `receive` followed by `read`, but faster if `data` is exactly one TLS record."""
         size = len(data) - _HEADER_BYTES
         is_one_record = size > 0 and size == data[3] << 8 | data[4]
         has_backlog = self._partial_record or self._unread_records
@@ -199,7 +202,8 @@ class ServerSession:
         return b"".join(chunks)
 
     def shut_down(self) -> bytes:
-        """Return the close_notify alert. The client's own alert is not awaited."""
+        """End the session, and return the close_notify alert to send to the client. The server does
+        not wait for the client's close_notify in return."""
         try:
             self._tls.shutdown()
         except SSL.Error:

@@ -211,9 +211,9 @@ class TlsSocket(asyncio.Protocol):
             self._deliver()
 
     def _open(self, rejection: str | None) -> bool:
-        """Start the `ServerConnection`. If `rejection` is None, it serves requests. Otherwise it
-        sends `rejection` to the client as the reason for closing. Return False if the socket is
-        closing."""
+        """Hand the socket to the `ServerConnection` after the handshake. If `rejection` is None,
+        the connection then serves requests. Otherwise the connection sends the text `rejection` to
+        the client as an error, and closes. Return False if the socket is closing."""
         self._ready = True
         self._rejected = rejection is not None
         self._listener.handshakes.end(self)

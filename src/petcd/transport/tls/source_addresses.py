@@ -28,7 +28,7 @@ from petcd.transport.tls.identity import Identity
 MATCH_TTL_S = 60.0
 MISMATCH_TTL_S = 1.0
 CACHED_MAX = 1024
-"""The most cached results. A cluster needs a few dozen."""
+"""The most DNS check results that are cached. A typical cluster needs only a few dozen."""
 
 Hosts = tuple[str, ...]
 Query = tuple[str, Hosts]

@@ -79,7 +79,8 @@ class Verifier:
         return any(each.der == certificate.der for each in same_subject)
 
     def possible_roots(self, presented: Chain) -> list[Certificate]:
-        """The trusted certificates that a presented certificate names as its issuer."""
+        """Return the trusted certificates whose subject is the issuer name of any certificate in
+        the chain `presented`."""
         issuers = dict.fromkeys(each.issuer for each in presented)
         return [root for issuer in issuers for root in self._trusted.get(issuer, ())]
 
@@ -114,7 +115,10 @@ class Verifier:
     def _validated_paths(
         self, presented: Chain, now: datetime.datetime
     ) -> Iterator[Chain | CertificateRejected]:
-        """Yield each validator's path or failure. Later validators run only when needed."""
+        """Try to find a path from the leaf to a trusted certificate, first with `cryptography` and
+        then with OpenSSL. Yield each path found, and a CertificateRejected for each failed OpenSSL
+        attempt. This is a generator, so later attempts run only if the caller asks for another
+        result."""
         if self.trusts_directly(presented[0]):
             yield presented[:1]
             return
@@ -130,7 +134,8 @@ class Verifier:
 def _validate_with_cryptography(
     presented: Chain, roots: Chain, usage: Usage, now: datetime.datetime
 ) -> Chain | None:
-    """The validated path, leaf first, or None."""
+    """Return the path from the leaf to one of `roots`, leaf first, as validated by the
+    `cryptography` library. Return None if that library cannot validate the chain."""
     if not all(each.is_strict for each in (*presented, *roots)):
         return None
     known = {each.x509: each for each in (*presented, *roots)}
