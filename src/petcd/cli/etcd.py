@@ -67,9 +67,9 @@ def modules_text() -> str:
 def banner(config: ServerConfig, kind: str) -> str:
     """Return the summary that is printed on a terminal once the member or proxy is ready.
 
-    In a development checkout, `etcdctl` is not on the PATH. `./dev run` therefore sets the
-    environment variable `COMMAND_PREFIX_VARIABLE` to the text that must precede `etcdctl` in the
-    summary's example command.
+    The summary includes an example `etcdctl` command. In a development checkout, `etcdctl` is not
+    on the PATH, so the example needs a prefix. `./dev run` passes that prefix in the environment
+    variable `PETCD_COMMAND_PREFIX`.
     """
     urls = ", ".join(config.listen_client_urls)
     address = config.listen_client_urls[0].removeprefix("http://")
@@ -112,7 +112,10 @@ def is_interactive() -> bool:
 
 
 def loading_progress(show: bool) -> Callable[[int], None]:
-    """Return a callback that shows the number of rows loaded, if `show` and the store is large."""
+    """Return a callback that prints to stderr how many database rows have been loaded at startup.
+
+    The callback prints nothing if `show` is false, or until `PROGRESS_ROWS` rows have been loaded.
+    """
 
     def progress(rows: int) -> None:
         if show and rows >= PROGRESS_ROWS:
@@ -123,7 +126,8 @@ def loading_progress(show: bool) -> Callable[[int], None]:
 
 
 class Member:
-    """Runs a `Server` as a process: with loading progress, signal handling and exit on removal."""
+    """Runs a `Server` as the `etcd` process. It shows loading progress, handles signals, and makes
+    the process exit when the member is removed from the cluster."""
 
     def __init__(self, config: ServerConfig, log: Logger) -> None:
         self._server = Server(config, log)

@@ -72,7 +72,8 @@ def flags_of_start(
 ) -> FlagSet | int:
     """Parse the flags of `start`, the only subcommand of `gateway` and `grpc-proxy`.
 
-    Returns an exit code instead if this function printed the help or reported a usage error.
+    Returns the parsed flags if the subcommand should run. Otherwise, prints the help or a usage
+    error and returns the exit code.
     """
     if "start" not in words:  # Flags may precede the subcommand.
         sys.stdout.write(group_help)
@@ -107,8 +108,8 @@ def listen_address(text: str) -> tuple[str, int]:
 def find_remotes(flags: FlagSet, log: Logger, ca_flag: str = "trusted-ca-file") -> list[Remote]:
     """Return the endpoints from DNS discovery, or from --endpoints if discovery finds none.
 
-    `ca_flag` names the flag with the CA file for validating discovered endpoints. Raises
-    StartupError or LookupFailed.
+    `ca_flag` is the name of a command-line flag. That flag's value is the CA file against which the
+    discovered endpoints are validated. Raises StartupError or LookupFailed.
     """
     remotes: list[Remote] = []
     domain = flags.string("discovery-srv")

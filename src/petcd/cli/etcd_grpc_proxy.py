@@ -40,8 +40,8 @@ from petcd.transport.tls.contexts import VERSIONS, ServerTls, TlsError, TlsSetti
 
 _EVERYWHERE = ("", "0.0.0.0", "::")
 GRPC_OVERHEAD_BYTES = 512 << 10
-"""Added to --max-send-bytes to allow for gRPC overhead. A member adds this allowance to its own
-request size limit too."""
+"""An allowance for gRPC overhead, which the proxy adds to --max-send-bytes. A member adds the same
+allowance to its own request size limit."""
 
 _USED = (
     Flag("listen-addr", STRING, "127.0.0.1:23790", "listen address"),
@@ -290,8 +290,10 @@ def urls_of(flags: FlagSet, remotes: Sequence[Remote]) -> list[str]:
 
 
 def tls_of(flags: FlagSet, urls: Sequence[str], log: Logger) -> ProxyTls:
-    """Build the TLS settings for the proxy's connections to members and for its client port. A side
-    that does not use TLS gets no settings. Raises TlsError."""
+    """Build the TLS settings for the proxy's connections to members and for its client port.
+
+    In the result, the settings are None for connections that do not use TLS. Raises TlsError.
+    """
     served = _served_tls(flags, log)
     if not _is_secured(urls):
         return ProxyTls(clients=served)

@@ -163,7 +163,8 @@ def _run(root: Group, words: Sequence[str], env: Mapping[str, str], console: Con
 
 
 def execute(command: Command, session: Session) -> None:
-    """Run `command` and close `session`. Client errors are raised as CommandError."""
+    """Run `command`, then close `session`. If the command raises ClientError, convert that error to
+    CommandError."""
     from petcd.client.errors import ClientError
 
     try:

@@ -1,8 +1,9 @@
 """Flag parsing with the syntax and error messages of pflag, the library that etcd's tools use.
 
 The accepted forms are `--name value`, `--name=value`, `-n value`, `-nvalue` and `-n=value`.
-Booleans are written `--name`, `-n`, `-ab` or `--name=false`. Flags and arguments can be mixed, and
-`--` ends the flags. If a flag is repeated, the last value wins, except that list flags accumulate.
+Booleans are written `--name`, `-n` or `--name=false`, and `-ab` is short for `-a -b`. Flags and
+arguments can be mixed, and `--` ends the flags. If a flag is repeated, the last value wins, except
+that list flags accumulate.
 
 A `Flag` is only a declaration. A `FlagSet` holds the values of one invocation.
 """

@@ -1,6 +1,7 @@
 """`petcd init`: generates the certificates and configuration files of a cluster that uses TLS.
 
-This module validates the flags. `init_actions` carries them out, and is imported only when needed.
+This module validates the flags. The module `init_actions` does the work that the flags request, and
+is imported only when needed.
 """
 
 import datetime

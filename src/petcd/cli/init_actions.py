@@ -107,8 +107,11 @@ def _end_former_authorities(folder: Folder) -> str:
 
 
 def _renewal_summary(folder: Folder, verb: str = "renewed") -> str:
-    """Return one line "`verb` FILE" for each file that was rewritten, followed by instructions for
-    copying the files to the members."""
+    """Return the text to print after files were rewritten.
+
+    The text has one line per file, such as "renewed FILE", where the first word is `verb`.
+    Instructions for copying the files to the members follow.
+    """
     if not folder.written:
         return ""
     copying = copy_lines(folder)

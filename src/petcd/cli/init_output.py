@@ -28,16 +28,18 @@ def start_lines(folder: Folder, names: Iterable[str]) -> str:
 
 
 def copy_lines(folder: Folder) -> str:
-    """Return the commands that copy each member's files from the `petcd init` directory to the
-    directory that the member reads them from. A member that reads them in place needs no command.
-    """
+    """Return the shell commands that copy each member's files from the `petcd init` directory to
+    the member's configuration directory. There is no command for a member that reads its files
+    directly from the `petcd init` directory."""
     found = [_copy_line(folder, *each) for each in folder.configurations().items()]
     return "".join(found)
 
 
 def etcdctl_line(folder: Folder, client: str, words: str, without: str = "") -> str:
-    """Return the command line `etcdctl ... WORDS`, which uses the certificate of `client`. Its
-    endpoints are all members except the member named `without`."""
+    """Return an etcdctl command line that ends with `words` and uses the certificate of `client`.
+
+    Its `--endpoints` flag lists all members except the member whose name is given in `without`.
+    """
     endpoints = ",".join(
         values["advertise-client-urls"]
         for name, values in folder.configurations().items()

@@ -35,7 +35,7 @@ def message_json(message: Message) -> str:
 
 
 def value_json(row: Field, value: object) -> str:
-    """Format a single value of the field `row` as JSON."""
+    """Format one value of a protobuf field as JSON. `row` describes the field and its type."""
     if isinstance(value, Message):
         return message_json(value)
     if row.kind == BOOL:

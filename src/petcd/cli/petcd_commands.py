@@ -22,7 +22,8 @@ _CONSOLE_FLAGS = (
 log in on the console's web page."""
 
 ALIASES = {"server": "petcd.cli.etcd", "ctl": "petcd.cli.etcdctl", "utl": "petcd.cli.etcdutl"}
-"""Subcommands that run one of etcd's programs, each with the module that has its `main`."""
+"""Maps each subcommand that runs one of etcd's programs to the module that defines the program's
+`main` function."""
 
 
 def _local(name: str, summary: str, where: str) -> Entry:

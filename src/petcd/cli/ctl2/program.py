@@ -55,7 +55,11 @@ def _run_in(
     env: Mapping[str, str],
     console: Console,
 ) -> int:
-    """Look up the first word in the last group of `path`, and run that command."""
+    """Run the subcommand that the first of `words` names, and return the exit code.
+
+    `path` lists the command groups named so far on the command line, such as the root and `role`.
+    The subcommand is looked up in the last of these groups.
+    """
     name, *rest = words
     if name in HELP_NAMES:
         return _help(path, rest, console)

@@ -78,7 +78,8 @@ def _change(session: Session, is_grant: bool) -> None:
 
 
 def _access(session: Session) -> tuple[str, bool, bool]:
-    """Return the path, and whether read and write access are selected. Raises CommandFailed."""
+    """Return `(path, read, write)`: the value of `--path`, and two booleans for the access that
+    `--read`, `--write` or `--readwrite` selects. Raises CommandFailed."""
     flags = session.flags
     path = flags.string("path")
     if not path:

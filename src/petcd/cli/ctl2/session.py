@@ -64,7 +64,8 @@ class Session:
     def string(self, flag: str, *variables: str) -> str:
         """Return the value of a global flag.
 
-        If the flag is empty, return the first non-empty value of the environment `variables`.
+        If the flag is empty, fall back to the environment variables named in `variables`, and
+        return the first value that is not empty.
         """
         texts = [self.global_flags.string(flag), *[self.env.get(name, "") for name in variables]]
         return next(filter(None, texts), "")
@@ -90,7 +91,8 @@ class Session:
         return cluster
 
     def given_cluster(self) -> Cluster:
-        """Return a client for the user's endpoints, instead of the members' advertised URLs."""
+        """Return a client that uses the endpoints that the user gave. Unlike `synced_cluster`, this
+        method does not replace them with the client URLs that the members advertise."""
         cluster = self.open_cluster()
         self._note(f"Cluster-Endpoints: {', '.join(cluster.endpoints)}")
         return cluster
@@ -215,7 +217,8 @@ class Session:
         return self.args[0]
 
     def value(self) -> str:
-        """Return the second argument, or else stdin. Raises CommandFailed if stdin is empty."""
+        """Return the value to store in a key: the command's second argument or, if there is none,
+        the contents of stdin. Raises CommandFailed if stdin is needed but empty."""
         if len(self.args) > 1:
             return self.args[1]
         text = self.console.stdin.read().decode("utf-8", "surrogateescape")

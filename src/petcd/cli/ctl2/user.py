@@ -24,7 +24,7 @@ def run_get(session: Session) -> None:
     with plain_errors():
         roles = session.auth().roles_of(name)
     session.console.line(f"User: {name}")
-    # As in etcd's output, the list is preceded by one space per role.
+    # etcd's etcdctl prints one extra space per role before the list of roles. Match that output.
     session.console.line(f"Roles: {' ' * len(roles)}{' '.join(roles)}")
 
 

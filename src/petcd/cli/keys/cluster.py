@@ -34,8 +34,9 @@ from petcd.wire.varint import read_varint
 
 T = TypeVar("T")
 SCAN_FACTOR: Final = 4
-"""Limits the range scan in `Cluster.existing`. Once the scan has returned about this many times as
-many keys as were requested, the remaining requested keys are read one by one."""
+"""`Cluster.existing` looks up N keys by scanning the range that contains them. After the scan has
+returned about `SCAN_FACTOR` * N keys, the method stops scanning and reads the remaining keys one by
+one."""
 LATER_TIMEOUT_S: Final = 60.0
 """Timeout of each request after the first, unless `--command-timeout` is set."""
 RENEWAL_BATCH: Final = 100

@@ -45,7 +45,8 @@ def run(session: Session) -> None:
 
 
 def _compare(session: Session, left: Side, right: Side) -> bool:
-    """Print the differences between two sides, and return whether there are any."""
+    """Print the differences between the two inputs of `petcd diff`, and return whether there are
+    any."""
     console, flags = session.console, session.flags
     bar = Bar(console, prints_lines=not flags.boolean("quiet"))
     counts = [0, 0, 0]

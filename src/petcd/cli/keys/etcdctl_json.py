@@ -29,8 +29,9 @@ from petcd.cli.keys.names import shown
 from petcd.saved_text import UnreadableText, decode, encoding_of
 
 LeasedKeys = Literal["fail", "skip", "permanent"] | int
-"""What to do with keys that have a lease. A number means: grant their leases with this TTL, in
-seconds."""
+"""How to convert the keys in etcdctl's output that have a lease: fail, skip them, or keep them
+without a lease ("permanent"). If the value is a number, the keys keep their leases, and each lease
+gets that number as its TTL in seconds."""
 
 _SNIFFED_BYTES: Final = 4096
 _RESPONSE_FIELDS: Final = ("header", "kvs", "more", "count")
@@ -40,8 +41,8 @@ _NOT_SPACE: Final = re.compile(r"\S")
 
 
 class Opened(NamedTuple):
-    """An open dump, with warnings for the user: that the input holds only part of a key range, or
-    that keys with a lease were skipped."""
+    """An open dump, and warnings to show to the user. A warning reports that the input holds only
+    part of a key range, or that keys with a lease were skipped."""
 
     dump: Dump
     warnings: list[str]

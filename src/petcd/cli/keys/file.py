@@ -173,7 +173,9 @@ class Dump:
             raise InvalidDump(f'{text}, append the line {{"end":true}}')
 
     def _record(self, line: Line, first: bool) -> None:
-        """Check one line against the preceding lines, and record it. Raises InvalidLine."""
+        """Check that `line` is valid after the preceding lines, and update the dump's header,
+        leases or key statistics from it. `first` is true for the first line of the file. Raises
+        InvalidLine."""
         if isinstance(line, Head) != first:
             raise InvalidLine("the header line is missing" if first else "duplicate header line")
         if isinstance(line, Head):

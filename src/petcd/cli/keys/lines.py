@@ -31,7 +31,8 @@ FORMAT: Final = 1
 
 
 class Head(NamedTuple):
-    """The header line. `revision` is the store's revision, or its index for the v2 API."""
+    """The header line. In a v3 dump, `revision` is the revision at which the keys were read. In a
+    v2 dump, it is the v2 store's index."""
 
     api: int
     revision: int

@@ -79,8 +79,9 @@ class Loader:
         self._leases: dict[int, int] = {}
         self._renew_at = 0.0
         self._expects_new_keys = True
-        """Whether no key of the last batch existed in the cluster. If so, the next batch is first
-        tried as a single conditional write, without reading its keys."""
+        """True if all keys of the previous batch were new to the cluster. The loader then expects
+        the next batch to be new too, and tries to write it in one conditional transaction without
+        reading its keys first."""
 
     def put(self, batch: dict[bytes, Pair]) -> None:
         """Write the keys in `batch` that the cluster lacks. With `--existing=replace`, also
@@ -198,7 +199,8 @@ class Batches:
             if pair.lease and leases[pair.lease].remaining < 0:
                 self.expired += 1
                 continue
-            # Each key counts three times, because it is compared, put and possibly read.
+            # Count the key's length three times, because the key is sent in a comparison, in a put
+            # and possibly in a read.
             more = 3 * len(pair.key) + len(pair.value)
             full = len(batch) == self._ops_max or size + more > BATCH_BYTES
             if batch and (full or pair.key in batch):
@@ -281,7 +283,8 @@ def _load(session: Session, dump: Dump, existing: str) -> None:
 
 
 def _may_conflict(cluster: Cluster, dump: Dump) -> bool:
-    """Return False if the cluster is known to have no keys in the dump's key range."""
+    """Return whether the cluster may already have keys between the dump's smallest and largest key.
+    The result is also True if the user lacks permission to read that range."""
     try:
         return dump.keys > 0 and cluster.has_between(dump.first, dump.last)
     except PermissionDenied:
@@ -306,7 +309,8 @@ def _put_all(session: Session, dump: Dump, loader: Loader) -> None:
         if loader.dry_run:
             raise CommandError(INTERRUPTED, f"{why}\nnothing was written") from None
         text = f"{why}\n{loader.counts.summary(False)}\nRun the command again to resume"
-        # With leases, --from-line is unsafe: keys already loaded may expire before the next run.
+        # Suggest --from-line only if the dump has no leases. Keys with a lease may expire before
+        # the next run, and --from-line would not load them again.
         if not dump.leases:
             text += f"; add --from-line {batches.next_line} to skip the keys already loaded"
         raise CommandError(INTERRUPTED, f"{text}.") from None

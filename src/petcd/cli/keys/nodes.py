@@ -164,7 +164,11 @@ def _outcome(node: Node, current: dict[str, str | None], existing: str) -> str:
 
 
 def _check_conflicts(dump: Dump, current: dict[str, str | None], existing: str) -> None:
-    """Raise CommandError if any node has a conflict that the `--existing` mode cannot resolve."""
+    """Raise CommandError if a node of the dump conflicts with the cluster's nodes in `current`.
+
+    `existing` is the value of `--existing`. A conflict that this setting resolves, by keeping or
+    replacing the cluster's node, is not an error.
+    """
     for number, node in dump.entries():
         assert isinstance(node, Node), node
         file = next(

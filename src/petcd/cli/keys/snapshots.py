@@ -27,13 +27,15 @@ _LEASE_BYTES: Final = 8
 
 
 def read_snapshot(file: BoltFile, prefix: bytes) -> tuple[int, Iterator[Pair]]:
-    """Return the revision of the last change, and the key-value pairs with `prefix`.
+    """Return the revision of the snapshot's last change, and an iterator over the current key-value
+    pairs whose keys start with `prefix`.
 
     Raises BoltCorrupt, DecodeError or OSError.
     """
     last = [0]
     rows = sorted_rows(_rows(file, prefix, last))
-    first = list(islice(rows, 1))  # sets `last`: sorting reads the whole file first
+    # Fetching the first sorted row makes `_rows` read the whole file, which sets `last[0]`.
+    first = list(islice(rows, 1))
     return last[0], _pairs(chain(first, rows))
 
 

@@ -89,13 +89,15 @@ def _as_pair(entry: Pair | Node) -> Pair:
 def v2_value(tagged: bytes) -> bytes | None:
     """Return the value of a v2 key as the user wrote it, or None for a directory.
 
-    `tagged` comes from a `Side` of the v2 API, where a first byte tells keys from directories.
+    `tagged` is a value from `Side.pairs` of a v2 dump: either `d` for a directory, or `f` followed
+    by the key's value.
     """
     return None if tagged == _DIRECTORY else tagged.removeprefix(_FILE)
 
 
 class Difference(NamedTuple):
-    """A key whose values differ. The value is None on a side that does not have the key."""
+    """A key that differs between the two inputs of `petcd diff`. `left` and `right` are the key's
+    values in these inputs, or None if that input lacks the key."""
 
     key: bytes
     left: bytes | None

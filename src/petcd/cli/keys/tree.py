@@ -23,7 +23,8 @@ from petcd.go_text.units import format_size
 
 
 class Branch:
-    """A key or a folder. `size` is the total bytes of its keys and values, if they were read."""
+    """A key or a folder. With `--sizes`, `size` is the total size in bytes of all keys and values
+    in this branch. Without that flag, it is 0."""
 
     __slots__ = ("below", "count", "is_folder", "raw_key", "size")
 
@@ -110,8 +111,9 @@ def grow(
 ) -> None:
     """Build the tree under `root` from sorted `pairs`, summing each folder's count and size.
 
-    Keys deeper than `depth_max`, or beyond the first `limit` children of a folder, add to the
-    totals but get no node. 0 disables either limit.
+    A key is omitted from the tree if it is deeper than `depth_max`, or if it comes after the first
+    `limit` children of its folder. Omitted keys still count towards the folders' totals. Setting
+    `depth_max` or `limit` to 0 disables that limit.
     """
     path = [root]
     for pair in pairs:

@@ -24,11 +24,12 @@ Check = Callable[[], bool]
 
 
 def with_timeout(check: Check) -> Check:
-    """Wrap a check with an overall timeout.
+    """Wrap a health check with an overall timeout.
 
-    Socket timeouts apply to each operation, so a response that arrives byte by byte could take any
-    time. A check that times out keeps running in its thread. Until it finishes, later calls raise
-    TimeoutError immediately instead of starting the check again.
+    A socket timeout is not enough: it applies to each read separately, so a response that arrives
+    byte by byte could take arbitrarily long. A check that times out keeps running in its thread.
+    Until that thread finishes, later calls raise TimeoutError immediately instead of starting the
+    check again.
     """
     last: Future[bool] | None = None
 

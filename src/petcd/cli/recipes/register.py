@@ -68,8 +68,9 @@ def _number(text: str) -> float | str:
 
 
 def weight_problem(metadata: Mapping[str, Any]) -> str:
-    """Return a warning if load balancers and SRV records cannot use the `weight` in a service's
-    metadata, because it is invalid or its name is misspelled. Otherwise return ""."""
+    """Return a warning if a service's metadata has an invalid `weight` or a misspelled key such as
+    `Weight`, because load balancers and SRV records cannot use such a weight. Otherwise return "".
+    """
     if "weight" not in metadata:
         other = next((key for key in metadata if str(key).strip().lower() == "weight"), None)
         return f"{other!r} in the metadata has no effect; write 'weight'" if other else ""
@@ -140,11 +141,13 @@ def run(session: Session) -> None:
     for one in services:
         if problem := weight_problem(one.metadata):
             report(f"Warning: {one.name} at {one.address}: {problem}")
-    # The connection check reads only the first service's keys, because the user may lack permission
-    # to read all of `prefix`.
+    # `open_client` tests the connection by reading the prefix that it is given. Pass only the first
+    # service's prefix, because the user may lack permission to read all of `prefix`.
     with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
-        wakeup = Wakeup()  # defers signals, so that every registered service is also deregistered
+        # With a `Wakeup`, a signal only sets a flag instead of interrupting a registration, so
+        # every service that was registered is also deregistered.
+        wakeup = Wakeup()
         for one in services:
             if wakeup.is_interrupted:
                 break

@@ -1,7 +1,8 @@
-"""Processes jobs by running a command with each job on its stdin. Exit code 0 completes the job.
+"""Processes jobs by running a command with each job on its stdin. If the command exits with code 0,
+the job is acknowledged as done.
 
-Without a command, a job is complete once it is printed. The current job is requeued if a signal
-arrives or if stdout is closed.
+If the user gives no command, each job is printed and then acknowledged. The current job is requeued
+if a signal arrives or if stdout is closed.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """`etcdutl snapshot restore` and `snapshot save`.
 
-`restore` is etcdctl's command with `--data-dir` required. `save` reads the data directory of a
-stopped member.
+`restore` works like `etcdctl snapshot restore`, except that `--data-dir` is required. `save` reads
+the data directory of a stopped member.
 """
 
 from __future__ import annotations

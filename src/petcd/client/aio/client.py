@@ -615,9 +615,10 @@ class AsyncClient(Items[V], Recipes[V]):
 
         Args:
             ttl: Time to live in seconds, at least 1. The server may grant a longer TTL.
-            on_lost: A plain function, called once with the lease if the lease is lost: no renewal
-                succeeded for `ttl` seconds, or another client revoked it. The lease's keys may be
-                deleted by then. Not called if `renew` is false.
+            on_lost: A regular (not async) function that is called once, with the lease as its
+                argument, if the lease is lost. A lease is lost if no renewal succeeds for `ttl`
+                seconds, or if another client revokes it. The lease's keys may already be deleted
+                when the function runs. It is not called if `renew` is false.
             renew: Renew the lease automatically. If false, the lease expires after `ttl` seconds
                 unless you call its `renew()` method.
             timeout: Time limit in seconds. `None` uses the client's timeout.
@@ -657,8 +658,8 @@ class AsyncClient(Items[V], Recipes[V]):
         """Watch a key or a range of keys for changes.
 
         The watch resumes automatically after a lost connection or a failover, without missing or
-        repeating an event. It runs until you cancel it, leave its block or close the client. Select
-        the keys with one of `key`, `prefix`, or `start` and `end`.
+        repeating an event. It runs until you cancel it, leave its `with` block or close the client.
+        Select the keys with one of `key`, `prefix`, or `start` and `end`.
 
         Args:
             key: The key to watch.
@@ -666,7 +667,7 @@ class AsyncClient(Items[V], Recipes[V]):
             start: Select a range that begins at this key (inclusive).
             end: End of the range (exclusive). Without `end`, the range has no upper bound.
             revision: The first revision to report. With 0, the watch reports the changes made after
-                its block is entered or iteration begins.
+                its `with` block is entered or iteration begins.
             previous: Include the previous key-value pair in each event.
             only: Report only `"put"` or only `"delete"` events.
             compacted: What to do if events that the watch still needs have been compacted.

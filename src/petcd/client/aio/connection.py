@@ -52,7 +52,8 @@ CLOSE_TIMEOUT_S = 0.5
 """How long a closing connection may take to send its last bytes."""
 SCAN_DELAY_S = 2e-6
 """One timer per connection scans all open calls for expired deadlines. To bound the cost of these
-scans, two scans are at least this many seconds per open call apart: 10 ms with 5,000 calls."""
+scans, the minimum interval between two scans is this many seconds multiplied by the number of open
+calls. With 5,000 calls, the interval is 10 ms."""
 SOCKET_BUFFER_BYTES = 256 << 10
 """If the transport buffers more than this many unsent bytes, the HTTP/2 engine stops producing
 output for its streams until the buffer drains."""
@@ -63,7 +64,11 @@ while the client creates more."""
 
 
 class Connection(asyncio.Protocol):
-    """An HTTP/2 connection, created by `connect`. The channel sets `endpoint` and `generation`."""
+    """An HTTP/2 connection, created by `connect`.
+
+    The channel that uses the connection sets two attributes: `endpoint` is the endpoint that was
+    dialed, and `generation` is the connection pool's failover count at that time.
+    """
 
     def __init__(
         self,
@@ -95,7 +100,8 @@ class Connection(asyncio.Protocol):
         self._scan_at = inf
         """The event loop time of the next scan for calls whose deadline has passed."""
         self._scan_not_before = 0.0
-        """The earliest loop time for the next deadline scan."""
+        """The next deadline scan must not run before this event loop time, even if a deadline
+        passes earlier. This limits how often scans run."""
         engine.on_output = self._schedule
 
     @property
@@ -228,8 +234,9 @@ class Connection(asyncio.Protocol):
     def resume_writing(self) -> None:
         self._paused = False
         self.engine.resume_writing()
-        # The flush is deferred because asyncio calls this method from inside its own write. If a
-        # nested write failed, asyncio would close the transport twice.
+        # Schedule the flush instead of flushing now, because asyncio calls this method while it is
+        # itself writing to the socket. If a write from inside this call failed, asyncio would close
+        # the transport twice.
         self._schedule()
 
     def connection_lost(self, exc: Exception | None) -> None:

@@ -81,9 +81,9 @@ class Io:
     ) -> Connection:
         """Connect to the first endpoint that responds. Raises DialTimeout or DialError.
 
-        `wanted` returns False once the connection is no longer needed. Only the blocking client's
-        `Io` calls it. This `Io` ignores `wanted`, because the task of an unneeded attempt is
-        cancelled instead.
+        `wanted` is a function that returns False once the connection is no longer needed. The
+        parameter exists for the blocking client's version of this method. This asyncio version
+        ignores it, because an attempt that is no longer needed is stopped by cancelling its task.
         """
         return await connect_any(
             endpoints,

@@ -22,7 +22,9 @@ class Items(Generic[V]):
 
 
 class Entered(Generic[M]):
-    """A result that supports both `async with f() as result:` and `result = await f()`."""
+    """Wraps a coroutine whose result is an async context manager, such as a lease. If a method `f`
+    returns an `Entered`, callers can write either `async with f() as result:` or `result = await
+    f()`."""
 
     def __init__(self, making: Coroutine[Any, Any, M]) -> None:
         self._making = making

@@ -72,7 +72,9 @@ class Pool:
 
     async def close(self) -> None:
         """Close all connections, which fails the requests in flight."""
-        self.take()  # Forgets connections that belong to another process or event loop.
+        # `take` is called for its side effect: it forgets connections that belong to another
+        # process or event loop, so that they are not closed here.
+        self.take()
         if self._dialling is not None:
             await self._dialling.end()
         self._current = None

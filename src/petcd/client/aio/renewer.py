@@ -30,14 +30,16 @@ RETRY_GROWTH = 2.0
 RETRY_MAX_S = 0.5
 """Maximum backoff before reopening a broken stream. etcd's Go client always waits this long."""
 POLL_INTERVAL_S = 0.1
-"""While waiting for a response, `step` returns this often to pick up newly added leases."""
+"""While it waits for a keepalive response, `Renewer.step` returns after at most this many seconds,
+so that its next call can renew leases that were added in the meantime."""
 
 
 class Renewer:
     """Renews a set of leases. One task or thread calls `step` in a loop; others may call `wake`.
 
-    If the connected member has no leader, a `persistent` renewer fails over to another member,
-    which may have a leader. Any other renewer raises the error from `step`.
+    `persistent` selects what happens if the connected member has no leader. If it is true, the
+    renewer fails over to another member, which may have a leader. If it is false, `step` raises the
+    "no leader" error.
     """
 
     def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
@@ -81,9 +83,10 @@ class Renewer:
     async def step(self) -> list[LeaseKeepAliveResponse]:
         """Send the renewals that are due, then wait for responses or for the next renewal.
 
-        The returned responses have already been applied to their sessions. Raises ClientError if
-        the client is closed, or if there is no leader and the renewer is not persistent. After any
-        other error, the next call uses another member.
+        Returns the keepalive responses that arrived. Each lease's `RenewalSession` has already been
+        updated with its response. Raises ClientError if the client is closed, or if there is no
+        leader and the renewer was created with `persistent=False`. Any other error is not raised,
+        and the next call uses another member.
         """
         self._woken.clear()
         sessions = list(self.sessions.copy().values())
@@ -152,9 +155,11 @@ class Renewer:
         return response
 
     async def _broken(self, lost: float) -> None:
-        """Fail over, back off, and schedule the unanswered renewals to be sent again.
+        """Handle a broken stream: fail over, back off, and schedule the unanswered renewals to be
+        sent again.
 
-        The backoff ends by `lost`, the earliest time at which one of the leases counts as lost.
+        `lost` is the earliest time at which one of the leases counts as lost. The backoff never
+        extends past that time.
         """
         io = self.channel.io
         if self._stream is not None:

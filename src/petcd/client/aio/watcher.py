@@ -33,12 +33,15 @@ BACKOFF_MAX_S = 0.1
 """Exponential backoff before reopening a broken stream: the first delay, its growth factor and the
 maximum delay. etcd's Go client uses these values too."""
 SILENCE_S = 15.0
-"""A persistent watcher sends a progress request after this long without a message."""
+"""A `Watcher` created with `persistent=True` checks that its stream is alive: it sends a progress
+request after this many seconds without a message."""
 PROGRESS_TIMEOUT_S = 15.0
-"""How long a persistent watcher waits for the response to its progress request."""
+"""How long a `Watcher` waits for the response to the progress request that it sends on a silent
+stream. Applies only with `persistent=True`."""
 OPEN_S = 5.0
-"""A persistent watcher's time limit for one attempt to open a stream. The limit lets `wait` notice
-a call to `interrupt` while the cluster is unreachable."""
+"""The time limit for one attempt to open a stream, if the `Watcher` was created with
+`persistent=True`. The limit lets `wait` notice a call to `interrupt` while the cluster is
+unreachable."""
 
 _AUTH_ERRORS = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
@@ -78,7 +81,8 @@ class Watcher:
     async def wait(self) -> list[WatchUpdate]:
         """Wait for updates. Return an empty list if `interrupt` was called.
 
-        A persistent watcher also returns an empty list after a message that produces no update.
+        With `persistent=True`, also return an empty list if a message arrives that produces no
+        update for any watch.
         """
         updates: list[WatchUpdate] = []
         heard = False
@@ -146,8 +150,8 @@ class Watcher:
             while (message := stream.take()) is not None:
                 updates += self._updates(stream, message)
             # Return the updates before checking whether the stream has closed. Handling a closed
-            # stream includes a backoff sleep, and a task cancellation during that sleep would lose
-            # them.
+            # stream includes a backoff sleep, and the updates would be lost if the task were
+            # cancelled during that sleep.
             if updates:
                 return updates
             if stream is self._stream and stream.ended():

@@ -515,7 +515,8 @@ class Users(_Group):
             return self._probe_authentication(timeout)
 
     def _probe_authentication(self, timeout: float | None) -> bool:
-        """Return whether authentication is enabled, judging by the error of an anonymous login.
+        """Return whether authentication is enabled, by attempting a login without credentials and
+        checking which error the server returns.
 
         This is the fallback for etcd 3.4, which has no AuthStatus request.
         """

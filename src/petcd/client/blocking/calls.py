@@ -55,8 +55,8 @@ class Calls:
         """Return `error` with the operation and the endpoint added, so that its message tells the
         application which request failed.
 
-        The result is an OutcomeUnknown error instead if the request is a write that may have been
-        applied.
+        If the request is a write that may have been applied, the error is also converted to
+        OutcomeUnknown.
         """
         is_lost = isinstance(error, _LOST) or error.message.startswith(e.RESPONSE_LOST_PREFIX)
         if is_lost and not call.reads and not error.unprocessed:

@@ -225,10 +225,10 @@ class Channel:
             self._failed(failure, metadata, until)
 
     def _failed(self, failure: _Failure, metadata: Metadata, until: float | None) -> None:
-        """Release a failed attempt's connection, and raise the attempt's error.
+        """Release a failed attempt's connection, and usually raise the attempt's error.
 
-        Return without raising if the error is Unavailable and no member processed the request, so
-        that the caller can resend it.
+        If the error is Unavailable and no member processed the request, return instead of raising,
+        so that the caller can resend the request.
         """
         connection, error, left = failure.connection, failure.error, failure.left
         if error.message == e.NO_LEADER and methods.REQUIRE_LEADER[0] in metadata:
@@ -245,7 +245,8 @@ class Channel:
         if not (isinstance(error, e.Unavailable) and error.unprocessed):
             raise error
         self._last_connection_error = f"transport: {error.message}"
-        # A stopping server fails immediately, so avoid a busy loop.
+        # Pause before the request is resent. A server that is shutting down rejects requests
+        # immediately, so resending without a pause would be a busy loop.
         self._pause(REDIAL_FIRST_S, until)
 
     def stream(
@@ -258,11 +259,13 @@ class Channel:
     ) -> Stream:
         """Open a stream, waiting for a connection and a token until the deadline `until`.
 
-        The caller must `cancel` the stream when done. A stream logs in first, unless the channel's
-        token is at most `UNUSED_S` old and no earlier stream has claimed it. By default, this
-        stream claims the token, so the next stream logs in again. With `shares_token`, the token
-        stays available to later streams, and the caller must call `distrust_token` if the server
-        rejects it. Raises ClientError.
+        The caller must `cancel` the stream when done. Raises ClientError.
+
+        If authentication is enabled, the channel logs in again before each stream, to get a fresh
+        token. It skips that login if its token is at most `UNUSED_S` seconds old and no earlier
+        stream has used the token. A stream opened with `shares_token` does not count as such a use,
+        so later streams can skip the login too. The caller must then call `distrust_token` if the
+        server rejects the token.
         """
         self._log_in_first(until)
         if self._token():
@@ -289,8 +292,8 @@ class Channel:
             return repeatable and in_time and not _is_local(error)
         if self.credentials is not None and error.message in _STALE_TOKEN:
             self._renew(logins, until)
-            # Retry if a login has completed since the failed attempt. A login also counts if it
-            # found authentication disabled and returned no token.
+            # Retry if a login has completed since the failed attempt. This includes a login that
+            # returned no token because authentication is now disabled.
             return self.credentials.logins > logins
         if error.message == e.NOT_SUPPORTED_FOR_LEARNER:
             return len(self.endpoints) > 1
@@ -396,9 +399,11 @@ class Channel:
                 self._order = [*self._order, endpoint]
 
     def leave(self, connection: Connection) -> None:
-        """Stop using `connection`, and make new requests try the next endpoint first. The order of
-        the endpoints is not changed again if a failover has already happened since `connection` was
-        dialed."""
+        """Stop using `connection`, and fail over: make new requests try the next endpoint first.
+
+        If the channel has already failed over since `connection` was opened, it only drops the
+        connection and does not skip another endpoint.
+        """
         if connection.generation == self._pool.generation:
             self._pool.generation += 1
             self._order = _rotated_after(self._order, connection.endpoint)
@@ -430,8 +435,9 @@ class Channel:
         )
         other._parent = self
         self._children.add(other)
-        # `_closed` is checked only after the new channel is in `_children`. A concurrent `close`
-        # then either finds the new channel or is noticed here.
+        # Check `_closed` only after adding the new channel to `_children`. If `close` runs
+        # concurrently, either it finds the new channel and closes it, or this check sees that
+        # `_closed` is set.
         if self._closed:
             self._children.discard(other)
             raise e.ClientClosed()
@@ -495,9 +501,9 @@ class Channel:
             try:
                 return self.log_in(until)
             except e.Unavailable as error:
-                # Here, `unprocessed` means that the `Io` has given up connecting, so the login is
-                # not retried. For example, `compat.etcd3.connecting.FailFastIo` gives up after one
-                # attempt.
+                # An error marked `unprocessed` means here that the channel's `Io` object has given
+                # up connecting, so the login is not retried. For example,
+                # `compat.etcd3.connecting.FailFastIo` gives up after one attempt.
                 if error.unprocessed:
                     raise
                 self._pause(REDIAL_FIRST_S, until)
@@ -529,7 +535,8 @@ class Channel:
 
 
 def _rotated_after(order: list[Endpoint], left: Endpoint | None) -> list[Endpoint]:
-    """Rotate `order` so that it starts with the endpoint after `left`."""
+    """Rotate `order` so that it starts with the endpoint that follows `left`, the endpoint that the
+    channel has just stopped using."""
     for at, endpoint in enumerate(order, 1):
         if endpoint is left:
             return order[at:] + order[:at]

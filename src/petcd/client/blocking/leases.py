@@ -130,7 +130,8 @@ class Lease:
         self._leases.forget(self)
 
     def tell(self) -> None:
-        """Call the `on_lost` callback unless the lease was stopped. For internal use."""
+        """Call the `on_lost` callback, unless renewal was stopped on purpose with `stop`. For
+        internal use."""
         if self._on_lost is not None and not self._is_stopped:
             self._on_lost(self)
 
@@ -145,16 +146,16 @@ class Leases:
         self._renewer = Renewer(channel, persistent=True)
         self._leases: dict[int, Lease] = {}
         self._changing = channel.io.lock()
-        """Held while `_leases` changes, and while the renewal task is started or ended because the
-        first lease was added or the last lease is gone."""
+        """A lock that is held while `_leases` changes. It also covers starting the renewal task for
+        the first lease, and ending that task after the last lease is gone."""
         self._job: Job | None = None
         self.expiry_leases: dict[int, tuple[int, float]] = {}
-        """Leases that recipes, such as queues, share among keys that must expire after a maximum
-        age. Maps the maximum age in seconds to the lease ID and to the time until which new keys
-        may still be attached to that lease."""
+        """Leases that recipes, such as queues, use to delete keys after a maximum age. Keys with
+        the same maximum age share a lease. The dict maps a maximum age in seconds to `(lease ID,
+        time)`, where new keys may be attached to the lease until that time."""
 
     def now(self) -> float:
-        """Return the time of the clock that lease deadlines refer to."""
+        """Return the current time on the clock that is used for lease deadlines."""
         return self._io.now()
 
     def grant(

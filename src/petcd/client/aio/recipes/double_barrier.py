@@ -162,10 +162,11 @@ class DoubleBarrier:
     async def _write(
         self, waiter_key: str, wanted: Put | Delete, until: float
     ) -> TransactionResult[bytes]:
-        """Apply `wanted` only if `waiter_key` still exists.
+        """Run the put or delete `wanted`, but only if this participant's key `waiter_key` still
+        exists.
 
-        A delayed request that arrives after this participant has left therefore cannot affect the
-        next group that uses the barrier.
+        If the request is delayed and arrives after this participant has left, it therefore cannot
+        affect the next group that uses the barrier.
         """
         once = Txn([Key(waiter_key).version > 0], [wanted])
         return await self._context.send(

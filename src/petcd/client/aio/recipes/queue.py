@@ -37,7 +37,8 @@ PRIORITY, PRIORITY_MAX = 5, 999
 EXTRA_CANDIDATES = 8
 """How many jobs a worker reads on its first attempt to find an unclaimed job.
 
-If all of them are claimed, each further page holds this many jobs plus the number of claims.
+If all of them are claimed, the worker reads further pages of jobs. The size of those pages is
+`EXTRA_CANDIDATES` plus the number of claimed jobs in the queue.
 """
 
 
@@ -251,7 +252,9 @@ class Queue(Generic[V]):
         sent: list[tuple[AsyncLease, Txn]] = []
         try:
             return await self._take(found, sent)
-        except (e.ClientClosed, GeneratorExit):  # No request can be sent to undo the claim.
+        # The client is closed or this coroutine is being destroyed, so no request can be sent to
+        # undo the claim.
+        except (e.ClientClosed, GeneratorExit):
             raise
         except BaseException as error:  # The caller will not get the job, so undo the claim.
             if sent and self.writer.is_on(sent[-1][0]):
@@ -263,10 +266,12 @@ class Queue(Generic[V]):
     async def _take(
         self, found: KeyValue[bytes], sent: list[tuple[AsyncLease, Txn]]
     ) -> Job[V] | None:
-        """Write the claim on the job `found`, and return the job, or None if it was not obtained.
+        """Claim the job `found` by writing its claim key. Return the job, or None if this worker
+        did not get it.
 
-        For each attempt, append to `sent` the lease of the claim and a transaction that deletes the
-        claim, so that `_claim` can undo the claim if this call is interrupted.
+        `sent` is an output list. For each attempt, this method appends the claim's lease and a
+        transaction that deletes the claim. `_claim` uses them to undo the claim if this call is
+        interrupted.
         """
         key, claim = found.key, self.claim_of(found.key)
 
@@ -327,14 +332,14 @@ class Queue(Generic[V]):
         try:
             return await self._end(job, then)
         except e.OutcomeUnknown:
-            # While the claim's lease is alive, no other worker can take the job, so the unknown
-            # outcome can be left to the caller.
+            # If the claim's lease is still alive, no other worker can take the job, so it is safe
+            # to raise OutcomeUnknown and let the caller decide what to do.
             if self.writer.is_on(job._lease):
                 raise
         # This client considers the lease lost, but the lease may not have expired in the cluster
         # yet. Delete the claim, so that the unconfirmed request fails if it is still in flight. If
-        # the claim is already gone, the request counts as applied if the job is gone too and was
-        # not dead-lettered.
+        # the claim is already gone, look for the job: if it is in neither the queue nor the
+        # dead-letter queue, assume that the unconfirmed request was applied.
         job_keys = [Get(job.pair.key), Get(self._dead_letter_key(job.pair.key))]
         leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], job_keys)
         left = await self._context.send(txn.transaction(self._context.raw, leaving))

@@ -1,13 +1,15 @@
 """Idempotent transactions, which take effect once no matter how often they are retried.
 
+Each `Writer` numbers its transactions and has a marker key:
+
     NAME/writers/<lease in hex>  ->  the sequence number of the last write
 
-The key above is the writer's marker key. Each transaction also stores its sequence number in the
-marker key, and is conditional on the marker key's version being equal to the number of writes that
-the writer knows were applied. A transaction whose response was lost can therefore be resent: the
-marker key's value shows whether the first attempt was applied, and a delayed duplicate fails the
-version comparison. The marker key is attached to a lease that the writer keeps alive (its session
-lease), so the key is deleted after the process exits.
+Each transaction stores its sequence number in the marker key, which increments the key's version.
+The transaction is applied only if that version is still what the writer expects: the number of
+writes that the writer knows were applied. A transaction whose response was lost can therefore be
+resent: the marker key's value shows whether the first attempt was applied, and a delayed duplicate
+fails the version comparison. The marker key is attached to a lease that the writer keeps alive (its
+session lease), so the key is deleted after the process exits.
 
 `petcd.client.blocking.recipes.writer` is generated from this file.
 """
@@ -27,7 +29,8 @@ from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 
 AGE_SHARE = 0.1
-"""How long one expiry lease is reused, as a fraction of the maximum age of its keys.
+"""Keys that must be deleted after a maximum age share leases. New keys are attached to the same
+lease for this fraction of the maximum age, and then a new lease is granted.
 
 For example, keys with a maximum age of 100 s share one lease if they are written within 10 s of its
 grant. A key can therefore exceed its maximum age by up to this fraction.
@@ -99,8 +102,9 @@ class Writer:
                 result = await self._context.once(self._call(once, lease), until)
             except e.NotFound:  # A lease is missing, so this attempt was not applied.
                 self._lease = None
-                # The write failed with a new session lease too, so the missing lease must be one
-                # from `expiry_lease`.
+                # The first "lease not found" error replaces the writer's own lease. If the error
+                # occurs again, the missing lease must be one of the shared leases that
+                # `expiry_lease` returns.
                 if has_failed:
                     self._context.expiry_leases.clear()
                     if unknown_outcome is None:
@@ -144,12 +148,12 @@ class Writer:
         return txn.transaction(self._context.raw, once)
 
     def _is_current(self, result: TransactionResult[bytes]) -> bool:
-        """After a transaction failed its conditions, set `_count` to the marker key's version.
+        """Return whether the result of a transaction that failed its conditions is final.
 
-        Return False if the transaction must be resent, because `_count` was out of date or the
-        marker key was deleted. Return True if the result is final: either `_count` was correct, so
-        the caller's own conditions failed, or an earlier attempt had already applied the
-        transaction.
+        The result is final if the caller's own conditions failed, or if an earlier attempt had
+        already applied the transaction. It is not final, and the transaction must be resent, if the
+        writer's marker key was deleted or did not have the expected version, `_count`. This method
+        also updates `_count` to the marker key's actual version.
         """
         marker = result.responses[0]
         if marker is None and self._count:  # The marker was deleted with its lease.
@@ -173,7 +177,8 @@ class Writer:
         return self._lease is lease and not lease.lost
 
     async def undo(self, lease: AsyncLease, undoing: Txn) -> None:
-        """Run the transaction `undoing` to undo an abandoned write made under the session `lease`.
+        """Undo a write that its caller has abandoned, by running the transaction `undoing`. `lease`
+        is the writer's lease that was used for that write.
 
         Every write is conditional on the version of the writer's marker key. The undo increments
         that version, so the original write fails its comparison if it arrives later.
@@ -183,7 +188,9 @@ class Writer:
                 await self.write(Txn([], [undoing]))
         except e.ClientClosed:
             pass
-        except e.ClientError:  # Let the session lease expire instead, which deletes its keys.
+        # The undo failed. Stop renewing the lease instead: when it expires, the keys attached to it
+        # are deleted.
+        except e.ClientError:
             if self._lease is lease:
                 self._lease = None
             await lease.stop()

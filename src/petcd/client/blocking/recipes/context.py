@@ -114,11 +114,12 @@ class RecipeContext(Generic[V]):
             self.io.sleep(PAUSE_S)
 
     def once(self, call: Call[T], until: float = inf) -> T:
-        """Send a request with only the channel's own retries, unlike `send`. Raises ClientError."""
+        """Send a request without the retry loop that `send` adds. The channel still retries the
+        request where that is safe. Raises ClientError."""
         return self._calls.send(call, self._left(until))
 
     def is_late(self, until: float) -> bool:
-        """Return whether the deadline is too close for another attempt."""
+        """Return whether the deadline `until` would pass during the pause before the next retry."""
         return self.io.now() + PAUSE_S >= until
 
     def _left(self, until: float) -> float:

@@ -52,15 +52,17 @@ class Lock(Holder):
         self._is_reentrant = reentrant
         self._timeout = timeout
         self._local_lock = context.io.lock()
-        """Excludes the threads or tasks that share this object from each other."""
+        """An in-process mutex. If several threads or tasks share this `Lock` object, the mutex lets
+        only one of them hold the lock at a time."""
         self._owner: object = None
         self._depth = 0
 
     def acquire(self, timeout: float | None = None) -> bool:
         """Wait until the lock is acquired.
 
-        Transient errors are retried until `timeout` expires. Even if `timeout` is shorter than the
-        client's request timeout, each request is retried for that full request timeout.
+        Transient errors are retried until `timeout` expires. However, each request is always
+        retried for at least the client's request timeout, so the call can outlast a short
+        `timeout`.
 
         Args:
             timeout: Seconds to wait for other holders. 0 tries once, and `None` waits forever.

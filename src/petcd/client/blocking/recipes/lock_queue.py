@@ -36,10 +36,11 @@ TTL_S = 10
 
 
 class LockQueue(NamedTuple):
-    """Where a waiter queues, and which keys block it.
+    """Describes the queue that a waiter joins, and which keys block the waiter.
 
-    The waiter's key is created under the prefix `name`. The waiter is blocked while at least
-    `seats` older keys exist under the prefix `before`.
+    `name` and `before` are key prefixes. The waiter's key is created under `name`. The waiter is
+    blocked as long as `before` has at least `seats` keys that are older than the waiter's key.
+    `seats` is thus the number of holders allowed at a time.
     """
 
     name: bytes

@@ -53,11 +53,11 @@ class Recipes(Generic[V]):
                 name: every key there is treated as a waiter.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A plain function, called with the lock if its lease is lost while the lock is
-                held.
+            on_lost: A regular (not async) function that is called, with the lock as its argument,
+                if the lock's lease is lost while the lock is held.
             reentrant: Allow the thread or task that holds the lock to acquire it again.
-            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
-                `None` waits forever.
+            timeout: Seconds that a `with` statement waits for the lock before it raises
+                `TimeoutError`. `None` waits forever.
 
         Returns:
             A lock that has not been acquired yet.
@@ -90,10 +90,10 @@ class Recipes(Generic[V]):
             name: The lock's name, shared with `write_lock`. Store no other keys under `name/`.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A plain function, called with the lock if its lease is lost while the lock is
-                held.
-            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
-                `None` waits forever.
+            on_lost: A regular (not async) function that is called, with the lock as its argument,
+                if the lock's lease is lost while the lock is held.
+            timeout: Seconds that a `with` statement waits for the lock before it raises
+                `TimeoutError`. `None` waits forever.
 
         Returns:
             A lock that has not been acquired yet.
@@ -125,10 +125,10 @@ class Recipes(Generic[V]):
                 store no other keys under `name/`.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A plain function, called with the lock if its lease is lost while the lock is
-                held.
-            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
-                `None` waits forever.
+            on_lost: A regular (not async) function that is called, with the lock as its argument,
+                if the lock's lease is lost while the lock is held.
+            timeout: Seconds that a `with` statement waits for the lock before it raises
+                `TimeoutError`. `None` waits forever.
 
         Returns:
             A lock that has not been acquired yet.
@@ -151,10 +151,10 @@ class Recipes(Generic[V]):
             seats: Maximum number of holders. All clients must pass the same number.
             ttl: Lease TTL in seconds. If the holder dies or loses contact with the cluster, the
                 lock is released after this long.
-            on_lost: A plain function, called with the lock if its lease is lost while the lock is
-                held.
-            timeout: Seconds to wait when entering the lock's block before raising `TimeoutError`.
-                `None` waits forever.
+            on_lost: A regular (not async) function that is called, with the lock as its argument,
+                if the lock's lease is lost while the lock is held.
+            timeout: Seconds that a `with` statement waits for the lock before it raises
+                `TimeoutError`. `None` waits forever.
 
         Returns:
             A lock that has not been acquired yet.
@@ -202,7 +202,7 @@ class Recipes(Generic[V]):
             name: The key that exists while the barrier is held.
 
         Returns:
-            The barrier. Creating it does not hold it.
+            The barrier. It is not held until you call its `hold` method.
 
         Example:
             ```python
@@ -252,11 +252,12 @@ class Recipes(Generic[V]):
 
         Args:
             name: The key that stores the count, as decimal text.
-            ttl: TTL in seconds of the counter object's session lease. The lease holds a helper key
-                that records the last write, so that a retried `add` is not counted twice.
+            ttl: TTL in seconds of a lease that the counter object keeps alive. A helper key
+                attached to this lease records the last write, so that a retried `add` is not
+                counted twice.
 
         Returns:
-            The counter. Close it, or use it as a context manager, to revoke the session lease.
+            The counter. Close it, or use it as a context manager, to revoke its lease.
 
         Example:
             ```python
@@ -284,8 +285,8 @@ class Recipes(Generic[V]):
                 this name: every key there is treated as a candidate.
             ttl: Lease TTL in seconds. If the leader dies or loses contact with the cluster, the
                 next candidate takes over after this long.
-            on_lost: A plain function, called with the election if this candidate's lease is lost
-                while it is the leader.
+            on_lost: A regular (not async) function that is called, with the election as its
+                argument, if this candidate's lease is lost while it is the leader.
 
         Returns:
             One candidate's handle on the election. Used as a context manager, it resigns on exit.

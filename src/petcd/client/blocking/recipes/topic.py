@@ -37,8 +37,8 @@ MOVED_MESSAGES, MOVED_BYTES = 50, 500_000
 """The maximum number of messages, and of value bytes, that one transaction copies to a consumer
 group's queue. By default, the server allows 128 operations and 1.5 MB per transaction."""
 SPARE_SHARE = 0.02
-"""A publisher deletes old messages only when their number exceeds `max_messages` by this fraction,
-instead of on every publish."""
+"""A publisher does not delete old messages on every publish. It waits until the topic has more than
+`max_messages` * (1 + `SPARE_SHARE`) messages."""
 
 
 class Message(Generic[V]):
@@ -117,7 +117,8 @@ class Topic(Generic[V]):
         with suppress(e.ClientError):
             wanted = Get(prefix=self.messages, limit=count - self._messages_max, keys_only=True)
             oldest = self._page(wanted, until)
-            # Another publisher may have trimmed already.
+            # Recompute the excess, because another publisher may have deleted old messages in the
+            # meantime.
             extra = min(oldest.count - self._messages_max, len(oldest))
             if extra > 0:
                 end = oldest[extra - 1].key + "\0"
@@ -267,7 +268,9 @@ class Group(Queue[V]):
             jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
         if jobs:
             moved = Txn([Key(key).revision == position.revision], [*jobs, Put(key, b"%d" % last)])
-            with suppress(e.OutcomeUnknown):  # The next call rereads the position key anyway.
+            # An unknown outcome can be ignored, because the next call reads the group's position
+            # key again.
+            with suppress(e.OutcomeUnknown):
                 self.writer.write(moved)
         return bool(jobs)
 
