@@ -23,7 +23,8 @@ Row = tuple[bytes, bytes]
 def take_slice(rows: Iterator[Row], rows_max: int) -> tuple[list[Row], bool]:
     """Take (key, value) rows until there are `rows_max` rows or SLICE_BYTES of values.
 
-    Returns the rows and whether a limit was reached. False means that `rows` is exhausted.
+    Returns the rows taken and a flag. The flag is True if either limit was reached, and False if
+    the iterator `rows` ran out first.
     """
     taken: list[Row] = []
     left = SLICE_BYTES

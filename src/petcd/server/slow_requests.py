@@ -35,7 +35,7 @@ LINE_INTERVAL_S: Final = 1.0
 SLOW_SYNC_S: Final = 1.0
 # As in etcd, a heartbeat is late if more than this many intervals have passed since the last one.
 HEARTBEATS_APART: Final = 2
-# etcd's values of the `prefix` field for reads.
+# The values that etcd logs in the `prefix` field of a slow-request warning for a read.
 RANGE: Final = "read-only range "
 TXN: Final = "read-only txn "
 
@@ -54,7 +54,11 @@ class SlowRequests:
         call_s: float,
         heartbeat_s: float,
     ) -> None:
-        """`now_s` is the loop's clock. `apply_s` and `call_s` are the warning thresholds."""
+        """`now_s` returns the event loop's time.
+
+        Applying entries or serving a read counts as slow after `apply_s` seconds. A client's write
+        counts as slow if more than `call_s` seconds pass between its request and its response.
+        """
         self.apply_s = apply_s
         self.call_s = call_s
         self.slow_applies = 0
@@ -62,8 +66,10 @@ class SlowRequests:
         self._log = log
         self._now_s = now_s
         self._heartbeat_s = heartbeat_s
-        self._beats: dict[int, tuple[int, float]] = {}  # by peer: term and time of last heartbeat
-        self._lines: dict[str, tuple[float, int]] = {}  # by message: last logged, lines skipped
+        # For each peer ID: the term and time of the last heartbeat sent to that peer.
+        self._beats: dict[int, tuple[int, float]] = {}
+        # For each log message: when it was last logged, and how many repeats were skipped since.
+        self._lines: dict[str, tuple[float, int]] = {}
 
     # -- applying and serving ----------------------------------------------------------------
 
@@ -80,10 +86,12 @@ class SlowRequests:
     def read_index_late(
         self, took_s: float, contexts: Sequence[object], refusal: Exception | None
     ) -> None:
-        """Report reads that waited longer than `apply_s` for their read index. Logs the first read.
+        """Report linearizable reads that waited longer than `apply_s` for their read index.
 
-        `refusal` is the error if the reads failed. For client reads, each of `contexts` is (call,
-        key or request). Other contexts belong to internal reads and are ignored.
+        Only the first client read is logged. `refusal` is the error if the reads failed. `contexts`
+        has one item per read. For a client's read, the item is a tuple of the call and the
+        requested key or request message. Any other item belongs to a read by the server itself and
+        is ignored.
         """
         asked = [what for what in map(_asked, contexts) if what is not None]
         if not asked:
@@ -140,7 +148,8 @@ class SlowRequests:
         call = context[0] if isinstance(context, tuple) and context else context
         if isinstance(call, AuditedCall):
             call = call.call
-        if isinstance(call, TracedCall):  # the audit wrapper is outside the tracing wrapper
+        # Unwrap tracing second, because an AuditedCall wraps the TracedCall.
+        if isinstance(call, TracedCall):
             call = call.call
         if not isinstance(call, (Call, GatewayCall)) or now_s - call.started <= self.call_s:
             return
@@ -219,7 +228,11 @@ class SlowRequests:
 
 
 def _asked(context: object) -> bytes | RangeRequest | TxnRequest | None:
-    """Return the key or request in the context of a client's read, or None for other contexts."""
+    """Return the key or request message that a client asked to read.
+
+    For a client's read, `context` is a tuple whose second item is that key or message. For any
+    other `context`, the result is None.
+    """
     asked = context[1] if isinstance(context, tuple) and len(context) > 1 else None
     return asked if isinstance(asked, bytes | RangeRequest | TxnRequest) else None
 
@@ -229,7 +242,10 @@ def _read_text(asked: bytes | RangeRequest | TxnRequest) -> str:
 
 
 def entry_request(entry: Entry) -> str:
-    """Format the request in an entry. Empty for a membership change."""
+    """Format the request in a Raft entry for the server log.
+
+    Returns "" if the entry is a membership change.
+    """
     return entry_text(entry.data) if entry.type == EntryType.NORMAL else ""
 
 

@@ -25,7 +25,10 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 
 
 class StateForRepair:
-    """Serves `STATE_PATH`. All methods run on the loop thread."""
+    """Serves `GET /members/state`, from which a peer with a corrupt database downloads a copy.
+
+    All methods run on the event loop thread.
+    """
 
     def __init__(self, host: Host) -> None:
         self._host = host
@@ -82,7 +85,10 @@ class _Sending:
         respond.on_drain = self._go
 
     def confirmed(self, context: None, refusal: object) -> None:
-        """Start the export if leadership was confirmed; otherwise respond with an error."""
+        """Start writing the database to a snapshot file, once a quorum has confirmed leadership.
+
+        If the confirmation failed, `refusal` is the error, and the requester gets a 503 response.
+        """
         if refusal is not None:
             self._refuse(refusal)
         elif not self.ended:

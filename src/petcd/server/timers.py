@@ -71,7 +71,7 @@ class Timers:
         progress: Callable[[], None],
     ) -> None:
         self.leases_expired = 0
-        self.latest_s = 0.0  # the longest delay of a tick since the start
+        self.latest_s = 0.0  # The longest time by which a Raft tick has run late since startup.
         self.delays_s: Callable[[float], None] = lambda delay_s: None
         self._loop = environment.loop
         self._wall_ns = environment.wall_ns
@@ -111,7 +111,9 @@ class Timers:
         Revision history is aged for the purpose of automatic compaction. Raft timing and request
         timeouts are unaffected. v2 keys are not aged here, because they expire by the wall clock.
         """
-        self._compact()  # lets automatic compaction record the revision before the jump
+        # Run automatic compaction first, so that it records the current revision before time
+        # advances.
+        self._compact()
         applier = self._runtime.member.applier
         applier.lessor.skip(span_s)
         applier.users.tokens.skip(span_s)
@@ -145,7 +147,11 @@ class Timers:
         self._handles[name] = self._loop.call_at(due_s, run)
 
     def _note_delay(self, delay_s: float) -> None:
-        """Record how late a Raft tick ran. Requests on the same event loop were delayed as long."""
+        """Record how late a Raft tick ran.
+
+        This measures event loop lag: client requests on the same loop were delayed by the same
+        time.
+        """
         delay_s = max(0.0, delay_s)
         self.latest_s = max(self.latest_s, delay_s)
         self.delays_s(delay_s)
@@ -265,4 +271,7 @@ class Timers:
 
 
 def _ignore(context: None, outcome: object) -> None:
-    """Discard a proposal's outcome. If it failed, the next timer run proposes it again."""
+    """Discard a proposal's outcome.
+
+    No error handling is needed, because the next run of the timer repeats a failed proposal.
+    """

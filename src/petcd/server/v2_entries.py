@@ -2,10 +2,10 @@
 
 An etcd member would apply such an entry to its separate v2 store, and its keys would permanently
 diverge from the other members' keys. A member therefore receives v2 entries only after it has
-identified itself as petcd by publishing its attributes. The leader reads the attributes from the
-member list, or earlier from the member's proposal to publish them. A new member can forward that
-proposal to the leader before it has received any entries, so withholding entries does not prevent
-the identification.
+identified itself as petcd by publishing its attributes. The leader normally reads the attributes
+from the member list. It also reads them from the member's proposal to publish them, which arrives
+before the member list is updated. A new member can forward that proposal to the leader before it
+has received any entries, so withholding entries does not prevent the identification.
 
 Until a member has identified itself as petcd, the leader truncates each append message to that
 member before the first v2 entry. To Raft this looks like message loss, so Raft resends the omitted
@@ -35,7 +35,11 @@ class Withholding:
         self._introduced: set[int] = set()
 
     def hear(self, message: Message) -> None:
-        """Record that a peer runs petcd if the attributes in its forwarded proposal say so."""
+        """Check a proposal that a peer forwarded to the leader for a sign that the peer runs petcd.
+
+        The peer is recorded as petcd if the proposal publishes the peer's own attributes and they
+        include a petcd version.
+        """
         for entry in message.entries:
             try:
                 _, field_number, body = parse_internal(entry.data)

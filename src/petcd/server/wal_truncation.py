@@ -72,7 +72,8 @@ class WalTruncation:
         stopwatch_s: Callable[[], float],
     ) -> None:
         """`is_wanted(index)` returns whether a follower still needs the entries up to `index`."""
-        # Metric callbacks: the duration of a truncation, and of syncing its snapshot record.
+        # Callbacks that report metrics: how long a whole truncation took, and how long it took to
+        # sync the truncation's snapshot record.
         self.durations_s: Callable[[float], None] = lambda duration_s: None
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self._stopwatch_s = stopwatch_s
@@ -97,7 +98,11 @@ class WalTruncation:
         self._v2_until = 0
 
     def maybe_start(self) -> None:
-        """Start a truncation by requesting a backend commit, if one is due."""
+        """Start a WAL truncation if one is due.
+
+        This only requests a backend commit. `maybe_finish` truncates the WAL after that commit has
+        been synced.
+        """
         if self._waiting:
             return
         gathered = self._member.applied_index - self._last_cut
@@ -127,7 +132,11 @@ class WalTruncation:
         return self._v2_until > 0
 
     def _is_stuck(self) -> bool:
-        """Whether an etcd member needs a v2 entry that is still in the log but withheld from it."""
+        """Whether an etcd member cannot advance until the log is truncated.
+
+        This is the case if a v2 entry that the leader withholds from that member is still in the
+        Raft log, and no snapshot transfer needs the entry.
+        """
         index = self._withholding.last_index
         return index >= self._member.raft_storage.first_index() and not self._is_wanted(index)
 
@@ -201,7 +210,10 @@ def _entries(storage: MemoryStorage) -> list[Entry]:
 
 
 def _kept_from(storage: MemoryStorage, index: int, bytes_max: int) -> int:
-    """Return the compaction index that leaves at most `bytes_max` of entries up to `index`."""
+    """Return the index up to which to compact the in-memory Raft log.
+
+    The entries after the result, up to and including `index`, have at most `bytes_max` of data.
+    """
     first = storage.first_index()
     left = bytes_max
     for entry in reversed(storage.entries(first, index + 1)):

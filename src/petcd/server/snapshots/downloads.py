@@ -39,7 +39,8 @@ class Download:
 
     def __init__(self, file: Export, now_s: float) -> None:
         self.file = file
-        self.idle_since_s = now_s  # infinity while a read is in progress
+        # When the client's last read finished, or infinity while a read is in progress.
+        self.idle_since_s = now_s
         self.refusal: DownloadAborted | None = None
 
     @property
@@ -64,7 +65,7 @@ class Downloads:
 
     @property
     def held(self) -> int:
-        """The number of downloads that hold resources, which excludes aborted downloads."""
+        """The number of open downloads that have not been aborted, and so still hold resources."""
         return sum([download.refusal is None for download in self._open])
 
     def begin(self, file: Export) -> Download:
@@ -77,7 +78,10 @@ class Downloads:
         return download
 
     def read(self, download: Download, size: int, finish: Finish, context: Any) -> None:
-        """Read the next 1 to `size` bytes in a worker. The outcome is the bytes or an exception."""
+        """Read up to `size` more bytes of the snapshot in a worker thread.
+
+        Afterwards, calls `finish(context, outcome)`, where `outcome` is the bytes or an exception.
+        """
         if download.refusal is not None:
             finish(context, download.refusal)
             return
@@ -90,7 +94,10 @@ class Downloads:
         self._jobs.run(lambda: partial(_read, download.file, size), done)
 
     def end(self, download: Download) -> None:
-        """Release a download in a worker, because freeing hundreds of megabytes is slow."""
+        """End a download and close its snapshot file.
+
+        The file is closed in a worker thread, because freeing hundreds of megabytes is slow.
+        """
         self._open.discard(download)
         self._jobs.clean_up(download.file.close)
 

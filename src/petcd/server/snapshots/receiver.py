@@ -3,16 +3,17 @@
     body received --> staged next to the backend (worker) --> keys indexed (time-sliced)
         --> commits held, message passed to Raft --> installed if Raft accepts it, else dropped
 
-A snapshot's "body" is the copy of the database that follows the Raft message. Staging builds a
-temporary database from the body. All slow work happens before Raft sees the snapshot. Meanwhile the
-member keeps serving the old state and applying entries to it. The installation itself happens
-within one Raft cycle, in this order:
+A snapshot's "body" is the copy of the database that follows the Raft message. Preparing a snapshot
+means building a temporary database from the body ("staging") and indexing its keys. All slow work
+happens before Raft sees the snapshot. Meanwhile the member keeps serving the old state and applying
+entries to it. The installation itself happens within one Raft cycle, in this order:
 
     WAL: snapshot record, hard state, one fsync       the commit point of the installation
     backend: replaced by the staged database          redone at startup after a crash
     state machines reload; watchers skip to the new revision
 
-The network receives the body, and Raft decides whether to install the snapshot.
+This module neither reads the body from the network (the peer transport does) nor decides whether to
+install the snapshot (Raft does).
 """
 
 from collections.abc import Callable, Generator
@@ -55,7 +56,11 @@ class Prepared(NamedTuple):
 
 
 class SnapshotReceiver:
-    """Prepares one snapshot at a time. All methods run on the loop thread."""
+    """Prepares snapshots from the leader, one at a time, and installs those that Raft accepts.
+
+    Preparing a snapshot builds a temporary database from it and indexes its keys. All methods run
+    on the event loop thread.
+    """
 
     def __init__(
         self,
@@ -94,7 +99,11 @@ class SnapshotReceiver:
     # -- preparation -------------------------------------------------------------------------------
 
     def received(self, message: Message, body: Any) -> None:
-        """Start preparing a received snapshot, or queue it if another is being prepared."""
+        """Start building a temporary database from a snapshot that the leader sent.
+
+        If another snapshot is still being processed, the new snapshot is queued. If the member has
+        already applied the snapshot's index, the snapshot's data (`body`) is discarded.
+        """
         if self._is_old(message):
             self._discard(body)
             self._to_raft(message)  # Raft responds with this member's current index
@@ -200,7 +209,8 @@ class SnapshotReceiver:
         self._save_hard_state()
         self._wal.sync()
         self._jobs.clean_up(self._store.install(prepared.staged))
-        member.lessor.load()  # before the store, which attaches keys to leases
+        # Load leases first, because the store attaches its keys to their leases.
+        member.lessor.load()
         member.store.adopt(prepared.space)
         member.membership.load()
         member.alarms.load()
@@ -221,7 +231,7 @@ class SnapshotReceiver:
         self._jobs.clean_up(partial(self._store.discard, body))
 
     def _end(self) -> None:
-        """Finish the current snapshot and start on the queued snapshot, if any."""
+        """Mark the current snapshot as handled, and start preparing the queued snapshot, if any."""
         self._busy = False
         self._coming_index = 0
         if self._next is not None:

@@ -40,9 +40,9 @@ from petcd.storage.snapshot_store import Saved, SnapshotStore
 
 # Limit on concurrent transfers, as in etcd. Further peers wait until Raft retries.
 IN_FLIGHT_MAX: Final = 16
-# How long entries are retained for a peer to catch up, and how long a snapshot's data is kept for a
-# retry. If the transfer took longer than this, its duration is used instead, because a large
-# snapshot is also slow to install.
+# How long Raft log entries are retained for a peer to catch up after a snapshot transfer, and how
+# long a snapshot's data is kept for a retry. If the transfer itself took longer than this limit,
+# the transfer's duration becomes the limit, because a large snapshot is also slow to install.
 CATCH_UP_S: Final = 30.0
 # Backoff between unsuccessful attempts. The last value repeats.
 PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
@@ -157,7 +157,11 @@ class SnapshotSender:
         self._committer.when_synced(lambda: self._jobs.run(prepare, done))
 
     def _due(self, peer_id: int) -> _Peer | None:
-        """Return the peer's state if a snapshot may be sent to it now, or else None."""
+        """Return the peer's transfer state if a snapshot may be sent to the peer now.
+
+        Returns None if too many transfers are running, if a transfer to this peer is running, or if
+        the backoff after the last attempt has not elapsed.
+        """
         if sum(peer.is_sending for peer in self._peers.values()) >= IN_FLIGHT_MAX:
             return None
         peer = self._peers.get(peer_id)
@@ -229,7 +233,10 @@ class SnapshotSender:
         self._loop.call_later(retain_s, self._give_up, peer_id, peer, peer.began_s)
 
     def _give_up(self, peer_id: int, peer: _Peer, began_s: float) -> None:
-        """Forget the peer, unless another attempt has started since `began_s`."""
+        """Drop the peer's transfer state and any snapshot data that was kept for a retry.
+
+        Does nothing if another transfer attempt has started since the attempt at time `began_s`.
+        """
         if self._peers.get(peer_id) is peer and peer.began_s == began_s:
             self._forget(peer_id)
 

@@ -123,15 +123,19 @@ def _block_member_start(data_dir: str) -> Iterator[None]:
 def _read_wal(source: LmdbReader, wal_dir: str) -> Replay:
     """Read the WAL after the newest snapshot recorded in the database.
 
-    If the database records no snapshot, the WAL is read from its beginning. No segment can have
-    been purged in that case, because a member records each Raft log compaction on disk before it
-    starts the next compaction.
+    If the database records no snapshot, the WAL is read from its beginning. No WAL segment can have
+    been purged in that case, because a member purges the segments before a snapshot only after its
+    database on disk has recorded that snapshot.
     """
     return read_wal(wal_dir, load_wal_start(source) or (0, 0))
 
 
 def _filtered(entries: list[Entry], report: Report) -> Iterator[Entry]:
-    """Yield the entries, replacing those about the old cluster's members with empty entries."""
+    """Yield the Raft entries, with an empty entry in place of each membership entry.
+
+    Membership entries (configuration changes and member attribute updates) describe the old
+    cluster, so the new cluster must not apply them.
+    """
     for entry in entries:
         why = _skip_reason(entry)
         if why:
@@ -141,7 +145,11 @@ def _filtered(entries: list[Entry], report: Report) -> Iterator[Entry]:
 
 
 def _skip_reason(entry: Entry) -> str:
-    """Describe an entry that only applies to the old cluster. Return "" for any other entry."""
+    """Return a description of `entry` if the backup must omit it, or "" otherwise.
+
+    The backup omits configuration changes and member attribute updates, because they describe the
+    members of the old cluster.
+    """
     if entry.type != EntryType.NORMAL:
         return "EntryConfChange raft entry"
     if not entry.data:
@@ -156,7 +164,7 @@ def _skip_reason(entry: Entry) -> str:
             if request.Method == "PUT" and MEMBER_ATTRIBUTES.fullmatch(request.Path):
                 return f"member attribute update on {request.Path}"
     except DecodeError:
-        pass  # The member that applies the entry will reject it.
+        pass  # Keep a malformed entry: the member that applies it will reject it.
     return ""
 
 
@@ -164,7 +172,7 @@ def _committed(replay: Replay, source: LmdbReader) -> int:
     """Return the last log index that a new leader cannot overwrite.
 
     This is the commit index in the WAL. With a single voter, no entry can be overwritten, so the
-    result is `LAST`.
+    result is the constant `LAST`, which stands for the end of the log.
     """
     if len(load_conf_state(source).voters) <= 1:
         return LAST

@@ -114,7 +114,8 @@ def restart(
                 discarded_entries=opened.forced.discarded_entries,
                 advice="remove the flag, or the next restart removes all other members again",
             )
-        backend.release_memory()  # Release the pages that the full scan left resident.
+        # Building the key index read the whole database. Drop those pages from resident memory.
+        backend.release_memory()
         open_files.pop_all()
     return opened
 

@@ -1,4 +1,4 @@
-"""The registry-based discovery protocol, shared by the v2 and v3 registries.
+"""Cluster discovery through a registry: keys on another etcd, where new members sign up.
 
 ```
   registry     _config/size = 3                   written by the creator of the token
@@ -7,9 +7,10 @@
   join:  read (full?) -> register -> read -> wait for a change and read, until `size` entries exist
 ```
 
-The first `size` entries form the cluster. Any other member gets a "cluster is full" error. Requests
-to an unavailable service are retried indefinitely with exponential backoff. Source: etcd's
-discovery protocol.
+The protocol is the same for registries on the v2 API and on the v3 API. The first `size` members
+that register form the cluster. Any other member gets a "cluster is full" error. Requests to an
+unavailable service are retried indefinitely with exponential backoff. Source: etcd's discovery
+protocol.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -19,8 +20,8 @@ from petcd.server.config.flag_texts import ConfigError
 from petcd.server.start.initial_cluster import parse_initial_cluster
 
 EXPONENTIAL_RETRIES_MAX = 8
-"""The retry delay doubles from 2 s up to 256 s (2 to this power) and then stays there, as in etcd.
-"""
+"""The exponent of the longest retry delay. As in etcd, the delay starts at 2 s and doubles after
+each failure until it reaches 2**8 = 256 s."""
 
 SIZE_NOT_FOUND = "discovery: size key not found"
 BAD_SIZE = "discovery: size key is bad"
@@ -76,16 +77,22 @@ class Registry(Protocol):
     """
 
     async def size(self) -> str:
-        """Return the expected cluster size, as the stored text."""
+        """Return the expected number of members, as the unparsed string in the registry."""
 
     async def entries(self) -> tuple[list[Entry], int]:
-        """Return the registered members, and the v2 store index or v3 revision of the read."""
+        """Return the registered members and the registry's current index.
+
+        The index is the store index of a v2 registry, or the revision of a v3 registry.
+        """
 
     async def register(self, member_id: str, peers: str) -> bool:
         """Register a member. Return False if its ID is already registered."""
 
     async def changed_since(self, index: int) -> None:
-        """Wait until a member may have registered after `index`, which is from `entries`."""
+        """Wait until the registry may have changed since `index`.
+
+        `index` is the value that an earlier call of `entries` returned.
+        """
 
 
 class DiscoverySession:
@@ -141,9 +148,11 @@ class DiscoverySession:
                 await self._back_off("waiting for other nodes", error)
 
     async def _read(self, member_id: str) -> tuple[int, list[Entry], int]:
-        """Return the expected cluster size, the entries (oldest first) and the index of the read.
+        """Read the registry, and return (expected cluster size, members, registry index).
 
-        Raises ClusterFull if the expected number of members registered before `member_id` did.
+        The members are in order of registration. The index is the registry's v2 store index or v3
+        revision at the time of the read. Raises ClusterFull if other members took all places in the
+        cluster before `member_id` registered.
         """
         while True:
             try:
@@ -176,7 +185,9 @@ class DiscoverySession:
             except ServiceUnavailable as error:
                 unsure = True
                 await self._back_off("register member itself", error)
-        if unsure:  # A failed attempt may still have created this member's entry.
+        # The ID is already registered, but possibly by this member: an earlier request that seemed
+        # to fail may have succeeded.
+        if unsure:
             _, entries, _ = await self._read(member_id)
             if any((entry.member_id, entry.peers) == (member_id, peers) for entry in entries):
                 return

@@ -1,8 +1,9 @@
 """DNS discovery: reads the initial members from SRV records, with no registration or waiting.
 
-The record whose address matches an advertised peer URL is this member and gets its name. The other
-members are named 0, 1, 2 and so on. `_etcd-server-ssl._tcp` records give https URLs and
-`_etcd-server._tcp` records give http URLs. Both are queried and the results are combined.
+If a record's address matches one of the local member's advertised peer URLs, that record is given
+the local member's --name. The other members are named 0, 1, 2 and so on. `_etcd-server-ssl._tcp`
+records give https URLs and `_etcd-server._tcp` records give http URLs. Both SRV names are queried
+and the results are combined.
 """
 
 import asyncio
@@ -19,7 +20,11 @@ _Socket = tuple[str, int]
 
 
 class _Records(NamedTuple):
-    """SRV targets with the URL scheme of their service, and any lookup errors."""
+    """The result of the SRV lookups.
+
+    `targets` pairs each record's target with the URL scheme (http or https) to use for it. `faults`
+    holds the error messages of the lookups that failed.
+    """
 
     targets: list[tuple[str, Target]]
     faults: list[str]
@@ -67,7 +72,7 @@ def _query(lookup: Lookup, domain: str, srv_name: str) -> _Records:
 def _named(
     records: _Records, addresses: Mapping[str, str], name: str, advertised: Sequence[str]
 ) -> list[str]:
-    """Return name=URL for each record whose target resolves."""
+    """Return a `name=URL` item of --initial-cluster for each SRV record whose host resolves."""
     own = {_socket_of(url, addresses): urlsplit(url).scheme for url in advertised}
     found: list[str] = []
     peer_count = 0

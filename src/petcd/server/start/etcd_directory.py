@@ -102,8 +102,9 @@ def places(data_dir: str, wal_dir: str) -> tuple[str, str]:
 def is_freshly_restored(data_dir: str, wal_dir: str) -> bool:
     """Whether etcd's `snapshot restore` created the directory and no member has run on it since.
 
-    A restore writes one configuration entry per member in term 1, and then a snapshot record. A
-    member that runs appends entries or raises the term. An unreadable directory gives False.
+    A restore writes one configuration entry per member in term 1, and then a snapshot record. Once
+    a member has run on the directory, the WAL has further entries or a higher term. Returns False
+    if the directory is unreadable.
     """
     member = os.path.join(data_dir, "member")
     wal = wal_dir or os.path.join(member, "wal")
@@ -201,7 +202,7 @@ def _too_new(version: str) -> TakeOverError:
 def _members_at(
     snapshot: RaftSnapshot, entries: Iterable[Entry], identity: Metadata
 ) -> MemberRecords:
-    """Return the membership after applying `entries` to the snapshot."""
+    """Return the cluster membership that results from applying `entries` after `snapshot`."""
     backend = MemoryBackend()
     if snapshot.data:
         MemberRecords.decode(snapshot.data).write(backend)
@@ -215,7 +216,8 @@ def _members_at(
 
 
 def _apply_entry(membership: Membership, entry: Entry) -> None:
-    """Apply only the entry's effect on the membership and the cluster version."""
+    """Apply a Raft entry if it changes the membership or the cluster version; ignore it otherwise.
+    """
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
         assert isinstance(change, ConfChange), entry
@@ -247,7 +249,10 @@ def request_in(entry: Entry) -> tuple[int, bytes]:
 
 
 def _conf_state(records: MemberRecords) -> ConfState:
-    """Derive the Raft configuration from the membership, since etcd updates both together."""
+    """Derive Raft's lists of voters and learners from the member records.
+
+    The two always agree, because etcd updates the Raft configuration and the records together.
+    """
     return ConfState(
         voters=[member.id for member in records.members if not member.is_learner],
         learners=[member.id for member in records.members if member.is_learner],

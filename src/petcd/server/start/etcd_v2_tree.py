@@ -94,7 +94,11 @@ class Tree:
         return node
 
     def client_keys(self) -> Iterator[Key]:
-        """Yield the nodes under `KEYS` without that prefix, each directory before its children."""
+        """Yield the keys and directories that clients created, each directory before its children.
+
+        etcd stores them under the internal directory `KEYS` (/1). The yielded paths omit that
+        prefix.
+        """
         ahead = [("", self.find(KEYS))]
         while ahead:
             path, node = ahead.pop()
@@ -136,7 +140,10 @@ class Tree:
                 self.create(path, request, request.PrevExist is None)
 
     def create(self, path: str, request: Request, replaces: bool) -> None:
-        """Create a node. With `replaces`, an existing file is overwritten."""
+        """Create a key or directory at `path`.
+
+        If `replaces` is True, an existing key is overwritten, but an existing directory never is.
+        """
         if path in _READ_ONLY:
             raise Rejected
         above, _, name = path.rpartition("/")
@@ -193,7 +200,10 @@ class Tree:
         self.remove(path)
 
     def _compared(self, path: str, request: Request) -> Node:
-        """Return the file if it matches prevIndex and prevValue. Raises Rejected otherwise."""
+        """Return the key at `path` if it meets the request's prevIndex and prevValue conditions.
+
+        Raises Rejected if a condition fails, or if `path` is missing or a directory.
+        """
         node = self.find(path)
         if (
             node.children is not None

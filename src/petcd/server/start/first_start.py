@@ -104,7 +104,7 @@ def remote_urls(members: Sequence[MemberInfo], local_name: str) -> list[str]:
 
 
 async def check_restored(opened: Opened, client: HttpClient) -> None:
-    """Raise ConfigError if this member was just restored, but its ID has run in a live cluster.
+    """Raise ConfigError if a running cluster already uses the ID of this newly restored member.
 
     Does nothing unless the Raft log is exactly as `snapshot restore` wrote it. Each peer is queried
     with the timeout BOOTSTRAP_TIMEOUT_S, and peers that do not respond are skipped.

@@ -58,10 +58,10 @@ def force_single_member(
 def summarize_changes(
     before: Sequence[Entry], after: Sequence[Entry], added: Sequence[Entry]
 ) -> ForcedChanges:
-    """Return the members and the number of entries that `force_single_member` removed.
+    """Return which members `force_single_member` removed, and how many Raft entries it dropped.
 
-    `before` are the entries passed to that function. `after` and `added` are the two lists that it
-    returned.
+    `before` holds the entries that were passed to that function. `after` (the whole new log) and
+    `added` (the newly appended entries) are the two lists that it returned.
     """
     removed = tuple(
         change.node_id
@@ -72,7 +72,7 @@ def summarize_changes(
 
 
 def _members_at(applied: ConfState, entries: Iterable[Entry]) -> tuple[list[int], set[int]]:
-    """Return all member IDs and the voter IDs in the configuration after `entries`."""
+    """Return (IDs of all members, IDs of the voters) after applying `entries` to `applied`."""
     voters, learners = {*applied.voters, *applied.voters_outgoing}, {*applied.learners}
     for entry in entries:
         change = decode_conf_change(entry)

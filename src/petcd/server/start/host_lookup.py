@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from petcd.transport.name_lookups import NameLookups
 
-# Total timeout for all names. Same as etcd.
+# The time allowed for resolving all hostnames together. Same as etcd.
 RESOLVE_TIMEOUT_S = 30.0
 # Interval between lookups of one name. Same as etcd.
 RETRY_S = 1.0
@@ -24,7 +24,11 @@ class Log(Protocol):
 
 
 async def look_up_hosts(hosts: Iterable[str], lookups: NameLookups, log: Log) -> dict[str, str]:
-    """Map each host to its lowest IP address. Hosts that do not resolve in time are omitted."""
+    """Resolve each hostname, and return a map from hostname to IP address.
+
+    If a name has several addresses, the one that sorts first is used. Names that do not resolve in
+    time are omitted.
+    """
     found: dict[str, str] = {}
 
     async def look_up(host: str) -> None:

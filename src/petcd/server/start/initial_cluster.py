@@ -20,7 +20,8 @@ def parse_initial_cluster(text: str) -> dict[str, tuple[str, ...]]:
     found: dict[str, list[str]] = {}
     for part in filter(None, (piece.strip() for piece in text.split(","))):
         name, equals, url = part.partition("=")
-        if not equals or not url:  # The name may be empty: an unstarted member has none.
+        # An empty name is valid, because a member that was added but never started has no name.
+        if not equals or not url:
             raise ConfigError(f'--initial-cluster: expected name=URL, not "{part}"')
         found.setdefault(name, []).append(_checked(url.removesuffix("/")))
     urls = [url for of_member in found.values() for url in of_member]

@@ -29,8 +29,8 @@ from petcd.storage.wal_reader import read_wal, valid_snapshots
 from petcd.wire.internal import Metadata
 from petcd.wire.v2request import Request
 
-# Paths that etcd itself writes with v2 requests. etcd 3.6 can still apply these requests, so they
-# do not count as v2 client data.
+# The v2 paths under which etcd itself stores member attributes and the cluster version. etcd 3.6
+# can still apply v2 requests for these paths, so those requests do not count as v2 client data.
 _MEMBERSHIP_PATHS: Final = re.compile(r"/0/members/[0-9a-f]{1,16}/attributes|/0/version")
 
 
@@ -102,9 +102,10 @@ def verify(data_dir: str, wal_dir: str) -> Verified:
 
 
 def find_v2_content(data_dir: str, wal_dir: str) -> tuple[bool, bool]:
-    """Return whether a stopped etcd member has v2 client data: (in its store, in its WAL).
+    """Check whether a stopped etcd member holds data that clients wrote with the v2 API.
 
-    Raises TakeOverError, StorageError, OSError.
+    Returns two booleans: whether the v2 store in the member's newest snapshot has such data, and
+    whether the WAL after that snapshot does. Raises TakeOverError, StorageError, OSError.
     """
     member, wal_path = places(data_dir, wal_dir)
     snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(wal_path))

@@ -38,7 +38,8 @@ from petcd.storage.wal_reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
 
 HEARTBEAT_TICKS = 1
-# Limits on the entry bytes per append and on in-flight appends per follower. Same as etcd.
+# Limits on the total size of the entries in one Raft append message, and on the number of
+# unacknowledged append messages per follower. Same as etcd.
 MESSAGE_BYTES_MAX = 1024 * 1024
 INFLIGHT_MESSAGES_MAX = 512
 # Limit on the committed entry bytes applied at once. It bounds the work of one Raft cycle.
@@ -246,11 +247,12 @@ class Opening:
 
 
 def _with_last_entry_term(held: HardState, entries: Sequence[Entry], commit: int) -> HardState:
-    """Return `held` with `commit`, and with its term raised to the last entry's term if lower.
+    """Return a copy of the stored hard state `held` whose commit index is `commit`.
 
-    A torn write can leave entries of a new term in the WAL without the hard state record that was
-    written after them. The member cannot have voted or acknowledged anything in that term, because
-    it syncs the hard state before it sends a vote or an acknowledgement.
+    If the last of `entries` has a newer term than `held`, the copy gets that term and no vote. This
+    case arises because a torn write can leave entries of a new term in the WAL without the hard
+    state record that was written after them. The member cannot have voted or acknowledged anything
+    in that term, because it syncs the hard state before it sends a vote or an acknowledgement.
     """
     if entries and entries[-1].term > held.term:
         return HardState(entries[-1].term, 0, commit)
@@ -260,9 +262,8 @@ def _with_last_entry_term(held: HardState, entries: Sequence[Entry], commit: int
 def wal_start(backend: Backend, directory: str, files: Files | None = None) -> tuple[int, int]:
     """Return (index, term) of the snapshot record from which to replay the WAL.
 
-    This is the record that the backend names as the start of the WAL. If the backend names none, it
-    is the newest record at or below the backend's applied index. Raises the errors of
-    `valid_snapshots`.
+    The backend normally stores this position. If it does not, the result is the WAL's newest
+    snapshot record at or below the backend's applied index. Raises the errors of `valid_snapshots`.
     """
     noted = load_wal_start(backend)
     if noted is not None:

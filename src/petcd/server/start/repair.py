@@ -163,9 +163,10 @@ def check_alarm(backend: LmdbBackend, wal_path: str) -> None:
 
 
 def read_intact_wal(directory: str, applied_index: int = 0) -> IntactWal:
-    """Read the whole WAL. Raises RepairFailed if part of it may have been lost.
+    """Read the whole WAL. Raises RepairFailed if the WAL may have lost data.
 
-    `applied_index` is an index that the database is known to have reached.
+    `applied_index` is an index that the database is known to have applied, so a WAL that ends
+    before that index has lost entries.
     """
     try:
         records = valid_snapshots(directory)
@@ -258,7 +259,10 @@ async def _fetch(client: HttpClient, urls: Sequence[str], own: Metadata, path: s
 
 
 async def _agreeing(client: HttpClient, cluster: RemoteCluster, own_id: int) -> list[MemberInfo]:
-    """Return a majority of the voters whose hashes match. Raises RepairFailed if there is none."""
+    """Return voters that report the same key-value hash and together form a majority.
+
+    Raises RepairFailed if no such majority exists.
+    """
     voters = [member for member in cluster.members if not member.is_learner]
     others = [member for member in voters if member.id != own_id]
     peers = ClusterMembers(client, cluster.cluster_id)
@@ -374,10 +378,10 @@ def stage(data_dir: DataDir, intact: IntactWal, path: str) -> None:
 
 
 def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int, int]]:
-    """Record in the staged database from which snapshot record the WAL must be replayed.
+    """Store in the downloaded database (`staged`) the position at which WAL replay must start.
 
-    Returns the database's last applied position and (index, term) of that snapshot record. Raises
-    RepairFailed, StorageError.
+    Returns the database's last applied position, and the replay start as (index, term) of a WAL
+    snapshot record. Raises RepairFailed, StorageError.
     """
     backend = LmdbBackend(staged)
     try:
@@ -387,8 +391,8 @@ def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int
         is_there = intact.has(position.index, position.term)
         start = intact.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)
-        # The leader's database already records which keys stand for v2 directories. Mark it so, to
-        # skip the scan that adds these records to older databases.
+        # petcd scans older databases once, to record which keys represent v2 directories. The
+        # leader's database already has these records, so set the flag that skips the scan.
         mark_noted(backend)
         backend.commit()
     finally:
@@ -397,7 +401,11 @@ def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int
 
 
 def _restart_wal_at(directory: str, intact: IntactWal, position: Position) -> None:
-    """Restart the WAL at a snapshot. Keep the term and vote unless the snapshot's term is newer."""
+    """Write a snapshot record at `position` to the WAL, so that replay starts there.
+
+    The member keeps its term and vote, unless `position` has a newer term. In that case it adopts
+    the newer term, with no vote.
+    """
     held = intact.replay.hard_state
     term, vote = (held.term, held.vote) if held.term >= position.term else (position.term, 0)
     wal, _ = Wal.open(directory, intact.start, background=False)

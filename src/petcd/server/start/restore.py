@@ -31,17 +31,23 @@ from petcd.wire.internal import Metadata
 
 
 class RestoreRejected(Exception):
-    """The target is not empty, the snapshot is too new, or the revision bump is too large."""
+    """The snapshot cannot be restored.
+
+    The target directory is not empty, the snapshot's format is too new, or --bump-revision is too
+    large.
+    """
 
 
 def restore(
     snapshot: str, config: ServerConfig, skip_digest: bool, bump: int = 0
 ) -> tuple[Metadata, list[MemberInfo]]:
-    """Create the data directory from the file `snapshot`. Return its identity and all members.
+    """Create a member's data directory from the snapshot file at the path `snapshot`.
+
+    Returns the new member's identity (member ID and cluster ID) and all members of the new cluster.
 
     Uses these settings from `config`: data and WAL directories, name, initial cluster, token and
-    advertised peer URLs. `bump` is added to the store's revision (`revision_bump`), and 0 leaves
-    the revision unchanged.
+    advertised peer URLs. `bump` is added to the store's revision (see the `revision_bump` module),
+    and 0 leaves the revision unchanged.
 
     Raises ConfigError, RestoreRejected, BoltCorrupt, OSError and the errors of `write_member_dir`.
     """

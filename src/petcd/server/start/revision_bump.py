@@ -40,9 +40,10 @@ class BumpTooLarge(Exception):
 
 
 def bump_revision(buckets: Iterator[Bucket], bump: int) -> Iterator[Bucket]:
-    """Yield a snapshot's buckets, which must be in name order, with the revision raised by `bump`.
+    """Yield a snapshot's buckets, modified so that the store's revision is higher by `bump`.
 
-    BumpTooLarge is raised only when iteration reaches the end of the key bucket.
+    `buckets` must be sorted by name. BumpTooLarge is raised only when iteration reaches the end of
+    the key bucket.
     """
     bumped = bump + 1  # The bumped revision if the snapshot has no keys.
 
@@ -59,7 +60,8 @@ def bump_revision(buckets: Iterator[Bucket], bump: int) -> Iterator[Bucket]:
         if name == KEY_BUCKET:
             yield name, longer(chunks)
         elif name == META_BUCKET:
-            assert KEY_BUCKET < META_BUCKET  # The key bucket came first, so `bumped` is final.
+            # The key bucket sorts first and has been read, so `bumped` has its final value.
+            assert KEY_BUCKET < META_BUCKET
             rows = dict(row for chunk in chunks for row in chunk)
             rows[SCHEDULED_COMPACT] = row_key(bumped, 0)
             yield name, iter([sorted(rows.items())])

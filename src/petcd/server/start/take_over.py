@@ -59,8 +59,8 @@ Progress = Callable[[int], None]
 class Plan:
     """What a take-over will do, or has done.
 
-    `segments` are the paths of the WAL segments to copy. `bytes_needed` and `bytes_free` refer to
-    the disk of the data directory.
+    `segments` are the paths of the WAL segments to copy. `bytes_needed` and `bytes_free` are the
+    space that the conversion needs and the space available, both on the data directory's disk.
     """
 
     member: EtcdMember
@@ -119,7 +119,8 @@ def take_over(data_dir: str, wal_dir: str, progress: Progress = lambda rows: Non
                 f"the take-over needs {done.bytes_needed} bytes of disk space, but only "
                 f"{done.bytes_free} are free; free up space, then retry",
             )
-        # `plan` has verified that any ETCD_ORIGINAL is left over from an interrupted take-over.
+        # Deleting ETCD_ORIGINAL is safe: `plan` has verified that this directory, if it exists, is
+        # a leftover of an interrupted take-over and not etcd's data.
         for leftover in (UNFINISHED, _WAL_COPY, ETCD_ORIGINAL):
             shutil.rmtree(os.path.join(data_dir, leftover), ignore_errors=True)
         try:
@@ -198,9 +199,10 @@ def _new_file(directory: str, path: str) -> int:
 
 
 def _chown_tree(directory: str, owner: os.stat_result) -> None:
-    """Give `directory` and everything in it the owner of etcd's `member` directory (`owner`).
+    """Change the owner of `directory` and everything in it to that of etcd's `member` directory.
 
-    This matters when the take-over runs as root but the member runs as another user.
+    `owner` is the `os.stat` result of etcd's directory. The change matters when the take-over runs
+    as root but the member runs as another user.
     """
     if os.geteuid() == owner.st_uid:
         return

@@ -40,7 +40,7 @@ def has_older_members(cluster_version: str | None) -> bool:
     """Return whether the cluster may have members older than 3.5.
 
     A cluster whose members have not all connected yet reports `CLUSTER_VERSION_MIN` regardless of
-    their versions, so that value gives False.
+    their versions, so this function returns False for that version.
     """
     found, lowest = major_minor(cluster_version or ""), major_minor(CLUSTER_VERSION_MIN)
     assert lowest is not None

@@ -1,9 +1,11 @@
-"""Records the same gRPC spans as etcd, with a router that wraps the services' router.
+"""Records a tracing span for each sampled gRPC call, with the same attributes as etcd.
 
     SERVER span "etcdserverpb.KV/Put"   rpc.system, rpc.service, rpc.method, rpc.grpc.status_code
 
-If a client sends `traceparent`, that header decides whether the call is sampled. Unsampled calls
-reach the service unwrapped. If tracing is disabled, this router is not installed.
+Spans are recorded by a second router, which sits in front of the router that dispatches calls to
+the gRPC services. If a client sends `traceparent`, that header decides whether the call is sampled.
+A sampled call is wrapped in a `TracedCall`, and any other call is passed on unchanged. If tracing
+is disabled, the second router is not installed.
 """
 
 from __future__ import annotations
@@ -38,7 +40,11 @@ class Tracer(Protocol):
 
 
 def traced(router: Router, tracer: Tracer) -> Router:
-    """Return a router that traces calls and passes them to the current handlers of `router`."""
+    """Return a new router that traces sampled calls and passes every call to its handler in
+    `router`.
+
+    Only the methods that `router` has now are included.
+    """
     front = Router()
     for method in router.methods():
         handler = partial(_handle, method, tracer)
@@ -81,7 +87,8 @@ class TracedCall:
 
     def _left(self, close: Callable[[], Any] | None = None) -> None:
         """End the span because the client disconnected or the call's deadline expired."""
-        code = getattr(self.call, "code", 0)  # JSON gateway calls have no code
+        # Calls through the JSON gateway have no `code` attribute.
+        code = getattr(self.call, "code", 0)
         self.ended(code or status.CANCELLED, self.call.text if code else "")
         if close is not None:
             close()
@@ -108,7 +115,9 @@ class TracedCall:
 
     def end(self, code: int, message: str) -> None:
         """End the span, then abort the call with a status."""
-        self.ended(code, message)  # Before `call.end`, which would end the span via `on_cancel`.
+        # End the span first. Otherwise `call.end` would trigger `on_cancel`, which would end the
+        # span as if the client had left.
+        self.ended(code, message)
         self.call.end(code, message)
 
     def ended(self, code: int, message: str) -> None:

@@ -59,7 +59,10 @@ class Collector(SpanExporter):
 
 
 def encode_spans(spans: Sequence[ReadableSpan]) -> bytes:
-    """Encode an ExportTraceServiceRequest. All spans must share one resource and scope."""
+    """Encode `spans` as an OTLP ExportTraceServiceRequest.
+
+    All spans must have the same OpenTelemetry resource and instrumentation scope.
+    """
     scope = spans[0].instrumentation_scope
     assert scope is not None
     named = _field(1, scope.name.encode()) + _field(2, (scope.version or "").encode())
