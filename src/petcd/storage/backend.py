@@ -59,7 +59,7 @@ class Batch:
 
 
 class View(Rows, Protocol):
-    """An immutable view of the last commit, for use in a worker thread."""
+    """A read-only view of the backend as of its last commit, for use in a worker thread."""
 
     def close(self) -> None:
         """Release the view. Idempotent and callable from any thread.
@@ -95,7 +95,10 @@ class Backend(Buckets, Protocol):
         """Write and sync the batch in one transaction, on any thread. Raises StorageFailed."""
 
     def end_commit(self, batch: Batch) -> None:
-        """Release the written batch. Later reads get its rows from disk."""
+        """Drop `batch` from memory after `write_commit` has written it.
+
+        Later reads get the batch's rows from disk.
+        """
 
     def commit(self) -> None:
         """Begin, write and end a commit synchronously. Raises StorageFailed."""

@@ -37,12 +37,14 @@ BRANCH: Final = 0x01
 LEAF: Final = 0x02
 META_PAGE: Final = 0x04
 FREELIST: Final = 0x10
-IS_BUCKET: Final = 0x01  # A flag of leaf elements.
+IS_BUCKET: Final = 0x01  # Set in a leaf element's flags if the element's value is a bucket.
 
 MAGIC: Final = 0xED0CDAED
 VERSION: Final = 2
-LMDB_MAGIC: Final = 0xBEEFC0DE  # LMDB's magic number, at the same offset as bbolt's.
-# No freelist is stored, so every page outside the trees is free.
+# The magic number of LMDB files, which is at the same file offset as bbolt's magic number.
+LMDB_MAGIC: Final = 0xBEEFC0DE
+# In a meta page, this freelist page number means that the file stores no freelist. Every page that
+# belongs to no tree is then free.
 NO_FREELIST: Final = (1 << 64) - 1
 
 Row = tuple[bytes, bytes]
@@ -67,14 +69,14 @@ class Meta(NamedTuple):
     transaction: int
 
     def encode(self) -> bytes:
-        """Return the page contents that follow the page header."""
+        """Encode this meta page, without the page header."""
         fields = (self.page_bytes, 0, self.root, 0, self.freelist, self.pages, self.transaction)
         data = META.pack(MAGIC, VERSION, *fields)
         return data + CHECKSUM.pack(fnv64a(data))
 
     @classmethod
     def decode(cls, data: bytes) -> Meta:
-        """Decode the page contents that follow the page header. Raises ValueError."""
+        """Decode a meta page from the bytes after its page header. Raises ValueError."""
         if len(data) < META.size + CHECKSUM.size:
             raise ValueError("file too short")
         magic, version, page_bytes, _, root, _, freelist, pages, transaction = META.unpack_from(

@@ -232,7 +232,10 @@ class BoltFile:
                 raise self._corrupt(number, f"flags {flags:#x}, {count} rows")
 
     def _page(self, number: int, walk: _Walk) -> tuple[int, int, bytes]:
-        """Return (flags, count, bytes) of a page with its overflow, and mark them as visited."""
+        """Read page `number` and its overflow pages, and mark them as visited in `walk`.
+
+        Returns the page's flags, its element count, and the bytes of all those pages.
+        """
         pages, page_bytes = self._meta.pages, self._meta.page_bytes
         if not 2 <= number < pages:
             raise self._corrupt(number, f"out of bounds: {pages}")

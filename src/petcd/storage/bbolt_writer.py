@@ -45,12 +45,12 @@ Contents = Iterable[tuple[bytes, Iterable[Sequence[Row]]]]
 
 
 class _Pages:
-    """Assigns page numbers and buffers the pages in that order."""
+    """Gives each added page the next page number, and buffers the pages until they are output."""
 
     __slots__ = ("_parts", "_taken", "count")
 
     def __init__(self, count: int) -> None:
-        """`count` is the number of pages that precede the first one added here."""
+        """`count` is the number of pages already in the file, and so the first number to assign."""
         self._parts: list[bytes] = []
         self._taken = self.count = count
 
@@ -147,7 +147,8 @@ class _Tree:
         branch = self._branches[level]
         need = ELEMENT_BYTES + len(key)
         if branch.size + need > PAGE_BYTES and len(branch.children) > 2:
-            # Move the last child to the next branch, so that no branch has a single child.
+            # This branch page is full. Carry its last child over to the next branch page, so that
+            # the next page has at least two children even if no more follow the new child.
             children, branch.children = branch.children[:-1], branch.children[-1:]
             branch.size = PAGE.size + ELEMENT_BYTES + len(branch.children[0][0])
             self._put_branch(level, children)
@@ -181,7 +182,10 @@ class BoltChunks:
         self.size_bytes = 0
 
     def __iter__(self) -> Iterator[bytes]:
-        """Yield the chunks. Raises ValueError for unsorted input, and any error of `buckets`."""
+        """Yield the file's bytes in chunks.
+
+        Raises ValueError for unsorted input. Errors raised while iterating `buckets` propagate.
+        """
         pages = _Pages(_FRONT_PAGES)
         freelist = pages.put(FREELIST, 0, b"")
         root = _Tree(pages, IS_BUCKET)

@@ -18,9 +18,10 @@ from petcd.storage.snapshot_file import META, Bucket, without_local_keys
 
 @contextmanager
 def read_database_copy(path: str) -> Iterator[Iterator[Bucket]]:
-    """Verify the pages of the LMDB file and yield the buckets that a snapshot would contain.
+    """Validate the copied LMDB database at `path`, and yield the buckets that belong in a snapshot.
 
-    Writes nothing next to the copy, which may be on a read-only disk. Raises StorageError, OSError.
+    Creates no files in the directory of `path`, which may be on a read-only disk. Raises
+    StorageError, OSError.
     """
     check_pages(path)
     with TemporaryDirectory(prefix="etcdutl-") as directory:

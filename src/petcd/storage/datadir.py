@@ -44,7 +44,7 @@ from petcd.storage.files import DIRECTORY_MODE, FILE_MODE, sync_directory
 UNFINISHED: Final = ".member.part"
 """The temporary name of the `member` directory during a restore, backup or `--take-over`."""
 _IGNORED_NAMES: Final = frozenset(("lost+found", "fixtures", "proxy"))
-# The four bytes at offset 16 of a bbolt file's first page.
+# The magic number that identifies a bbolt file, and its offset in the file.
 _BOLT_MAGIC: Final = 0xED0CDAED.to_bytes(4, "little")
 _BOLT_MAGIC_AT: Final = 16
 
@@ -53,7 +53,7 @@ class DataDir:
     """An open, locked data directory.
 
     If `wal_dir` is "", the WAL is inside the data directory. `strays` lists unrelated files that
-    were there before the first use. They are left in place.
+    were in the data directory before a member first used it. These files are left in place.
 
     Raises DataDirLocked, WalLocked, DataDirForeign, DataDirNewer, Unfinished, DataDirUnusable.
     """
@@ -108,7 +108,8 @@ class DataDir:
     def lock_wal(self) -> None:
         """Lock the WAL directory. Raises WalLocked.
 
-        Call this again after creating the WAL, which may have replaced an empty directory.
+        Call this again after creating the WAL, because the WAL directory may have been created or
+        replaced since the earlier call.
         """
         before = self._wal_fd
         self._wal_fd = os.open(self.wal_path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
@@ -125,7 +126,7 @@ class DataDir:
         """Sync the directories, in case the process that created them was killed before syncing."""
         for directory in (self.path, os.path.join(self.path, "member"), self.snap_path):
             sync_directory(directory)
-        with suppress(PermissionError):  # The parent may belong to another user.
+        with suppress(PermissionError):  # The parent directory may belong to another user.
             sync_directory(os.path.dirname(self.path.rstrip("/")))
 
     def _lock(self) -> None:

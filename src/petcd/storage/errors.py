@@ -47,7 +47,7 @@ class WalNotFound(WalError):
 
 
 class WalSnapshotNotFound(WalError):
-    """The WAL has no snapshot record with the `index` and `term` to start from."""
+    """The WAL cannot be read from (`index`, `term`), because it has no snapshot record there."""
 
     def __init__(self, directory: str, index: int, term: int) -> None:
         super().__init__(
@@ -91,7 +91,7 @@ class CopyFailed(StorageError):
 
 
 class BackendBusy(StorageError):
-    """The operation needs exclusive access to the database, which is still in use."""
+    """The operation needs exclusive access to the database, but the database is in use."""
 
 
 class DataDirError(StorageError):

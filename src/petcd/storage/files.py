@@ -25,7 +25,9 @@ from typing import Final, Protocol
 
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
-PAGE_BYTES: Final = 1 << 16  # Alignment for page cache eviction. At least the system's page size.
+# Byte ranges are aligned to this size before they are evicted from the page cache. It must be at
+# least the system's page size.
+PAGE_BYTES: Final = 1 << 16
 
 
 class File(Protocol):
@@ -108,7 +110,11 @@ class OsFile:
         os.ftruncate(self._fd, size)
 
     def reread(self, start: int, end: int) -> bytes:
-        """Read a range. On Linux, first evict the whole pages that cover it from the cache."""
+        """Read the bytes from `start` to `end`.
+
+        On Linux, the pages that contain these bytes are first evicted from the page cache, so that
+        the data comes from the disk.
+        """
         if sys.platform == "linux":
             first = start - start % PAGE_BYTES
             os.posix_fadvise(self._fd, first, end + PAGE_BYTES - first, os.POSIX_FADV_DONTNEED)

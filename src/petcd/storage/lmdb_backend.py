@@ -62,7 +62,8 @@ from petcd.storage.pending_writes import PendingWrites, flatten
 MAP_BYTES: Final = (1 << 40, 1 << 36, 1 << 33)
 # Maximum concurrent read transactions: the backend's own, plus one per view.
 READERS_MAX: Final = 126
-_LOCK_BYTES: Final = 64 * (READERS_MAX + 8)  # One cache line per reader, plus a header.
+# The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
+_LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
 # Bounds on the number of rows that a commit writes between two sleeps. A row takes 0.25-0.5 us, so
 # the event loop waits at most 0.5 ms for the GIL. Within these bounds, a commit is split into
 # _SLICES groups of rows.
@@ -105,7 +106,9 @@ class Views:
 
     def __init__(self) -> None:
         self.open: set[LmdbView] = set()
-        self.replaced: list[Any] = []  # The replaced file's environment, until it is closed.
+        # After the database file has been replaced, this holds the old file's LMDB environment
+        # until that environment is closed.
+        self.replaced: list[Any] = []
 
     def close_replaced(self) -> None:
         """Close the replaced file if it has no views. Can be slow, and runs on any thread."""
@@ -160,7 +163,8 @@ class LmdbView:
     def close(self) -> None:
         """End the transaction. Callable from any thread."""
         if self in self._views.open:
-            # Abort first: once no view is registered, another thread may close the file.
+            # Abort the transaction before unregistering this view, because another thread may close
+            # the file as soon as no view is registered.
             self._txn.abort()
             self._views.open.discard(self)
             self._views.close_replaced()
@@ -223,7 +227,7 @@ class LmdbBackend(PendingWrites):
             self.end_commit(batch)
 
     def end_commit(self, batch: Batch) -> None:
-        """Release the written batch and renew the read transaction."""
+        """Drop the written `batch` from memory, and start a read transaction that sees its rows."""
         super().end_commit(batch)
         self._read.abort()
         self._renew()
@@ -233,7 +237,7 @@ class LmdbBackend(PendingWrites):
         return self._file_bytes
 
     def size_in_use(self) -> int:
-        """Return the bytes in live pages plus the estimated size of the pending writes."""
+        """Return the size in bytes of the pages in use, plus an estimate for the pending writes."""
         return self._live_bytes + self.pending_bytes()
 
     def snapshot_view(self) -> LmdbView:
@@ -407,7 +411,10 @@ class LmdbBackend(PendingWrites):
 
 
 def _write_overlay(txn: Any, database: Any, overlay: Overlay, rows: int, sleep_s: float) -> None:
-    """Write the deletes and then the puts, sleeping after every `rows` rows."""
+    """Write the overlay's deletes and then its puts to the LMDB transaction `txn`.
+
+    Sleeps for `sleep_s` after every `rows` rows, so that the event loop can take the GIL.
+    """
     for part in _slices(sorted(overlay.deletes), rows):
         for key in part:
             txn.delete(key, b"", database)
@@ -439,15 +446,19 @@ def _rows_from(txn: Any, database: Any, bucket: bytes, start: bytes) -> Iterator
 
 
 def _may_be_large(txn: Any, database: Any) -> bool:
-    """Return whether any value is stored on overflow pages, which LMDB uses above half a page."""
+    """Return whether the bucket has any large value.
+
+    LMDB stores a value on overflow pages if it exceeds about half a page, so this checks for
+    overflow pages.
+    """
     return bool(txn.stat(database)["overflow_pages"])
 
 
 def _next_rows(stored: Iterator[Row], rows_max: int, may_be_large: bool) -> tuple[list[Row], bool]:
-    """Return the next rows, and whether they reached the row limit or the byte limit.
+    """Take up to `rows_max` rows from `stored`, and return them and whether a limit was reached.
 
-    The byte limit (SLICE_BYTES) is applied only if `may_be_large` is set. Skipping the byte count
-    for small values saves a third of the scan time.
+    If `may_be_large` is set, reading also stops after SLICE_BYTES of values. Otherwise the values
+    are known to be small and their bytes are not counted, which saves a third of the scan time.
     """
     if may_be_large:
         return take_slice(stored, rows_max)
@@ -553,7 +564,8 @@ def write_database(path: str, buckets: Iterable[tuple[bytes, Iterator[list[Row]]
     except (lmdb.Error, OSError) as error:
         raise StorageFailed(path, str(error)) from error
     finally:
-        _remove(temporary)  # A partial file may have filled the disk.
+        # Free the space of a partly written file, which may have filled the disk.
+        _remove(temporary)
 
 
 def _write_rows(env: Any, database: Any, chunks: Iterator[list[Row]]) -> None:

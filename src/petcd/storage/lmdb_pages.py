@@ -33,10 +33,11 @@ from typing import Final
 
 from petcd.storage.errors import BackendCorrupt
 
-_PAGE: Final = Struct("<Q2xHHH")  # number, kind, lower, upper
-_LARGE: Final = Struct("<Q2xHI")  # number, kind, page count of the value
-_ROW: Final = Struct("<IHH")  # value size, row kind, key size
-_META: Final = Struct("<IIQQ")  # magic, version, address, map size
+# Page header: page number, page type, start and end of free space.
+_PAGE: Final = Struct("<Q2xHHH")
+_LARGE: Final = Struct("<Q2xHI")  # Overflow page header: page number, page type, page count.
+_ROW: Final = Struct("<IHH")  # Row header: value size, row type, key size.
+_META: Final = Struct("<IIQQ")  # Meta page: magic, version, map address, map size.
 _TREE: Final = Struct("<IHHQQQQQ")
 _ENDS: Final = Struct("<QQ")  # last page, transaction
 _NUMBER: Final = Struct("<Q")
@@ -51,8 +52,8 @@ _MAIN_AT: Final = _FREE_PAGES_AT + _TREE.size
 _ENDS_AT: Final = _MAIN_AT + _TREE.size
 _PAGE_BYTES: Final = (512, 1024, 2048, 4096, 8192, 16384, 32768)
 _DEPTH_MAX: Final = 32
-# The most pages by which the last page number in the meta page may exceed the file's length. Free
-# pages at the end that were never written are legitimately missing from the file.
+# The meta page may record up to this many more pages than the file contains. A valid file can be
+# shorter than recorded, because free pages at its end may never have been written.
 _UNWRITTEN_MAX: Final = 1 << 20
 # Flags of pages, rows and trees.
 _BRANCH: Final = 1
@@ -95,7 +96,8 @@ class _Walk:
         self._length = len(pages)
         self._page_bytes = 0
         self._seen = bytearray()
-        self._subtrees: list[int] = []  # Offsets of the buckets' tree records.
+        # The file offset of each bucket's tree record, which holds its root page and page counts.
+        self._subtrees: list[int] = []
 
     def run(self) -> None:
         meta = self._newest_meta()
@@ -148,7 +150,7 @@ class _Walk:
         """
         _, flags, depth, *recorded = _TREE.unpack_from(self._pages, record)
         root = recorded.pop()
-        # The flags of the free list tree also include the environment's flags.
+        # LMDB stores the environment's flags in the same field as the free list tree's own flags.
         wanted = 0 if values is None else flags & ~0xFF | _INTEGER_KEYS
         if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
             raise self._corrupt(record, "invalid tree record")
@@ -188,7 +190,10 @@ class _Walk:
         return offset, row_offsets, upper
 
     def _claim(self, number: int, count: int) -> int:
-        """Mark `count` pages as used and return the offset of the first."""
+        """Mark `count` pages as used, starting at page `number`.
+
+        Returns the file offset of page `number`.
+        """
         seen, page_bytes = self._seen, self._page_bytes
         if number + count > len(seen) or (number + count) * page_bytes > self._length:
             raise self._corrupt(number * page_bytes, "it is past the end of the file")

@@ -46,7 +46,10 @@ class MemoryStore:
             self.row_bytes -= len(value) + ROW_BYTES
 
     def rows(self, bucket: bytes, start: bytes, end: bytes | None, limit: int) -> RowSlice:
-        """Return up to `limit` rows with ``start <= key < end``, and the key to continue from."""
+        """Return up to `limit` rows with ``start <= key < end``, and the `start` for the next call.
+
+        The second result is None if the end of the range was reached.
+        """
         rows = self.buckets[bucket]
         keys = rows.irange(start, end, (True, False))
         found, is_full = take_slice(((key, rows[key]) for key in keys), limit)

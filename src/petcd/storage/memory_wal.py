@@ -28,7 +28,11 @@ class MemoryWal:
         self._hard_state = HardState()
 
     def save(self, hard_state: HardState | None, entries: list[Entry]) -> None:
-        """Buffer a batch. Its entries replace all stored entries from its first index onward."""
+        """Buffer a batch until the next sync.
+
+        The batch's entries replace every stored entry whose index is at least the batch's first
+        index.
+        """
         self.bytes_written += sum([len(entry.data) for entry in entries])
         self._unsynced.append((hard_state, entries))
 
@@ -46,8 +50,8 @@ class MemoryWal:
         held = self._entries
         if held and held[-1].index + 1 != index:
             kept = index - held[0].index
-            # If `index` is not adjacent to or within the stored entries, a snapshot has replaced
-            # them, so drop them all.
+            # `index` normally follows the last stored entry or overwrites a stored entry. If it
+            # does neither, a snapshot has replaced the log, so drop all stored entries.
             del held[kept if 0 <= kept <= len(held) else 0 :]
 
     def save_snapshot(self, index: int, term: int, conf_state: ConfState | None) -> None:
@@ -56,7 +60,7 @@ class MemoryWal:
         self.start = (index, term)
 
     def release_to(self, index: int) -> None:
-        """Drop the entries before `index` that the last snapshot covers."""
+        """Drop the entries before `index`, but keep any that are newer than the last snapshot."""
         if self._entries:
             last = min(index - 1, self.start[0])
             del self._entries[: max(0, last + 1 - self._entries[0].index)]

@@ -36,13 +36,18 @@ class Overlay:
     def __init__(self) -> None:
         self.puts: dict[bytes, bytes] = {}
         self.deletes: dict[bytes, None] = {}
-        self.last = b""  # Upper bound of the keys that were put.
+        self.last = b""  # No key in `puts` is greater than this key.
         self.ordered = True  # Whether `puts` is in key order.
         self.row_bytes = 0
-        self._keys: list[bytes] = []  # The sorted keys of `puts`; may lack the newest keys.
+        # The keys of `puts`, sorted. Recently added keys may be missing until `sorted_keys` is
+        # called.
+        self._keys: list[bytes] = []
 
     def put_below(self, key: bytes) -> None:
-        """Update the sort state before putting a `key` that is not greater than `last`."""
+        """Prepare for a put of a `key` that is not greater than `self.last`.
+
+        If the key is new, `puts` is no longer in key order, so it is marked as needing a sort.
+        """
         if key not in self.puts:
             self.ordered = False
             self._keys.clear()
@@ -79,7 +84,11 @@ class Overlay:
 def merge(
     stored: RowSlice, overlays: list[Overlay], start: bytes, end: bytes | None, limit: int
 ) -> RowSlice:
-    """Apply `overlays`, oldest first, to `stored`, a chunk of the stored rows from `start`."""
+    """Return a chunk of stored rows with the pending writes in `overlays` applied to it.
+
+    `stored` is the chunk, which was read starting at the key `start`. `overlays` must be ordered
+    oldest first.
+    """
     if not overlays:
         return stored
     sources = [stored] + [overlay.rows(start, end, limit) for overlay in overlays]

@@ -32,8 +32,10 @@ class PendingWrites:
 
     def __init__(self) -> None:
         self._active = {name: Overlay() for name in BUCKETS}
-        self._batch: Batch | None = None  # Set between begin_commit and end_commit.
-        self._active_bytes = self._batch_bytes = 0  # Sums of the overlays' `row_bytes`.
+        # The batch being committed, from `begin_commit` to `end_commit`.
+        self._batch: Batch | None = None
+        # The estimated file space needed by the puts in `_active` and by the puts in `_batch`.
+        self._active_bytes = self._batch_bytes = 0
         self._held = False  # Whether commits are suspended.
         self.pending = 0
 
@@ -113,7 +115,9 @@ class PendingWrites:
             if overlay.puts or overlay.deletes
         }
         for name, overlay in used.items():
-            overlay.sorted_keys()  # Sort now, so that both threads only read the overlay.
+            # Sort the keys now. During the commit two threads share the overlay, so neither may
+            # modify it.
+            overlay.sorted_keys()
             self._active[name] = Overlay()
         self._batch = Batch(used, self.pending)
         self._batch_bytes, self._active_bytes = self._active_bytes, 0
@@ -121,7 +125,10 @@ class PendingWrites:
         return self._batch
 
     def end_commit(self, batch: Batch) -> None:
-        """Release the written batch. Later reads get its rows from storage."""
+        """Drop `batch` from memory after `write_commit` has written it.
+
+        Later reads get the batch's rows from storage.
+        """
         assert batch is self._batch and batch.written, "end_commit of a batch that is not written"
         self._batch = None
 
@@ -157,7 +164,10 @@ class PendingWrites:
     def _chunks(
         self, bucket: bytes, start: bytes, end: bytes | None, rows: int, rows_max: int
     ) -> Iterator[list[Row]]:
-        """Yield merged chunks, starting with `rows` rows per chunk and growing to `rows_max`."""
+        """Yield the rows of a range in chunks, with the pending writes applied to the stored rows.
+
+        The first chunk reads up to `rows` rows, and later chunks grow up to `rows_max` rows.
+        """
         follows: bytes | None = start
         while follows is not None and (end is None or follows < end):
             overlays = []

@@ -34,7 +34,11 @@ class NoSnapshot(StorageError):
 
 @dataclass(frozen=True, slots=True)
 class RaftSnapshot:
-    """A snapshot's Raft position and data. The defaults mean the start of the Raft log."""
+    """The index, term and data of a Raft snapshot.
+
+    The default values (index 0 and no data) stand for "no snapshot": the log is read from its
+    start.
+    """
 
     index: int = 0
     term: int = 0
@@ -42,9 +46,10 @@ class RaftSnapshot:
 
 
 def newest_snapshot(directory: str, records: Iterable[SnapshotRecord]) -> RaftSnapshot:
-    """Return the newest intact snapshot in `directory` that matches one of the WAL's `records`.
+    """Return the newest intact snapshot in `directory` that the WAL has a record of.
 
-    Raises NoSnapshot, OSError.
+    `records` are the WAL's snapshot records, which are matched by index and term. Raises
+    NoSnapshot, OSError.
     """
     for record in sorted(records, key=lambda record: record.index, reverse=True):
         if not record.index:

@@ -38,8 +38,8 @@ LOCAL_KEYS: Final = frozenset((b"petcdLogStart", b"petcdNoted"))
 ETCD_BUCKETS: Final = frozenset(BUCKETS) - {b"v2"}
 
 DIGEST_BYTES: Final = hashlib.sha256().digest_size
-# A database's size is a multiple of this, so a remainder of DIGEST_BYTES means that the file ends
-# in a SHA-256 digest.
+# A bbolt database's size is a multiple of this value. If dividing a snapshot file's size by this
+# value leaves a remainder of DIGEST_BYTES, the file ends in a SHA-256 digest.
 _SECTOR_BYTES: Final = 512
 _READ_BYTES: Final = 1 << 20
 
@@ -110,7 +110,10 @@ def read_buckets(file: BoltFile) -> Iterator[Bucket]:
 
 
 def _checked(file: BoltFile, bucket: bytes) -> Iterator[list[Row]]:
-    """Yield a bucket's rows in larger chunks, rejecting keys too long for the backend."""
+    """Yield a bucket's rows, combining the rows of several leaf pages into each chunk.
+
+    Raises BoltCorrupt for a key that is too long for the backend.
+    """
     chunk: list[Row] = []
     size = 0
     for rows in file.scan_chunks(bucket):
@@ -138,7 +141,10 @@ def read_status(path: str) -> Status:
 
 
 def status_of_buckets(buckets: Iterator[Bucket], size: int) -> Status:
-    """Hash and count the rows of a database whose file has `size` bytes."""
+    """Compute the result of `snapshot status` by hashing and counting the rows in `buckets`.
+
+    `size` is the database's size in bytes, which is copied into the result.
+    """
     crc = revision = total = 0
     for name, chunks in buckets:
         crc = google_crc32c.extend(crc, name)

@@ -54,10 +54,10 @@ _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
 class Saved:
-    """A snapshot body that is ready to send, and its size.
+    """The data of a snapshot that is ready to be sent to another member, and its size.
 
-    The transfer must be aborted when `disk_space.is_short`. `disk_space` is None if the body uses
-    no disk space.
+    The caller must abort the transfer if `disk_space.is_short` becomes true. `disk_space` is None
+    if the data (`body`) uses no disk space.
     """
 
     __slots__ = ("body", "disk_space", "size_bytes")
@@ -108,7 +108,10 @@ class Export:
 
     @property
     def digest(self) -> bytes:
-        """The SHA-256 of the bytes read so far. The caller sends it after the last byte."""
+        """The SHA-256 of the bytes read so far.
+
+        The caller sends this digest to the client after the last byte of the snapshot.
+        """
         return self._digest.digest()
 
 
@@ -225,7 +228,8 @@ class SnapshotFiles:
             edit(staged)
             staged.commit()
         except BaseException:
-            self.unstage(staged)  # Free the space, in case the disk is full.
+            # Delete the staged file, because the failure may be due to a full disk.
+            self.unstage(staged)
             raise
         return staged
 
@@ -295,7 +299,7 @@ class MemorySnapshots:
         self._backend.store.staged = None
 
     def discard(self, body: Any) -> None:
-        """Do nothing. The rows are freed with their last reference."""
+        """Do nothing, because Python frees the snapshot's rows once they are unreferenced."""
 
 
 def snapshots_of(backend: Backend) -> SnapshotStore:
@@ -317,7 +321,10 @@ def take_staged(store: MemoryStore) -> None:
 def settle_memory(
     store: MemoryStore, applied: Callable[[Backend], int], is_recorded: Callable[[int], bool]
 ) -> None:
-    """Finish or undo an interrupted installation in a memory store, as `settle` does on disk."""
+    """Finish or undo a snapshot installation that a simulated crash interrupted.
+
+    This is the `MemoryStore` counterpart of `settle`.
+    """
     if store.staged is not None:
         index = applied(MemoryBackend(store.staged))
         if index > applied(MemoryBackend(store)) and is_recorded(index):

@@ -26,7 +26,10 @@ from petcd.storage.snapshot_file import snapshot_chunks
 
 
 class SnapshotStream:
-    """The snapshot file of a view. Thread-safe: a lock serializes reads and `close`."""
+    """A snapshot file that is generated on demand from a read-only view of the database.
+
+    Thread-safe: a lock serializes reads and `close`.
+    """
 
     __slots__ = ("_closed", "_lock", "_view", "front", "size_bytes")
 
@@ -46,7 +49,10 @@ class SnapshotStream:
         self._closed = False
 
     def open(self, mode: str = "rb") -> StreamReader:
-        """Open the stream like `Path.open`. Each reader starts at the beginning."""
+        """Return a file-like reader of the snapshot, as `Path.open` does for a real file.
+
+        Each reader starts at the beginning of the snapshot.
+        """
         assert mode == "rb", mode
         return StreamReader(self, iter(snapshot_chunks(self._view)))
 
@@ -90,4 +96,4 @@ class StreamReader:
         return b"".join(parts)
 
     def close(self) -> None:
-        """Do nothing. The stream owns the view."""
+        """Do nothing. The database view is closed by `SnapshotStream.close`, not by readers."""

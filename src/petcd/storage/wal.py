@@ -63,10 +63,12 @@ from petcd.storage.wal_segment import Segment, list_segments, select_segments
 # The segment size, the same as etcd's. The WAL rotates only after a segment has reached this size,
 # so the last batch can make a segment larger.
 SEGMENT_BYTES: Final = 64_000_000
-# Preallocation of the next segment starts when 1/_SPARE_AT of the active segment's space is used.
+# Preallocation of the next segment starts when the active segment is half full. This constant is
+# the divisor of the active segment's preallocated size.
 _SPARE_AT: Final = 2
-# Once the active segment's preallocated space is used up, the WAL checks for (and requests) a
-# preallocated next segment each time it has written this many bytes.
+# If the active segment is full but the next segment has not been preallocated yet, the WAL keeps
+# appending. After every this many bytes, it requests the next segment again and checks whether that
+# segment is ready.
 _SPARE_CHECK_BYTES: Final = 1 << 20
 _NEW_SEGMENT_NAME: Final = "1.tmp"
 _LOST_AND_FOUND: Final = "lost+found"  # Exists if the WAL directory is a mount point.
@@ -112,7 +114,7 @@ class Wal:
         self._files = files
         self._directory = directory
         self._metadata = metadata
-        self._segments = segments  # Oldest first. The last one is active.
+        self._segments = segments  # Oldest first. Writes go to the last segment.
         self._path = os.path.join(directory, segments[-1].name)
         self._file = file
         self._segment_bytes = segment_bytes
@@ -245,7 +247,8 @@ class Wal:
         return self._spare.failure
 
     def save(self, hard_state: HardState | None, entries: list[Entry]) -> None:
-        """Write a batch with a single write. The batch is not durable until ``sync`` returns.
+        """Append `entries` and `hard_state` to the WAL as one batch, in one file write. The batch
+        is not durable until ``sync`` returns.
 
         Entries must have increasing indexes. An entry at or below a previously written index
         replaces that entry and all later ones. `hard_state` is None or empty if it has not changed.
@@ -419,7 +422,7 @@ class Wal:
         self._check_at = limit // _SPARE_AT
 
     def _resume(self, reader: WalReader) -> None:
-        """Continue appending at the position where the reader stopped."""
+        """Set up this WAL to append after the last valid record that `reader` found."""
         self._crc = reader.crc
         self._offset = reader.end
         self._is_torn = reader.replay.torn_bytes > 0
@@ -437,9 +440,9 @@ class Wal:
 def _read_from_disk(
     files: Files, directory: str, snapshot: tuple[int, int], segments: list[Segment], file: File
 ) -> WalReader:
-    """Read the WAL, retrying until the last batch in the page cache matches the disk.
+    """Read the WAL, and verify that its last batch is on disk and not only in the page cache.
 
-    `file` is the last segment.
+    If the disk holds different bytes, the WAL is read again. `file` is the last segment.
     """
     for _ in range(3):
         reader = WalReader(files, directory, snapshot)

@@ -64,12 +64,12 @@ def write_zeros(file: File, start: int, end: int) -> None:
 
 
 class SpareSegment:
-    """Preallocates the next segment. `step` does the work and `take` returns the finished file.
+    """Preallocates the WAL's next segment (the "spare") by filling a file with zeros.
+
+    The object is idle until the WAL sets `wanted`. Each call of `step` then writes more zeros,
+    until `ready` is true. `take` hands over the finished file and makes the object idle again.
 
     A lock allows `step` to run on a different thread than the other methods.
-
-    The spare is idle until the WAL sets `wanted`. Calls of `step` then fill the file with zeros
-    until it is `ready`. `take` returns the spare to the idle state.
     """
 
     __slots__ = ("_directory", "_file", "_files", "_filled", "_lock", "_size", "failure", "wanted")
@@ -82,7 +82,7 @@ class SpareSegment:
         self._filled = 0
         self._lock = threading.Lock()
         self.wanted = False
-        self.failure = ""  # Why the last attempt failed. Cleared by the next success.
+        self.failure = ""  # Why the last attempt to preallocate failed, or "" after a success.
 
     @property
     def path(self) -> str:
@@ -167,7 +167,7 @@ class SpareThread:
         self._worker: threading.Thread | None = None
 
     def wake(self) -> None:
-        """Wake the thread. The first call starts it."""
+        """Wake the preallocation thread, or start the thread if this is the first call."""
         if self._worker is None:
             self._worker = threading.Thread(target=self._run, name="wal-spare", daemon=True)
             self._worker.start()

@@ -79,9 +79,10 @@ class Replay:
 
 
 class WalReader:
-    """One pass over the segments. It fills `replay` and records the state needed for appending.
+    """Reads the WAL's segments once, and collects their contents in `replay`.
 
-    `start` is (index, term) of the snapshot to start after. With None, no entries are retained.
+    The reader also records the state that is needed to append to the WAL afterwards. `start` is
+    (index, term) of the snapshot to start after. If `start` is None, no entries are collected.
 
     Attributes:
         last_index: Index of the last entry or snapshot record written.
@@ -166,7 +167,10 @@ class WalReader:
         self.replay.torn_bytes = max(0, content - walk.end)
 
     def _take(self, walk: SegmentWalk) -> bool:
-        """Add a segment's records to the replay. Return False if its header is incomplete."""
+        """Add a segment's records to `self.replay`.
+
+        Returns False if the segment's header is incomplete.
+        """
         offset = self.batch_start = 0
         has_header = closed = False
         entries, start = self.replay.entries, self.start_index
@@ -203,7 +207,11 @@ class WalReader:
         return has_header
 
     def _truncate_for(self, offset: int, term: int, index: int) -> None:
-        """Drop the entries that the entry (`term`, `index`) replaces, and check its predecessor."""
+        """Prepare to add the entry with this `term` and `index` to the replayed entries.
+
+        Drops the entries at or after `index`, which the new entry overwrites. Raises WalCorrupt if
+        the new entry would leave a gap in the indexes or has a lower term than the entry before it.
+        """
         entries = self.replay.entries
         position = index - self.start_index - 1
         if position < len(entries):
@@ -268,11 +276,12 @@ def read_metadata(directory: str) -> bytes:
 
 
 def valid_snapshots(directory: str, files: Files | None = None) -> list[SnapshotRecord]:
-    """Return the snapshot records that a member can start from: those up to the commit index.
+    """Return the WAL's snapshot records whose index is at most the commit index.
 
-    Reads the last contiguous sequence of segments. The last segment is read bypassing the page
-    cache, which after a failed sync can hold data that the disk does not. Raises WalNotFound,
-    WalCorrupt, OSError.
+    A member can start only from one of these records. If a segment is missing, only the segments
+    after the last gap are read. The last segment is read directly from disk, because after a failed
+    sync the page cache can hold data that the disk does not. Raises WalNotFound, WalCorrupt,
+    OSError.
     """
     disk = OsFiles() if files is None else files
     segments = list_segments(disk, directory)
@@ -289,7 +298,10 @@ def valid_snapshots(directory: str, files: Files | None = None) -> list[Snapshot
 
 
 def _forget_cached(disk: Files, path: str) -> None:
-    """Sync a file and evict it from the page cache. Does nothing without write access."""
+    """Sync a file and evict it from the page cache.
+
+    Does nothing if this process may not open the file for writing.
+    """
     try:
         file = disk.open(path)
     except OSError as error:

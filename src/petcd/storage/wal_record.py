@@ -55,7 +55,8 @@ RECORD_BYTES_MAX: Final = 1 << 30
 pack_frame: Final = struct.Struct("<Q").pack
 _extend: Final[Callable[[int, bytes], int]] = extend
 
-# A CRC of at least this value is a five-byte varint. _CRC_TOP maps its top bits to the last byte.
+# A CRC of at least this value takes five bytes as a varint. _CRC_TOP maps the top four bits of such
+# a CRC to the varint's fifth byte.
 _CRC_FULL: Final = 1 << 28
 _CRC_TOP: Final = [bytes((i,)) for i in range(16)]
 # Data of this size or more is checksummed in place instead of being copied into one buffer.
@@ -81,7 +82,10 @@ def encode_record(kind: int, crc: int, data: bytes | None) -> bytes:
 
 
 def _crc_varint(crc: int) -> bytes:
-    """Encode a CRC as a varint, bypassing the cache in `uvarint`, which CRCs would never hit."""
+    """Encode a CRC as a varint.
+
+    This bypasses the cache in `uvarint`, which would not help because CRCs rarely repeat.
+    """
     if crc < _CRC_FULL:
         return uvarint(crc)
     return b"".join(

@@ -36,7 +36,8 @@ from petcd.storage.wal_record import (
 from petcd.wire.hot import DecodeError, parse_wal_record
 
 _NAME: Final = re.compile(r"([0-9a-f]{16})-([0-9a-f]{16})\.wal")
-# Maps a frame's top byte to the number of padding bytes.
+# Maps the top byte of a frame (a record's 8-byte length prefix) to the number of padding bytes
+# after the record.
 _PADDING_OF: Final = {0: 0, **{0x80 | padding: padding for padding in range(1, 8)}}
 _BLOCK_BYTES: Final = 1 << 20
 _ZEROS: Final = bytes(_BLOCK_BYTES)
@@ -67,11 +68,11 @@ def list_segments(files: Files, directory: str) -> list[Segment]:
 
 
 def select_segments(segments: list[Segment], index: int, directory: str) -> list[Segment]:
-    """Return the segments to read for all entries after `index`.
+    """Return the segments that must be read to get all entries after `index`.
 
     The result starts with the last segment whose first index is at most `index`. Raises WalNotFound
-    if there is no such segment or a later segment is missing. Missing segments before the result
-    are ignored, because purging can leave such gaps.
+    if there is no such segment or a later segment is missing. Gaps among the older segments, which
+    are not returned, are ignored, because purging can leave such gaps.
     """
     for position in range(len(segments) - 1, -1, -1):
         if segments[position].index <= index:

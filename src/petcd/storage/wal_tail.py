@@ -45,10 +45,14 @@ _RECORD_START: Final = re.compile(rb"\x08[\x01-\x05]\x10")
 def corruption_at(
     data: bytes, end: int, content: int, fault: str, *, is_unpadded: bool = False
 ) -> str:
-    """Return why the data after `end` is corrupt, or "" if the WAL can be truncated at `end`.
+    """Decide whether the data after the last valid record of a segment is corrupt.
+
+    Returns the reason if it is. Returns "" for a clean end or a torn write, in which case the WAL
+    can be truncated at `end`.
 
     `end` is the offset after the last valid record, and `content` is the offset after the last
-    non-zero byte. `fault` and `is_unpadded` come from the `SegmentWalk`.
+    non-zero byte. `fault` and `is_unpadded` are the attributes of the `SegmentWalk` that read the
+    segment.
     """
     if content <= end:
         return ""
@@ -73,8 +77,8 @@ def _is_torn(data: bytes, offset: int, content: int, is_unpadded: bool) -> bool:
     border = min(stop, start - start % SECTOR_BYTES + SECTOR_BYTES)
     if not any(data[start:border]):
         return True
-    # The record's bytes in its first sector were written. Trust the bytes in the next sector too,
-    # unless that sector is all zeros.
+    # The part of the record in its first sector is not all zeros, so that sector reached the disk.
+    # Assume that the next sector reached the disk too, unless it is all zeros.
     arrived = content if any(data[border : border + SECTOR_BYTES]) else border
     if not _may_start_record(data[start : min(arrived, content, start + _HEAD_BYTES)], size):
         return False
@@ -86,7 +90,10 @@ def _is_sound(size: int, padding: int, is_unpadded: bool) -> bool:
 
 
 def _has_zero_sector(data: bytes, start: int, stop: int) -> bool:
-    """Return whether the record's bytes in any one sector are all zeros."""
+    """Return whether some disk sector holds only zeros of the record `data[start:stop]`.
+
+    Only the part of each sector that belongs to the record is examined.
+    """
     while start < stop:
         border = min(stop, start - start % SECTOR_BYTES + SECTOR_BYTES)
         if not any(data[start:border]):
@@ -116,7 +123,10 @@ def _may_start_record(head: bytes, size: int) -> bool:
 
 
 def _varint_end(head: bytes, pos: int) -> int:
-    """Return the position after the varint at `pos`, or past the end if `head` ends inside it."""
+    """Return the position after the varint that starts at `head[pos]`.
+
+    If the varint is incomplete, the result is greater than `len(head)`.
+    """
     while pos < len(head) and head[pos] >= 128:
         pos += 1
     return pos + 1

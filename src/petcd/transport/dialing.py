@@ -22,7 +22,7 @@ STAGGER_S = 0.3
 """The delay before the next address is tried in parallel, as in Go."""
 
 Connect = Callable[[HostAddress, int], Awaitable[socket.socket]]
-"""Connects a socket to a port of an address. Raises OSError."""
+"""A function that opens a socket connection to the given address and port. Raises OSError."""
 
 
 class Dialer:

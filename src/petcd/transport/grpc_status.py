@@ -88,7 +88,10 @@ def status_message(text: str) -> str:
 
 
 def percent_encode(message: str) -> bytes:
-    """Encode a `grpc-message` as UTF-8, escaping `%` and all but printable ASCII as %XX."""
+    """Encode a `grpc-message` value as UTF-8 with percent-encoding.
+
+    `%` and every byte that is not printable ASCII are written as %XX.
+    """
     raw = message.encode("utf-8", "replace")
     if all(byte in _PLAIN for byte in raw):
         return raw
@@ -96,7 +99,10 @@ def percent_encode(message: str) -> bytes:
 
 
 def percent_decode(value: bytes) -> str:
-    """Decode a `grpc-message`. Stray percent signs are kept, and invalid UTF-8 is replaced."""
+    """Decode a percent-encoded `grpc-message` value.
+
+    A `%` that does not start a valid escape is kept, and invalid UTF-8 becomes U+FFFD.
+    """
     if b"%" not in value:
         return value.decode("utf-8", "replace")
     head, *rest = value.split(b"%")
@@ -114,7 +120,10 @@ def percent_decode(value: bytes) -> str:
 
 
 def parse_timeout(value: bytes) -> float:
-    """Parse a `grpc-timeout` into seconds. Raises ValueError with grpc-go's text."""
+    """Parse a `grpc-timeout` header value into seconds.
+
+    For an invalid value, raises ValueError with the same message as grpc-go.
+    """
     digits = value[:-1]
     if len(value) <= 9 and digits.isdigit():
         unit = _TIMEOUT_UNITS.get(value[-1])
@@ -187,7 +196,7 @@ _OF_RESET: Final = {
 
 
 def status_of_http(http_status: int) -> int:
-    """Return the gRPC status code for a plain HTTP response."""
+    """Return the gRPC status code for a call that got an HTTP status but no `grpc-status`."""
     return _OF_HTTP.get(http_status, UNKNOWN)
 
 

@@ -94,7 +94,11 @@ class HpackDecoder:
         return fields
 
     def _far_index(self, block: bytes, byte: int, pos: int, fields: list[Field]) -> int:
-        """Decode a multi-byte index, or reject the invalid index 0."""
+        """Decode an indexed field whose index takes several bytes, and append it to `fields`.
+
+        Returns the position after the index. Also called for index 0, which is invalid and raises
+        HpackError.
+        """
         if byte == 0x80:
             raise HpackError("index 0")
         index, pos = _integer(block, pos, 0x7F)
@@ -235,8 +239,11 @@ def encode_string(value: bytes) -> bytes:
 
 
 def encode_literal(name: bytes, value: bytes, first: int = 0) -> bytes:
-    """Encode a literal field. `first` is 0 (without indexing), 0x10 (never indexed) or 0x40 (with
-    incremental indexing)."""
+    """Encode a header field whose value is a literal.
+
+    `first` is the bit pattern of the first byte, which selects the HPACK representation: 0 (without
+    indexing), 0x10 (never indexed) or 0x40 (with incremental indexing).
+    """
     mask = 0x3F if first == 0x40 else 0x0F
     index = _NAME_INDEX.get(name)
     if index is None:

@@ -1,9 +1,10 @@
-"""The interface between plain HTTP handlers and the HTTP/1.1 and HTTP/2 engines.
+"""The interface between handlers of HTTP (non-gRPC) requests and the HTTP/1.1 and HTTP/2 code.
 
 A handler is called as `handler(request, respond)` with the complete request. It responds exactly
-once, immediately or later: either with `send`, or with `start`, any number of `write` calls, and
-`end`. If the client disconnects, `closed` becomes true, `on_close` is called once, and further
-output is discarded.
+once, immediately or later: it either calls `respond.send`, or streams the response by calling
+`respond.start`, then `respond.write` any number of times, then `respond.end`. If the client
+disconnects, `respond.closed` becomes true, `respond.on_close` is called once, and further output is
+discarded.
 """
 
 from __future__ import annotations
@@ -57,7 +58,10 @@ class HttpRequest:
 
 
 class HttpResponder(Protocol):
-    """Writes one response and adds its framing headers. Pass header names in lower case."""
+    """Writes one HTTP response, adding framing headers such as Content-Length itself.
+
+    Callers must pass header names in lower case.
+    """
 
     closed: bool
     on_close: Callable[[], Any] | None
@@ -91,12 +95,13 @@ HttpHandler = Callable[[HttpRequest, HttpResponder], None]
 
 
 class RequestBudget:
-    """Limits how many plain HTTP requests one connection serves per event-loop iteration.
+    """Limits how many HTTP (non-gRPC) requests one connection serves per event-loop iteration.
 
     Requests over the limit are deferred to a later iteration. The connection's HTTP engine calls
-    `may_serve` before each request and increments `served`. Once the engine's output is written, it
-    calls `ended` to learn whether it must schedule another iteration for deferred requests. At the
-    start of an iteration, `begins` reports whether deferred requests can now be served.
+    `may_serve` before each request and increments `served`. After the responses have been written
+    to the socket, the engine calls `ended` to learn whether it must schedule another iteration for
+    deferred requests. At the start of an iteration, `begins` reports whether deferred requests can
+    now be served.
     """
 
     __slots__ = ("_asked", "_waits", "served")
@@ -107,7 +112,11 @@ class RequestBudget:
         self._asked = False
 
     def may_serve(self, unsent_bytes: int) -> bool:
-        """Whether one more request may be served now."""
+        """Whether one more request may be served in this event-loop iteration.
+
+        Both the number of requests served and `unsent_bytes` of pending output must be below their
+        limits.
+        """
         if self.served < HTTP_REQUESTS_PER_ITERATION and unsent_bytes < HTTP_OUTPUT_PER_ITERATION:
             return True
         self._waits = True
@@ -148,7 +157,10 @@ class BodySink(Protocol):
 
     @property
     def full(self) -> bool:
-        """Whether input should pause. The sink calls `more_wanted` when it can take more."""
+        """Whether the connection should stop reading the request body for now.
+
+        The sink calls `more_wanted` when it can accept more data.
+        """
 
     more_wanted: Callable[[], None]
     """A callback, set by the connection, that the sink calls when it can accept more input."""
