@@ -63,12 +63,12 @@ from petcd.storage.wal_segment import Segment, list_segments, select_segments
 # The segment size, the same as etcd's. The WAL rotates only after a segment has reached this size,
 # so the last batch can make a segment larger.
 SEGMENT_BYTES: Final = 64_000_000
-# Preallocation of the next segment starts when the active segment is half full. This constant is
-# the divisor of the active segment's preallocated size.
+# Preallocation of the next segment starts when the active segment has used 1/_SPARE_AT (half) of
+# its preallocated space.
 _SPARE_AT: Final = 2
-# If the active segment is full but the next segment has not been preallocated yet, the WAL keeps
-# appending. After every this many bytes, it requests the next segment again and checks whether that
-# segment is ready.
+# If the active segment has used up its preallocated space but the next segment is not ready yet,
+# the WAL keeps appending. Each time it has appended this many bytes, it requests the next segment
+# again and checks whether that segment is ready.
 _SPARE_CHECK_BYTES: Final = 1 << 20
 _NEW_SEGMENT_NAME: Final = "1.tmp"
 _LOST_AND_FOUND: Final = "lost+found"  # Exists if the WAL directory is a mount point.

@@ -196,7 +196,7 @@ _OF_RESET: Final = {
 
 
 def status_of_http(http_status: int) -> int:
-    """Return the gRPC status code for a call that got an HTTP status but no `grpc-status`."""
+    """Return the gRPC status code for a call whose response has an HTTP status other than 200."""
     return _OF_HTTP.get(http_status, UNKNOWN)
 
 
