@@ -236,7 +236,7 @@ def test_a_client_that_skips_the_handshake_call_sends_nothing_to_an_untrusted_se
         with pytest.raises(ssl.SSLCertVerificationError):
             client.write(b"password")
     session.receive(outgoing.read())
-    assert session.handshake() and session.read() == b""
+    assert session.handshake() and session.decrypt(b"") == b""
 
 
 def test_records_may_arrive_in_any_chunks(place: Place) -> None:

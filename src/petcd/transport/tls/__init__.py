@@ -9,7 +9,7 @@
 | `lenient_der` | reads certificates that are not in strict DER encoding |
 | `verification`, `go_rules` | verify a peer's certificate chain |
 | `client_context` | the client side, on Python's `ssl` |
-| `server_session` | the server side, on pyOpenSSL |
+| `server_session`, `record_io` | the server side, on pyOpenSSL |
 | `server_socket`, `handshakes`, `source_addresses` | TLS on a listener's accepted sockets |
 | `self_check` | finds configurations that will not work, before any peer connects |
 

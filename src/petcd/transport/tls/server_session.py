@@ -25,16 +25,12 @@ from petcd.transport.tls.cipher_suites import negotiation
 from petcd.transport.tls.go_rules import Usage
 from petcd.transport.tls.handshake_errors import HandshakeFailed, describe, describe_rejection
 from petcd.transport.tls.pem_files import read_key_pair, read_trusted
+from petcd.transport.tls.record_io import RecordIo, SessionEnded, new_buffer
 from petcd.transport.tls.settings import PROTOCOLS, TlsError, TlsSettings
 from petcd.transport.tls.verification import CertificateRejected, Verifier, parse_chain
 
 _HEADER_BYTES = 5
 """The size of a TLS record header: the record's type, version and 16-bit length."""
-_RECORD_BYTES = 16 << 10
-"""The most application data in one record."""
-_OUTPUT_BYTES = 16 << 10
-"""How many bytes to read from OpenSSL's output buffer at a time. One read is enough for the
-server's messages in a typical handshake."""
 _CHAIN_DEPTH_MAX = 10
 """The maximum chain depth, which limits how many signatures OpenSSL checks for an untrusted client.
 """
@@ -59,6 +55,8 @@ class ServerContext:
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # saves 34 KiB for each idle connection
         _use_key_pair(context, settings.cert_file, settings.key_file)
+        self.buffer = new_buffer()
+        """Scratch space for the sessions of this context, which all run on one event loop."""
         self.verifier: Verifier | None = None
         """Verifies client certificates. None if clients need no certificate."""
         if settings.requires_client_certificate():
@@ -83,12 +81,12 @@ class ServerSession:
         self._tls = SSL.Connection(context.openssl)
         self._tls.set_accept_state()
         self._tls.set_app_data(_Screening(context.verifier))
+        self._records = RecordIo(self._tls, context.buffer)
         self._partial_record = b""
         self._unread_records = 0
         """An upper bound on the number of TLS records that have been received but not yet
-        decrypted. `read` calls OpenSSL at most this many times. Without the count, `read` would
-        have to keep calling until OpenSSL raised WantReadError, and that failing call is slower
-        than a successful one."""
+        decrypted. `decrypt` calls OpenSSL this many times, which saves a final call that finds no
+        record."""
         self._is_trusted = False
         self.chain: Sequence[Certificate] = ()
         """The client's verified certificate, followed by the other certificates that it sent."""
@@ -111,7 +109,7 @@ class ServerSession:
             self._unread_records += 1
         self._partial_record = data[end:]
         if end:
-            self._tls.bio_write(data[:end])
+            self._records.feed(data[:end])
 
     def handshake(self) -> bool:
         """Advance the handshake and return whether it is complete. If it is complete, the caller
@@ -144,62 +142,30 @@ class ServerSession:
         presented = [] if leaf is None else [leaf, *(self._tls.get_peer_cert_chain() or ())]
         return parse_chain([_der(each) for each in presented])
 
-    def read(self) -> bytes:
-        """Decrypt all complete records. May set `is_closed`."""
-        records, self._unread_records = self._unread_records, 0
-        chunks = []
-        try:
-            for _ in range(records):
-                chunks.append(self._tls.recv(_RECORD_BYTES))
-        except SSL.WantReadError:
-            pass
-        except SSL.Error:
-            self.is_closed = True
-        return b"".join(chunks) if self._is_trusted else b""
-
     def decrypt(self, data: bytes) -> bytes:
-        """Decrypt bytes from the socket and return the application data. This is equivalent to
-        `receive` followed by `read`, but faster if `data` is exactly one TLS record."""
-        size = len(data) - _HEADER_BYTES
-        is_one_record = size > 0 and size == data[3] << 8 | data[4]
-        has_backlog = self._partial_record or self._unread_records
-        if not is_one_record or has_backlog or not self._is_trusted:
-            self.receive(data)
-            return self.read()
-        self._tls.bio_write(data)
+        """Return the application data in `data`, which holds bytes from the socket, and in any
+        records left over from the handshake. Sets `is_closed` if the session has ended."""
+        self.receive(data)
+        plaintext = []
         try:
-            return self._tls.recv(size)
-        except SSL.WantReadError:  # the record held no application data
-            pass
-        except SSL.Error:
+            while self._unread_records:
+                self._unread_records -= 1
+                plaintext.append(self._records.decrypt_record())
+        except SessionEnded:
             self.is_closed = True
-        return b""
+        return b"".join(plaintext) if self._is_trusted else b""
 
     def encrypt(self, data: bytes) -> bytes:
         """Return the records that carry `data`, preceded by any other pending output."""
-        tls, size = self._tls, len(data)
-        output_bytes_max = size + (size >> 7) + 256  # a record adds less than 100 bytes
         try:
-            written = tls.send(data)
-            while written < size:
-                written += tls.send(memoryview(data)[written:])
-            output = tls.bio_read(output_bytes_max)
-        except SSL.Error:  # an invalid record has ended the session
+            self._records.encrypt(bytes(data))  # cffi rejects a bytearray or memoryview
+        except SessionEnded:
             self.is_closed = True
-            return self.take_output()
-        return output if len(output) < output_bytes_max else output + self.take_output()
+        return self._records.take_output()
 
     def take_output(self) -> bytes:
         """Return all output that is waiting to be sent to the client."""
-        chunks = []
-        try:
-            while True:
-                chunks.append(self._tls.bio_read(_OUTPUT_BYTES))
-                if len(chunks[-1]) < _OUTPUT_BYTES:
-                    break
-        except SSL.WantReadError:
-            pass
-        return b"".join(chunks)
+        return self._records.take_output()
 
     def shut_down(self) -> bytes:
         """End the session, and return the close_notify alert to send to the client. The server does
