@@ -123,9 +123,8 @@ class Runtime:
         self.headroom_bytes = headroom()
         self.quota_bytes = quota_bytes
         self.after_cycle: list[Callable[[], None]] = []  # may be skipped: see `_run_cycle`
-        # A hook for work that needs the WAL. It is called at the start of a Raft cycle if no
-        # background fsync is running. The `after_cycle` hooks cannot do such work: on a slow disk
-        # under write load, every cycle ends with an fsync running.
+        # Called at the start of a Raft cycle if no background fsync is running, for work that needs
+        # the WAL. `after_cycle` is unsuitable: on a slow disk, an fsync is then running.
         self.wal_is_free: Callable[[], None] = lambda: None
         self.mailbox = Mailbox(
             member=member,
@@ -159,9 +158,8 @@ class Runtime:
         self.effects = self._make_effects(environment, wal, election_timeout_s)
         self._proposed_to = 0  # the leader that received the most recent proposals
         self._alarm_due = self._cycle_scheduled = False
-        # When the first event of the next Raft cycle arrived. Request timeouts are measured from
-        # this time. The start time of the previous cycle cannot be used instead, because the
-        # process may have been suspended since then, and new requests would time out at once.
+        # When the first event of the next Raft cycle arrived; request timeouts count from here. The
+        # previous cycle's start would be too early if the process was suspended since.
         self._gathering_s = environment.loop.time()
         self._is_batching = self._stopped = self._cycle_is_redundant = False
         self._others_seen = -1  # `Member.others_applied` at the last hook run; -1 forces a run

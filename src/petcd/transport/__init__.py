@@ -10,7 +10,7 @@ module:
 | --- | --- | --- |
 | `Method`, `Router`, `UNARY`, `SERVER_STREAM`, ... | `router` | RPCs by path, with counters |
 | `Call` | `http2.call` | a server call: `reply`, `fail`, `send`, `finish`, `metadata`, `on_*` |
-| `HttpRequest`, `HttpResponder`, `HttpHandler` | `http` | the interface of plain HTTP handlers |
+| `HttpRequest`, `HttpResponder`, `HttpHandler` | `http` | the interface of non-gRPC HTTP handlers |
 | `Listener` | `listener` | asyncio sockets: `start`, `stop`, `close`, `flush`, byte counters |
 | `TlsSettings`, `ServerTls`, `client_context` | modules of `tls` | certificates and verification |
 | `TransportLimits` | `options` | configurable limits; the fixed limits are in `limits` |
