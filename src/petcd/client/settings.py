@@ -14,7 +14,8 @@ if TYPE_CHECKING:
 
 DEFAULT_ENDPOINT = "localhost:2379"
 SRV = "srv://"
-"""The scheme for DNS discovery: `srv://example.org` uses the domain's SRV records."""
+"""The endpoint prefix that selects DNS discovery. For the endpoint `srv://example.org`, the client
+finds the members in the SRV records of `example.org`."""
 File = str | PathLike[str]
 
 

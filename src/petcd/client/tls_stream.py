@@ -1,4 +1,5 @@
-"""A TLS socket that raises the same exceptions as a non-blocking socket without TLS."""
+"""Wraps a TLS socket so that callers can handle its errors like those of an ordinary non-blocking
+socket."""
 
 from __future__ import annotations
 

@@ -67,7 +67,7 @@ class Watch:
 
 
 class WatchUpdate:
-    """Events, progress or a cancellation for one watch.
+    """An update for one watch: new events, a progress notification or a cancellation.
 
     `canceled` means that the watch has ended, and `reason` is the server's explanation, which may
     be empty. `events` is None if the watch was rejected or its stream failed.

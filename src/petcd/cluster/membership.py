@@ -30,7 +30,8 @@ REMOVED_VALUE = b"removed"
 
 @dataclass(frozen=True, slots=True)
 class MemberInfo:
-    """One member: its ID, its peer URLs and the attributes that it has published."""
+    """One member's ID and peer URLs, and the attributes, such as its name and client URLs, that the
+    member publishes through the Raft log when it starts."""
 
     id: int
     peer_urls: tuple[str, ...]
@@ -137,7 +138,8 @@ class Membership:
         # Whether every member is known to run petcd. This matters to the v2 API, because etcd
         # members store v2 data separately from v3 data and petcd members do not.
         self.is_all_petcd = True
-        # Whether any member has published that it runs etcd.
+        # Whether any member is known to run etcd rather than petcd, judging by the attributes that
+        # it published when it started.
         self.has_etcd = False
         self.v2_writes = OPEN  # OPEN, WAITING or REFUSED; see `kinds.v2_writes`
         # Incremented on every change of the member list, so that callers can detect changes.

@@ -40,7 +40,8 @@ _EVENTS = 1000
 
 @dataclass(frozen=True, slots=True)
 class MemberRecords:
-    """The members, the removed member IDs and the cluster version ("" if not set)."""
+    """The membership data in a v2 store snapshot: the members, the IDs of removed members, and the
+    cluster version ("" if not set)."""
 
     members: tuple[MemberInfo, ...]
     removed: tuple[int, ...]

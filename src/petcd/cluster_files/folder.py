@@ -76,11 +76,13 @@ ROLES = (
 
 
 class FolderError(ValueError):
-    """An operation cannot proceed. The one-line message says what to do."""
+    """An operation on the `petcd init` directory cannot proceed. The one-line message tells the
+    user how to fix the problem."""
 
 
 class Entry(NamedTuple):
-    """A certificate in the directory. `authority` is the common name of its issuer."""
+    """Describes one certificate in the `petcd init` directory. `authority` is the common name of
+    the CA that issued the certificate."""
 
     path: str
     name: str
@@ -107,9 +109,10 @@ class Hosts:
 
 @dataclass(slots=True)
 class Folder:
-    """The `petcd init` directory at the absolute `path`. Methods raise FolderError and OSError.
+    """The directory of configuration files and certificates that `petcd init` generates.
 
-    `written` collects the files that this run created or replaced, relative to `path`.
+    `path` is the directory's absolute path. `written` lists the files that the current command has
+    created or replaced, relative to `path`. Methods raise FolderError or OSError if they fail.
     """
 
     path: str

@@ -20,7 +20,8 @@ CLIENT_PORT = 2379
 PORT_MAX = 65534
 """The highest client port. It is one below 65535, because the peer port is the client port + 1."""
 LOCAL = ("localhost", "127.0.0.1", "::1")
-"""Added to every server certificate, so that clients on a member's host can connect locally."""
+"""The loopback host name and addresses. They are added to every server certificate, so that clients
+on a member's host can connect locally."""
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.@-]{0,63}")
 _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_.-]{0,249}[A-Za-z0-9_])?")
@@ -28,7 +29,8 @@ _HOST_NAME = re.compile(r"(\*\.)?[A-Za-z0-9_]([A-Za-z0-9_.-]{0,249}[A-Za-z0-9_])
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """A member's address, and all hosts that its certificates are valid for."""
+    """A member of a new cluster: its address, and all host names and IP addresses that its
+    certificates must be valid for."""
 
     place: MemberAddress
     hosts: tuple[str, ...]

@@ -335,4 +335,4 @@ FUNCTIONS: Final[Mapping[str, Function]] = {
     "toUpper": Function(_upper, "string"),
     "trimSuffix": Function(str.removesuffix, "string string"),
 }
-"""The template functions that do not read keys."""
+"""The template functions that do not read from etcd, by name."""

@@ -49,8 +49,8 @@ INDEX_CLEARED: Final = 401
 """The v2 error code for a watch that starts before the retained event history."""
 RETRY_S: Final = 1.0
 POLL_S: Final = 2.0
-"""How often the keys are read again if a v2 user may read them but has no permission to watch their
-common parent directory."""
+"""The interval for polling the keys through the v2 API. Polling replaces watching if the user may
+read the keys but has no permission to watch their common parent directory."""
 
 
 class Unreachable(Exception):
@@ -111,7 +111,8 @@ class Outage:
 
 
 class _Snapshot:
-    """One read of several key ranges, all at the revision of the first response."""
+    """Reads several key ranges as one consistent snapshot. The first response determines the
+    revision, and all later requests read at that revision."""
 
     def __init__(self, calls: Calls, page_timeout_s: float) -> None:
         self._calls = calls
@@ -265,7 +266,8 @@ class V2Reader:
         self._keys = outermost(keys)
         self._folder = posixpath.commonpath(self._keys) if self._keys else "/"
         self._index = 0
-        """The etcd index in the first response of the last `read`."""
+        """The etcd index that the first response reported during the most recent call of `read`.
+        `wait` watches for changes after this index."""
 
     def read(self) -> dict[str, str]:
         found: dict[str, str] = {}

@@ -20,11 +20,12 @@ from petcd.go_template.execution import Template
 from petcd.go_template.values import Function, Source, TemplateError
 
 RETRY_S: Final = 2.0
-"""The delay before retrying a read that no member responded to."""
+"""The delay before the keys are read again, if no member responded to the previous attempt."""
 
 
 class Output(Protocol):
-    """Where the renderer prints diffs and progress (stdout) and errors (stderr)."""
+    """The interface through which the renderer prints. Diffs and progress messages go to stdout,
+    and errors go to stderr."""
 
     def write(self, data: bytes, /) -> None: ...
 
@@ -78,7 +79,8 @@ class Renderer:
         self._noop = noop
         self._wanted = wanted
         self._pending_reloads: set[str] = set()
-        """The destinations that were replaced but whose `reload_cmd` failed."""
+        """The destination files that were replaced but whose `reload_cmd` failed. The command is
+        retried on the next update."""
         self._warnings: dict[str, list[str]] = {}
         """The warnings from each resource's last update, by resource path. The next update does not
         print these warnings again."""

@@ -26,8 +26,8 @@ FLAG_OF_SETTING: Final[Mapping[str, str]] = {
     "prefix": "prefix",
     "sync-only": "sync-only",
 }
-"""The `confd.toml` settings whose value is passed to a flag unchanged, and the name of each flag.
-"""
+"""Maps a `confd.toml` setting to the equivalent `petcd config render` flag. It lists only the
+settings whose values need no conversion."""
 TYPES: Final[Mapping[str, type]] = {
     **dict.fromkeys(("backend", "confdir", "prefix", "scheme", "srv_domain", "srv_record"), str),
     **dict.fromkeys(("client_cakeys", "client_cert", "client_key", "password", "username"), str),

@@ -30,14 +30,16 @@ from petcd.storage.files import sync_directory
 OUTPUT_BYTES_MAX: Final = 10_000
 """How much of a failed command's output is shown."""
 MODE: Final = 0o644
-"""The mode of a new file whose resource sets no mode."""
+"""The permissions of a newly created destination file, if the template resource does not set
+`mode`."""
 NOT_ALLOWED: Final = (errno.EPERM, errno.EACCES, errno.EINVAL, errno.ENOTSUP)
 """The errors of `chown` and `chmod` that produce a warning instead of failing the update. EINVAL
 means that the user or group ID is not mapped in the process's user namespace."""
 
 
 class Staged:
-    """The rendered content of one resource, and the current state of its destination."""
+    """A pending update of one destination file: the newly rendered content, and the current state
+    of the file that it will replace."""
 
     def __init__(self, resource: Resource, text: str) -> None:
         """Read the destination file, if it exists. Raises BadResource."""

@@ -28,7 +28,11 @@ event loop, and then calls the callback on the event loop with the response or a
 
 
 class AuditPage:
-    """Handler of the AuditLog method. `read` is None if the member has no audit log."""
+    """Handles the console's AuditLog method, which returns one page of audit records.
+
+    The constructor's `read` argument is the function that reads those records, or None if the
+    member has no audit log.
+    """
 
     def __init__(self, host: Host, read: ReadBack | None) -> None:
         self._host = host

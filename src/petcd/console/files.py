@@ -38,7 +38,8 @@ PROTECTION: Final[list[Header]] = [
 
 
 class File(NamedTuple):
-    """A static file with its ETag and response headers, excluding the `PROTECTION` headers."""
+    """A static file of the console, with its ETag (`tag`) and its response headers. `headers` does
+    not include the security headers in `PROTECTION`, which are the same for all files."""
 
     headers: list[Header]
     tag: bytes

@@ -166,7 +166,8 @@ def _query_statuses(each: Sequence[GrpcForwarding], call: Any, resume: Resume) -
 
 
 class _UnaryAsStream:
-    """Adapts a unary call to the streaming interface that `GrpcForwarding` uses."""
+    """Wraps a unary call so that it looks like a streaming call. `GrpcForwarding`, which forwards
+    calls to a member, expects the streaming interface."""
 
     peer = "console"
     deadline = None
@@ -220,7 +221,8 @@ def _pass_on(forwarding: GrpcForwarding, path: bytes, call: Any, body: bytes) ->
 
 
 class _Stream:
-    """Adds the attributes that `GrpcForwarding` needs to a streaming JSON call."""
+    """Wraps a streaming call from the JSON gateway, and adds the attributes that `GrpcForwarding`
+    needs to forward the call to a member, such as `peer` and `deadline`."""
 
     peer = "console"
     deadline = None

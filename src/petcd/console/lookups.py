@@ -82,9 +82,9 @@ class Lookups:
         def proceed() -> None:
             work = steps(request)
             call.on_cancel = work.close
-            # The response header reports the store's revision from before the lookup starts. The
-            # lookup's result may miss changes made after that revision, so the web page starts a
-            # watch at that revision to receive them.
+            # Put the store's current revision, taken before the lookup starts, in the response
+            # header. The lookup may miss changes that are made while it runs. The console's web
+            # page receives those changes by starting a watch at the revision in the header.
             self._host.drive(work, self._respond, (call, request, self._store.revision))
 
         if self._host.callers.are_checked:
@@ -107,7 +107,7 @@ class Lookups:
             call.fail(CANCELLED, "the client disconnected")
             return
         callers = self._host.callers
-        if callers.are_checked:  # permission can be revoked while the request runs
+        if callers.are_checked:  # check again: permission may have been revoked meanwhile
             outcome = callers.denial(call, self._check, request) or outcome
         if isinstance(outcome, ChildrenResponse | SearchResponse):
             outcome.header = header_message(self._host, revision)

@@ -42,7 +42,8 @@ from petcd.transport.router import Router
 KEY_HEADER: Final = b"x-console-key"
 KEY_BYTES: Final = 18
 MESSAGE_BYTES_MAX: Final = 16 << 20
-"""Message size limit of this server. Members also enforce their own limits."""
+"""The largest message that the `petcd console` server accepts. The members that it forwards
+requests to also enforce their own limits."""
 DIAL_TIMEOUT_S: Final = 3.0
 FAILURE_WAIT_S: Final = 1.0
 STOP_GRACE_S: Final = 0.2

@@ -32,8 +32,8 @@ FOUND_MAX: Final = 200
 KEYS_PER_READ_MIN: Final = 50
 KEYS_PER_READ_MAX: Final = 5_000
 READ_BYTES: Final = 1 << 20
-"""The target for the total size of the values in one read of a search. The search chooses the
-number of keys to read from the average value size in its previous read."""
+"""How many bytes of values a search aims to fetch with each Range request. To meet this target, the
+search derives the request's key limit from the average value size in the previous response."""
 SCANNED_KEYS_MAX: Final = 20_000
 """The most keys that one search request scans. A member takes about 0.1 s to search the values of
 this many keys."""
@@ -94,7 +94,8 @@ def _first_from(key: bytes, end: bytes) -> RangeRequest:
 
 
 class Search:
-    """Matches keys or values against a text, and collects the results in `response`."""
+    """The state of one console search. It checks whether keys or values contain the search text,
+    and collects the matches in `response`."""
 
     __slots__ = ("_any_case", "_in_values", "_text", "limit", "response")
 

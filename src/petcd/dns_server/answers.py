@@ -49,7 +49,8 @@ secondary name servers read them, and this server does not support zone transfer
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The response code, sections and AA flag of a DNS response."""
+    """The result of resolving a query: the response code, the records for each section of the DNS
+    response, and the authoritative answer (AA) flag."""
 
     rcode: Rcode = NOERROR
     records: Sequence[RRset] = ()
@@ -62,7 +63,8 @@ class Answer:
 
 @dataclass(slots=True)
 class Values:
-    """Collects the records of one name and type. The resulting RRset drops duplicates."""
+    """Collects the DNS records of one name and type into a resource record set (RRset), which drops
+    duplicates."""
 
     ttl_s: int = 2**31 - 1
     values: list[Rdata] = field(default_factory=list)
@@ -194,8 +196,9 @@ class Answers:
             seen.add(labels_of(host))
             name, found = host, self._find(host) or []
         values = self._values(found, kind, seen).named(name, rotation)
-        # Fall back to a CNAME for an alias that points outside the served zones. Choose just one
-        # such alias, because a name can have only one CNAME.
+        # If no records were found, but the name is an alias for a host outside the served zones,
+        # answer with a CNAME to that host. If there are several such hosts, choose one, because a
+        # name can have only one CNAME.
         if not values:
             outside = [each for each in known if each.host and self._zone_of(each.host) is None]
             if outside:

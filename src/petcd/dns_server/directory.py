@@ -21,8 +21,8 @@ from dns.name import Name
 from petcd.dns_server.records import Record
 
 RECORDS_MAX: Final = 4000
-"""The maximum number of records, of all types together, that are considered for one query. This
-many A records fit into one response over TCP."""
+"""The maximum number of records, of all types together, that are considered for one query. The
+limit is low enough that 4000 A records still fit into a single DNS response over TCP."""
 WILDCARD: Final = b"*"
 ANY: Final = b"any"
 """In SkyDNS, the label `any` is a wildcard, like `*`. A queried name that contains `any` is first
@@ -37,14 +37,15 @@ def labels_of(name: Name) -> Labels:
 
 
 class Directory:
-    """The DNS records derived from all etcd keys, indexed by their name and by each parent domain
-    of that name."""
+    """An index of the DNS records that are derived from etcd keys. Each record is indexed under its
+    own name and under every parent domain of that name."""
 
     def __init__(self) -> None:
         self.revision = 0
         """The highest etcd revision that has been passed to `change`."""
         self.changes = 0
-        """The number of updates so far. Each update invalidates cached responses."""
+        """Counts the updates to the records. When this number changes, the cached DNS responses are
+        no longer valid."""
         self._of_key: dict[str, Sequence[Record]] = {}
         self._at: dict[Labels, dict[Record, None]] = {}
         self._below: dict[Labels, dict[Record, None]] = {}

@@ -28,7 +28,8 @@ Changes = Sequence[tuple[str, Sequence[Record]]]
 
 
 class Source(NamedTuple):
-    """A key prefix, and the function that converts its keys to records or raises BadRecord."""
+    """A key prefix, and the function that converts each key under that prefix to DNS records. The
+    function raises BadRecord if it cannot convert a key."""
 
     prefix: str
     read: Callable[[KeyValue[Any]], list[Record]]
@@ -60,7 +61,7 @@ class ChangeTracker:
     def _read(self, pair: KeyValue[Any]) -> Sequence[Record]:
         try:
             records = self._source.read(pair)
-        except ValueError as error:  # BadRecord, or invalid input that no check anticipated
+        except ValueError as error:  # BadRecord, or any other ValueError from invalid input
             if self._bad.get(pair.key) != pair.raw_value:
                 self._report(f"skipping {pair.key!r}: {error}")
             self._bad[pair.key] = pair.raw_value
@@ -111,10 +112,10 @@ class OutageTracker:
 
 
 class Mirror:
-    """Watches the key prefix of one `Source` from `start` until `stop`.
+    """Watches the key prefix of one `Source`. Watching begins with `start` and ends with `stop`.
 
-    `on_change` is called from another thread, with the changes and the revision after those
-    changes.
+    When keys change, a background thread calls `on_change` with the DNS records of the changed keys
+    and the etcd revision after the changes.
     """
 
     def __init__(

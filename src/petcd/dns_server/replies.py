@@ -37,7 +37,7 @@ UDP_BYTES_MAX: Final = 1232
 """The largest UDP payload that avoids IP fragmentation on nearly all networks."""
 TCP_BYTES_MAX: Final = 65535
 RECORD_BYTES: Final = 16
-"""The size of the shortest record, an A record."""
+"""The encoded size of an A record, which is the shortest record that a response can contain."""
 ORDERS: Final = 12
 """How many copies of each response are cached, each with its records rotated by a different number
 of positions. 12 is divisible by 2, 3, 4 and 6, so if a name has 2, 3, 4 or 6 addresses, each
@@ -50,7 +50,8 @@ the query and the response."""
 
 
 class CachedResponses:
-    """The cached responses to one query: one response for each rotation of the records."""
+    """The cached responses to one query. They contain the same DNS records, each rotated by a
+    different number of positions, for round-robin load balancing."""
 
     __slots__ = ("replies", "rotation")
 

@@ -6,7 +6,8 @@ NS_PER_S = 1_000_000_000
 
 
 class WallClock:
-    """Real time plus an offset. The clock keeps running after it is advanced."""
+    """A clock that reports the real time plus an offset. Advancing the clock increases the offset,
+    and the clock keeps running from the new time."""
 
     def __init__(self) -> None:
         self._ahead_ns = 0

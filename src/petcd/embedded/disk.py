@@ -34,7 +34,8 @@ class MemoryDisk:
 
 
 class DataInMemory:
-    """Implements the server's `Data` protocol on a `MemoryDisk`."""
+    """Gives a member access to the backend and WAL in a `MemoryDisk`. It implements `Data`, the
+    protocol through which the server opens its storage."""
 
     # An in-memory member has no snapshot files. The `links` module passes its snapshots directly to
     # the receiving member.
@@ -71,8 +72,8 @@ class DataInMemory:
 
 
 class SameThread:
-    """A `Worker` that runs each job on the caller's thread, for jobs that use objects that are not
-    thread-safe."""
+    """A `Worker` that runs each job on the caller's thread instead of a background thread. Use it
+    when the jobs access objects that are not thread-safe."""
 
     def submit(self, work: Callable[..., ResultT], /, *args: Any) -> "Future[ResultT]":
         """Run `work` immediately and return a completed future."""
@@ -102,7 +103,7 @@ class SyncDelay:
 
 
 class DelayedData:
-    """Wraps a `Data` so that its WAL syncs are delayed."""
+    """Wraps a member's storage (the server's `Data` protocol), and delays each sync of its WAL."""
 
     def __init__(self, data: Data, delay: SyncDelay) -> None:
         self._data = data

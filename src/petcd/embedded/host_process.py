@@ -45,7 +45,8 @@ class HostLog(Logger):
 
 
 class PausableLoop(EndingLoop):
-    """Wraps the host's event loop so that one member's callbacks can be paused."""
+    """Wraps the application's event loop, so that one member's callbacks can be paused while the
+    rest of the application keeps running."""
 
     __slots__ = ("_held",)
 

@@ -115,8 +115,8 @@ class Member:
         start.cancel()
         await asyncio.wait([start])
         if not start.cancelled():
-            # Retrieve the exception so that asyncio does not log it. `started` has already reported
-            # it.
+            # Retrieve the start task's exception, so that asyncio does not log it as never
+            # retrieved. The `started` method has already reported the error.
             start.exception()
         server, self._server = self._server, None
         if server is None:  # The start was cancelled before the server was created.

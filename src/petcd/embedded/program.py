@@ -38,7 +38,8 @@ SkipTest = Callable[[str], NoReturn]
 
 
 class ProgramClock:
-    """The clock of an external etcd, which can advance only in real time."""
+    """The `server.clock` of an external etcd process. That clock cannot be moved forward, so
+    `advance` sleeps for the requested duration instead."""
 
     def __init__(self, skip: SkipTest) -> None:
         self._skip = skip
@@ -111,7 +112,8 @@ class Process:
 
 
 class EtcdProgram:
-    """A cluster of external etcd processes with the methods of `petcd.Server`."""
+    """Runs a cluster of external etcd processes, and controls it through the same methods as
+    `petcd.Server`."""
 
     def __init__(self, program: str, options: Options, skip: SkipTest) -> None:
         self.clock = ProgramClock(skip)

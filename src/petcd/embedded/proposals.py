@@ -39,8 +39,8 @@ from petcd.wire.kv import CompactionRequest, DeleteRangeRequest
 from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.maintenance import AlarmAction, AlarmRequest
 
-# How many times `empty` looks for remaining data to delete. Once is not enough, because clients of
-# a finished test may still be writing while the server is cleared.
+# The maximum number of passes in which the function `empty` deletes the server's data. One pass is
+# not enough, because clients of a finished test may still be writing while the server is cleared.
 _TRIES = 5
 _ALL = b"\0"  # As both key and range end, this selects all keys.
 
@@ -74,7 +74,7 @@ def leftovers(engine: Engine) -> list[Request]:
         requests.append((ALARM, off))
     if len(engine.member.store):
         requests.append((DELETE_RANGE, DeleteRangeRequest(key=_ALL, range_end=_ALL)))
-    # Skip the leases of v2 keys, which are removed together with their keys.
+    # Do not revoke the leases that belong to v2 keys. Deleting a v2 key also removes its lease.
     leases = [lease_id for lease_id in engine.member.lessor.leases() if lease_id not in nodes]
     requests += [(LEASE_REVOKE, LeaseRevokeRequest(ID=lease_id)) for lease_id in leases]
     requests += [(USER_DELETE, AuthUserDeleteRequest(name=name)) for name in users.user_names()]

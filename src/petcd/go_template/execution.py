@@ -15,13 +15,15 @@ from petcd.go_template.printing import shown
 from petcd.go_template.values import Fault, Function, Record, Source, TemplateError, kind_of
 
 OUTPUT_CHARS_MAX: Final = 256 << 20
-"""The output limit, which stops runaway loops."""
+"""The maximum number of characters that a template may output. It stops runaway loops."""
 _NOTHING: Final = object()
-"""Marks that no previous command in the pipeline has produced a value."""
+"""A sentinel that takes the place of the previous command's result for the first command of a
+pipeline, which has no previous command."""
 
 
 class _Leave(Exception):
-    """Unwinds from a `break` or `continue` to the enclosing `range`."""
+    """Raised by a template's `{{break}}` or `{{continue}}` action, and caught by the enclosing
+    `{{range}}` loop."""
 
     def __init__(self, kind: str) -> None:
         self.kind = kind

@@ -35,7 +35,8 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Member:
-    """The field, map key or method `.Name` of another operand."""
+    """An expression such as `$x.Name`, which selects a field, map entry or method of another
+    operand."""
 
     of: Operand
     name: str

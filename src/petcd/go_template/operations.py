@@ -132,7 +132,8 @@ def _js(*values: Any) -> str:
 def _js_character(character: str) -> str:
     if character in _JS:
         return _JS[character]
-    if 0xD800 <= ord(character) <= 0xDFFF or character == "\x7f":  # Go copies these bytes as is
+    # Go does not escape bytes of invalid UTF-8 (surrogates here) or the DEL character.
+    if 0xD800 <= ord(character) <= 0xDFFF or character == "\x7f":
         return character
     if character in _JS_HIDDEN or not character.isprintable():
         return f"\\u{ord(character):04X}"

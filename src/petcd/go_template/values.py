@@ -1,4 +1,5 @@
-"""The types that templates use in addition to Python's: records, functions and errors."""
+"""The value types that templates need beyond Python's built-in types: Go structs (`Record`),
+callable template functions and template errors."""
 
 from __future__ import annotations
 

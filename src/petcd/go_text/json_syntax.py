@@ -35,7 +35,7 @@ _LOOKING = {
 
 
 class _Invalid(Exception):
-    """A character is not allowed at its position."""
+    """Raised when the parser finds a character that JSON syntax does not allow at that position."""
 
     def __init__(self, char: int, where: str) -> None:
         super().__init__(f"invalid character {_quoted(char)} {where}")

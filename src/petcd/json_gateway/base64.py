@@ -23,7 +23,8 @@ class NotBase64(ValueError):
 
 def decode_base64(text: str) -> bytes:
     """Decode base64 text. Raises `NotBase64` if the text is invalid."""
-    # Python accepts excess padding, but Go does not.
+    # Python's decoder accepts excess padding but Go's does not, so leave such text to
+    # `_decode_slowly`, which follows Go's rules.
     if len(text) % 4 == 0 and not text.endswith("==="):
         try:
             return a2b_base64(text, strict_mode=True)
@@ -46,7 +47,7 @@ def _decode_slowly(text: bytes) -> bytes:
         _check_padding(text, at, begun)
         digits += b"=" * (4 - begun)
     elif begun:
-        for _ in range(begun):  # go back to the start of the incomplete group
+        for _ in range(begun):  # move `at` back to where the last, incomplete group starts
             at = len(text[:at].rstrip(_BREAKS)) - 1
         raise _corrupt(at)
     return a2b_base64(digits)

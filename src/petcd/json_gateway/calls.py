@@ -30,8 +30,8 @@ _API_VERSION: Final = _METADATA + b"client-api-version"
 _AUTHORIZATION: Final = b"authorization"
 # This metadata key tells the gRPC services that the request came through the JSON gateway. The
 # services must then not derive the user from the connection, for example from its client
-# certificate. A browser presents its certificate on behalf of any web page, so any page could
-# otherwise act as that user.
+# certificate. A browser sends its certificate with requests from any web page, so a malicious page
+# could otherwise act as the certificate's user.
 _BY_GATEWAY: Final = b"grpcgateway-accept"
 
 
@@ -75,8 +75,9 @@ class GatewayCall:
 
     def __init__(self, request: HttpRequest, method: Method, loop: AbstractEventLoop) -> None:
         self.engine = request
-        """The HTTP request. Handlers read the client's `peer` and `common_name` from `call.engine`,
-        as they do for a gRPC call."""
+        """The HTTP request. It is named `engine` so that handlers can read the client's address and
+        certificate name as `call.engine.peer` and `call.engine.common_name`, as they do for a gRPC
+        call."""
         self.method = method
         self.started = loop.time()
         self.identity: Any = None

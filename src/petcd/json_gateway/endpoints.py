@@ -26,13 +26,14 @@ from petcd.transport.http import Header, HttpRequest, HttpResponder
 from petcd.transport.http1.responder import Http1Responder
 from petcd.transport.router import UNARY, Router
 
-# `JsonGateway.track` keeps a set of streams. It does not scan that set for finished streams to
-# remove until the set has at least this many streams.
+# `JsonGateway.track` keeps the streaming calls in a set, and occasionally removes the finished
+# ones. It skips that cleanup while the set has fewer than this many streams.
 _STREAMS_MIN: Final = 64
 
 
 class JsonGateway:
-    """Serves the gRPC methods of a router as JSON. `loop` is the member's event loop."""
+    """Serves the v3 API as JSON over HTTP, by calling the gRPC methods that are registered in a
+    router. `loop` is the member's event loop."""
 
     def __init__(self, router: Router, loop: AbstractEventLoop, message_bytes_max: int) -> None:
         self._routes = routes_to(router, is_plain=False)
@@ -71,7 +72,7 @@ class JsonGateway:
             self._switch(request, respond, route, headers)
         elif route.method.kind == UNARY:
             if path in BLOCKING_PATHS and isinstance(respond, Http1Responder):
-                respond.is_endless = True  # a disconnected client must not acquire the lock
+                respond.is_endless = True  # cancel a Lock or Campaign if the client disconnects
             call = JsonCall(request, respond, route, more=headers, loop=self.loop)
             call.serve(request.body, self._message_bytes_max)
         else:

@@ -52,7 +52,8 @@ HEADERS: Final[list[Header]] = [
     (b"x-accel-buffering", b"no"),  # disables response buffering in nginx
 ]
 RETRY: Final = b"retry: 1000\n\n"
-"""Sets the reconnection delay to one second. Browsers default to three seconds or more."""
+"""The Server-Sent Events field that tells a browser to wait one second before it reconnects.
+Browsers default to three seconds or more."""
 KEEPALIVE_S: Final = 15.0
 """Interval between keepalive comments. Proxies close idle connections after a minute or less."""
 _RETRYABLE: Final = (429, 503, 504)
@@ -79,7 +80,9 @@ class EventStream(StreamCall):
         loop: AbstractEventLoop,
     ) -> None:
         super().__init__(request, respond, method, loop)
-        # Require a leader, so that a partitioned member closes the stream and the client notices.
+        # Set gRPC's require-leader metadata on the watch. A member that is partitioned from the
+        # leader then closes the stream, so the client notices that it is no longer receiving
+        # changes.
         self._head = RequestHeaders([*metadata_head(request).fields, _LEADER])
         self._wanted = watch.wanted
         self._has_missed = watch.has_missed
@@ -124,7 +127,8 @@ class EventStream(StreamCall):
                 % revisions
             )
         elif self._wanted.start_revision:
-            # Send no event ID: the client already knows the start revision, because it chose it.
+            # The client chose the start revision, so it needs no event ID to know where to resume.
+            # Start the response without sending one.
             self._send_text(b"")
         else:
             self._send_text(b"id: %d\n\n" % revision)

@@ -124,7 +124,8 @@ class Dialer:
                     url, connection, connection.ask(request, url.host, head_until, until)
                 )
             except EndpointFailure:
-                # The server may have closed the idle connection. Retry a GET that got no response.
+                # The server may have closed the reused connection while it was idle. If the request
+                # is a GET and got no response, retry it on a new connection.
                 if request.method != "GET" or not connection.untouched:
                     raise
         connection = self._dial(url, head_until)

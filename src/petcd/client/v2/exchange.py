@@ -127,7 +127,8 @@ class HttpConnection:
 
     def _failure(self, error: OSError) -> EndpointFailure:
         if not error.errno:
-            return EndpointFailure(str(error))  # A TLS error, whose message is already complete.
+            # A TLS error. Its message needs no socket addresses.
+            return EndpointFailure(str(error))
         where = "tcp"
         with contextlib.suppress(OSError):
             local, peer = self._sock.getsockname(), self._sock.getpeername()

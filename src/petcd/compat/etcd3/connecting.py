@@ -27,13 +27,13 @@ from petcd.wire.codec import Message
 
 M = TypeVar("M", bound=Message)
 CONNECT_S = 20.0
-"""Time limit for connecting, as in grpcio."""
+"""Time limit for connecting to a member. grpcio, which python-etcd3 uses, has the same limit."""
 KEEPALIVE_S = 10.0
 
 
 class FailFastIo(Io):
-    """The client's I/O layer, changed so that a request fails if no member can be reached. The base
-    class `Io` would keep trying to connect."""
+    """A variant of the client's I/O layer that fails a request if no member can be reached. The
+    base class `Io` would keep trying to connect."""
 
     def connect(
         self, endpoints: Sequence[Endpoint], until: float | None, wanted: Callable[[], bool]
@@ -54,7 +54,8 @@ class FailFastIo(Io):
 
 
 class Transport:
-    """The channels for one client's requests and watches. Raises ValueError for bad settings."""
+    """Holds the gRPC channels that carry one client's requests and watches. The constructor raises
+    ValueError if the connection settings are invalid."""
 
     def __init__(
         self,

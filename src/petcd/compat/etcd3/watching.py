@@ -85,10 +85,10 @@ class Watcher:
 
 
 class ActiveWatch:
-    """An iterable over a watch's responses, until the watch is cancelled.
+    """An iterable that yields a watch's responses until the watch is cancelled.
 
-    Iterating raises Etcd3Exception if the watch fails. A compacted start revision is also reported
-    while iterating, not when the watch is created.
+    Iterating raises Etcd3Exception if the watch fails. If the watch's start revision has been
+    compacted, that error is also raised during iteration, not when the watch is created.
     """
 
     def __init__(self, watch: Watch[WatchResponse]) -> None:
