@@ -34,7 +34,8 @@ CONNECTION_WINDOW: Final = 16 << 20
 without waiting for a handler to process them, because each stream's own window already limits
 memory."""
 CONNECTION_CREDIT_AT: Final = CONNECTION_WINDOW // 2
-"""The connection sends a WINDOW_UPDATE after receiving this many bytes."""
+"""A connection replenishes its receive window with a WINDOW_UPDATE frame each time it has received
+this many bytes."""
 RESERVE_BYTES: Final = 32 << 20
 """The total flow-control credit beyond `STREAM_WINDOW` that a connection's streams may hold for
 long messages. Streams that need more wait in FIFO order. grpc-go has no such limit."""
@@ -61,9 +62,10 @@ HEADER_CACHE_ENTRIES_MAX: Final = 128
 """The most header blocks that are cached per connection. Real clients send about one distinct block
 per gRPC method."""
 ANNOUNCED_TABLE_BYTES: Final = 3072
-"""The HPACK table size that the server announces. Go clients add a 52-byte `grpc-timeout` entry for
-every call. A table of this size holds few enough of these entries that every index fits in one
-byte, which the cache in `http2.timed_headers` requires. etcd announces 4096."""
+"""The HPACK table size that the server announces to clients (etcd announces 4096). Go clients add a
+52-byte `grpc-timeout` entry to the table for every call. The smaller size limits the number of
+entries, so that every table index can be encoded in one byte. The header cache in
+`http2.timed_headers` works only with one-byte indices."""
 HUFFMAN_CACHE_ENTRIES_MAX: Final = 1024
 HUFFMAN_CACHE_STRING_BYTES_MAX: Final = 64
 """How many decoded Huffman strings the process caches, and the maximum encoded length of a cached
@@ -76,7 +78,8 @@ connection."""
 
 # -- abuse -----------------------------------------------------------------------------------------
 RAPID_RESET_AGE_S: Final = 1.0
-"""A reset of a stream younger than this counts as a rapid reset (CVE-2023-44487)."""
+"""If a client resets a stream within this many seconds of opening it, the server counts a "rapid
+reset". Rapid resets are rate-limited to prevent the attack CVE-2023-44487."""
 RAPID_RESETS_BURST: Final = 1000
 """The allowed burst of rapid resets. A Go client resets all its calls together when their context
 is cancelled. nghttp2 also allows 1000."""
@@ -85,14 +88,15 @@ RAPID_RESETS_PER_S: Final = 50.0
 IDLE_FRAMES_MAX: Final = 10_000
 IDLE_FRAMES_WITHIN_S: Final = 60.0
 """A peer may send at most `IDLE_FRAMES_MAX` control frames (SETTINGS, PING, PRIORITY, RST_STREAM,
-WINDOW_UPDATE, empty DATA, unknown types) within this time, unless request or response data comes in
-between. The count restarts after this time, so that frames at a low rate never reach the limit. For
-example, a watch that is idle for a day legitimately causes many pings."""
+WINDOW_UPDATE, empty DATA, unknown types) within this many seconds. The count restarts whenever the
+connection carries request or response data. It also restarts at the end of each such period, so
+that a peer that sends control frames slowly never reaches the limit. For example, a client whose
+watch is idle for a day legitimately sends many pings."""
 SETTINGS_ENTRIES_MAX: Final = 64
 """The most entries in a SETTINGS frame. The protocol defines eight settings."""
 PING_STRIKES_MAX: Final = 2
-"""How many pings may arrive too early before the server sends GOAWAY `too_many_pings`, as in
-grpc-go."""
+"""How many times a client may ping sooner than the minimum ping interval allows. After that, the
+server sends GOAWAY with the reason `too_many_pings`, as grpc-go does."""
 PING_IDLE_INTERVAL_S: Final = 7200.0
 """The minimum interval between a client's pings while it has no open stream, as in grpc-go."""
 UNSENT_WRITES_MAX: Final = 10_000
@@ -111,7 +115,8 @@ STREAM_OUTPUT_HIGH_BYTES: Final = 64 << 10
 credit on that stream. A peer that does not read its responses therefore cannot keep sending
 requests."""
 STREAM_OUTPUT_LOW_BYTES: Final = 16 << 10
-"""`on_drain` is called when a stream's unsent output falls to this many bytes."""
+"""A stream's `on_drain` callback, which tells the handler that it may send more, is called when the
+stream's unsent output falls to this many bytes."""
 
 UNLIMITED_STREAMS: Final = (1 << 32) - 1
 """etcd's default for `--max-concurrent-streams`."""
@@ -128,13 +133,16 @@ HTTP_OUTPUT_PER_ITERATION: Final = 64 << 10
 and starts no further request after producing this many response bytes. This stops a pipelining
 client from starving other clients."""
 HALF_CLOSED_S: Final = 30.0
-"""How long a response may take after the client has half-closed the connection. The server cannot
-tell such a client from a disconnected client."""
+"""How long the server keeps an HTTP/1.1 connection open to finish a response after the client has
+closed its sending side. A limit is needed because the server cannot tell whether that client is
+still waiting or has disconnected."""
 CHUNK_LINE_BYTES_MAX: Final = 4096
 """The longest chunk-size line (with extensions) or trailer line, as in Go's net/http."""
 SINK_BODY_BYTES_MAX: Final = 1 << 40
-"""The largest body that is streamed to a `BodySink`. This is etcd's limit for a snapshot."""
+"""The maximum size of an HTTP request body that is streamed to a `BodySink` instead of being
+buffered in memory. The value is etcd's size limit for a snapshot."""
 TRAILER_BYTES_MAX: Final = 16 << 10
 """The maximum total size of a request's trailers, which are read and discarded."""
 HEADER_SECTIONS_MAX: Final = 16
-"""Parsed header sections cached per connection. A client's headers rarely change."""
+"""The maximum number of parsed HTTP/1.1 header sections that each connection caches. A few are
+enough, because a client's headers rarely change between requests."""

@@ -29,7 +29,8 @@ _SILENT_S = 0.5
 """How long a graceful stop waits for connected clients that have sent nothing yet. Such a client's
 first call may already be in transit."""
 _FINAL_STATUS_S = 0.1
-"""How long clients get to read their calls' final status after the grace period."""
+"""When the grace period of a graceful stop is over, the listener ends the remaining calls. It then
+waits this long, so that clients can read the final status of those calls."""
 
 
 class Listener(ConnectionGroup):
@@ -66,7 +67,8 @@ class Listener(ConnectionGroup):
         factory = self._factory(tls)
         server = await self.loop.create_server(factory, host, port, backlog=_BACKLOG)
         self._started(server)
-        # uvloop returns a list where asyncio's annotation promises a tuple, and mypyc checks that.
+        # The cast is needed because uvloop's `sockets` is a list, while asyncio's type annotation
+        # says tuple. Code compiled by mypyc checks the type at run time and would fail.
         name = cast(Any, server).sockets[0].getsockname()
         return name[0], name[1]
 

@@ -27,7 +27,8 @@ from typing import NamedTuple, TypeVar
 STALE_FALLBACK_S = 0.3
 """How long to wait for a lookup before using the last known addresses."""
 KNOWN_MAX = 1024
-"""The most names whose last addresses are stored. A cluster has a few dozen names."""
+"""The maximum number of host names whose last known addresses are kept as a fallback for failed or
+slow lookups. A cluster typically uses a few dozen names."""
 
 _Found = TypeVar("_Found")
 

@@ -51,8 +51,9 @@ class TransportLimits:
     idle_timeout_s: float = 300.0
     """The server closes an HTTP/1.1 connection that has had no request for this long."""
     body_bytes_per_s_min: int = 240
-    """After `header_timeout_s`, an HTTP/1.1 request whose body arrives at a lower average rate gets
-    status 408."""
+    """The minimum average rate, in bytes per second, at which a client must send an HTTP/1.1
+    request body. A slower request gets status 408. The rate is not enforced during the first
+    `header_timeout_s` seconds."""
 
     def body_bytes_max(self, target: str) -> int:
         """Return the maximum size of an HTTP request body for this target."""

@@ -17,8 +17,9 @@ CLIENT_STREAM: Final = 2
 BIDI: Final = 3
 
 
-# Calls are counted by the value of the `client-api-version` metadata. Clients can send any value,
-# so each method tracks a limited number of versions and counts the rest together.
+# For the metrics, calls are counted separately for each value of the `client-api-version` metadata.
+# Clients can send any value, so each method keeps separate counters for only a limited number of
+# versions. All further versions share one counter.
 VERSIONS_MAX: Final = 20
 VERSION_CHARACTERS_MAX: Final = 40
 UNKNOWN_VERSION, OTHER_VERSIONS = "unknown", "other"

@@ -46,10 +46,12 @@ millisecond resolution, clock drift and a late timer in the client. Clients enfo
 deadlines, so the grace period never makes a client wait longer.
 """
 _TIMER_SLACK_S = 0.002
-"""Extra delay for the deadline timer. uvloop's timers can fire 1.5 ms early, and an early timer
-would have to be set again."""
+"""Extra delay that is added to the timer for call deadlines. uvloop's timers can fire up to 1.5 ms
+early. Without this delay, the timer could fire before the deadline and would have to be set again.
+"""
 _REASONS_MAX = 10
-"""The most distinct rejection reasons that are reported per second."""
+"""The listener reports once a second why it rejected connections. Each report includes at most this
+many distinct reasons."""
 _SOCKET_BUFFER_BYTES = 256 << 10
 """With more unsent bytes than this, the transport calls `pause_writing`."""
 _LINGER_S = 1.0
@@ -82,7 +84,8 @@ class Offer(NamedTuple):
 
 
 class ServerConnection(asyncio.Protocol):
-    """One accepted socket. `engine` is None until the client's protocol is known."""
+    """Serves one accepted socket. `engine` is the HTTP/1.1 or HTTP/2 implementation that handles
+    the socket's input. It is None until the client's protocol has been detected."""
 
     def __init__(self, listener: ConnectionGroup, offer: Offer | None = None) -> None:
         """If `offer` is None, the socket serves the listener's gRPC methods and HTTP handler."""
@@ -362,8 +365,9 @@ class ConnectionGroup:
         """Resolves the DNS names in client certificates, to check that a TLS client connects from
         an address that its certificate names."""
         self.receiving: ServerConnection | None = None
-        """The connection whose input triggered the running `after_receive` callback. That
-        connection flushes its own output after the callback."""
+        """While the `after_receive` callback runs, this is the connection whose input triggered the
+        callback. Otherwise it is None. That connection flushes its own output after the callback
+        returns."""
         self._dirty: list[ServerConnection] = []
         self._timed: set[ServerConnection] = set()
         self._timer: asyncio.TimerHandle | None = None

@@ -115,7 +115,8 @@ _ZERO: dict[int, Any] = {BOOL: False, BYTES: b"", STRING: "", RAW_STRING: "", ME
 
 
 class EnumType:
-    """Base of the enum classes: plain int constants, so that a field holds a plain int."""
+    """The base class of protobuf enums. Their members are ordinary int constants, not `enum.Enum`
+    members, so an enum field of a message holds an ordinary int."""
 
     @classmethod
     def names(cls) -> dict[int, str]:
@@ -135,7 +136,8 @@ class Field:
         self.number = number
         self.mode = mode
         self.oneof = oneof  # name of the oneof, "" for none
-        # The class of a sub-message, or the name of a class defined later in the same module.
+        # If the field holds a sub-message, this is the sub-message's class. For a class that is
+        # defined later in the same module, it is the class's name instead.
         self.target: str | type[Message] | None = None
         self.enum: type[EnumType] | None = None
         if isinstance(kind, int):

@@ -28,7 +28,8 @@ class ChildrenRequest(Message):
 
 
 class Child(Message):
-    """A single key, or a prefix shared by ``count`` keys. A prefix ends with the separator."""
+    """One entry in a level of the key tree. It is either a single key, or a prefix that ``count``
+    keys share, like a directory. A prefix ends with the request's ``separator``."""
 
     key: bytes = field(1, BYTES)
     count: int = field(2, INT64)
@@ -119,11 +120,11 @@ class MembersRequest(Message):
 
 
 class MembersResponse(Message):
-    """The ``statuses`` of the members that responded. Each status has its member's ID in its
-    header.
+    """The status of each member that responded. The header of each entry in ``statuses`` contains
+    that member's ID.
 
-    ``takes_work`` is true if the console's server can forward a `DefragmentMemberRequest` to
-    whichever member that request names.
+    ``takes_work`` is true if the server that hosts the console can defragment any member, by
+    forwarding a `DefragmentMemberRequest` to that member.
     """
 
     header: ResponseHeader | None = field(1, ResponseHeader)

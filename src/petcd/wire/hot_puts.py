@@ -61,7 +61,7 @@ def internal_puts(first_id: int, bodies: list[bytes]) -> list[bytes]:
     payloads: list[bytes] = []
     size = -1
     start = header = id_end = b""
-    low = 128  # The ID's lowest 7 bits. At 128, the loop re-encodes the ID's higher bits.
+    low = 128  # The request ID's lowest 7 bits. 128 makes the loop encode the higher bits.
     for body in bodies:
         if low == 128:
             request_id = first_id + len(payloads)
@@ -82,8 +82,9 @@ class PairEncoder:
     def __init__(self) -> None:
         self._key_bytes = self._value_bytes = -1
         self._key_start = self._value_start = b""
-        # `_revision_end` caches the bytes that the 128 revisions starting at `_base` share: the
-        # revision's varint without its first byte, followed by the next field's tag.
+        # Each block of 128 consecutive revisions differs only in the first byte of the varint.
+        # `_base` is the first revision of the current block. `_revision_end` caches the remaining
+        # bytes of the varint, followed by the next field's tag.
         self._base = -128
         self._revision_end = b""
 

@@ -10,13 +10,15 @@ from petcd.wire.varint import MORE, uvarint
 
 
 class HeaderFields:
-    """Encodes the ``header`` field that starts every response, optimized for rising revisions."""
+    """Encodes the ``header`` field that starts every response. It reuses the bytes of the previous
+    header, so it is fastest when successive calls have equal or nearby revisions."""
 
     def __init__(self, prefix: bytes) -> None:
         """``prefix`` is the encoded cluster ID and member ID, from ``hot.header_prefix``."""
         self._prefix = prefix
-        # Cache of the header bytes before and after the revision's first byte. It is valid while
-        # `revision >> 7` equals `_high` and the Raft term equals `_term`.
+        # `_before` and `_after` cache the encoded header bytes that come before and after the first
+        # byte of the revision. They can be reused for any header in which `revision >> 7` equals
+        # `_high` and the Raft term equals `_term`.
         self._high = self._term = -1
         self._before = self._after = b""
 

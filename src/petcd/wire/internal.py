@@ -55,7 +55,8 @@ from petcd.wire.v2request import Request
 
 
 class RequestHeader(Message):
-    """The request ID, the user, and the auth revision at which the user was authenticated."""
+    """The header of a request in the Raft log. It holds the request ID, the name of the user who
+    sent the request, and the auth store's revision at the time that user was authenticated."""
 
     ID: int = field(1, UINT64)
     username: str = field(2, RAW_STRING)
@@ -76,7 +77,8 @@ class InternalAuthenticateRequest(Message):
 
 
 class InternalRaftRequest(Message):
-    """One replicated request: ``header`` and one request field are set."""
+    """A request as it is stored in a Raft log entry. ``header`` is set, and so is exactly one of
+    the fields that hold a request, such as ``put`` or ``txn``."""
 
     ID: int = field(1, UINT64)  # the request ID before etcd 3.0 moved it to `header`; now unset
     v2: Request | None = field(2, Request)

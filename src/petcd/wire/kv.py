@@ -139,7 +139,8 @@ class RequestOp(Message):
 
 
 class ResponseOp(Message):
-    """The response to one operation of a transaction, in the matching oneof field."""
+    """The response to one operation of a transaction. Only the field that corresponds to the
+    operation's type is set."""
 
     response_range: RangeResponse | None = field(1, RangeResponse, oneof="response")
     response_put: PutResponse | None = field(2, PutResponse, oneof="response")
@@ -191,7 +192,8 @@ class TxnRequest(Message):
 
 
 class TxnResponse(Message):
-    """Which branch ran, and the responses to its operations, in order."""
+    """The result of a transaction. ``succeeded`` is true if the ``success`` branch ran.
+    ``responses`` has one response for each operation of the branch that ran, in order."""
 
     header: ResponseHeader | None = field(1, ResponseHeader)
     succeeded: bool = field(2, BOOL)

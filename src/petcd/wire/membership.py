@@ -11,21 +11,23 @@ from petcd.wire.codec import BOOL, REPEATED, STRING, UINT64, Message, field
 
 
 class RaftAttributes(Message):
-    """The member attributes that Raft needs."""
+    """The member attributes that Raft needs: the peer URLs, and whether the member is a learner."""
 
     peer_urls: list[str] = field(1, STRING, REPEATED)
     is_learner: bool = field(2, BOOL)
 
 
 class Attributes(Message):
-    """The attributes that a member publishes after it starts."""
+    """The attributes that a member announces to the cluster after it starts: its name and client
+    URLs."""
 
     name: str = field(1, STRING)
     client_urls: list[str] = field(2, STRING, REPEATED)
 
 
 class Member(Message):
-    """A member with its Raft attributes and its published attributes."""
+    """A cluster member: its ID, the attributes that Raft needs (`RaftAttributes`), and its name and
+    client URLs (`Attributes`)."""
 
     ID: int = field(1, UINT64)
     raft_attributes: RaftAttributes | None = field(2, RaftAttributes)

@@ -1,4 +1,5 @@
-r"""Range ends. A key range is [key, end), and an end of `\0` means no upper bound."""
+r"""Helpers for the end of a key range. A range [key, end) includes `key` and excludes `end`. An end
+of `\0` means that the range has no upper bound."""
 
 from __future__ import annotations
 

@@ -66,7 +66,7 @@ class Tables:
 
     def __init__(self, plain: list[tuple[str, Any]], lists: list[str], numbers: set[int]) -> None:
         self.plain = plain
-        """(attribute, default) of each non-repeated field."""
+        """The attribute name and default value of each field that is not repeated."""
         self.lists = lists
         """The attribute names of the repeated fields."""
         self.numbers = numbers
@@ -75,7 +75,8 @@ class Tables:
         sub-message with mode ALWAYS, `default` is the encoding to write if the value is None.
         Otherwise it is empty."""
         self.by_tag: dict[int, tuple[str, int, int, Any, tuple[str, ...]]] = {}
-        """For decoding: tag -> (attribute, kind, mode, message class, other oneof members)."""
+        """Maps a field's tag to what the decoder needs for that field: (attribute name, kind, mode,
+        class of the sub-message, attribute names of the other fields in the same oneof)."""
 
 
 # ---------------------------------------------------------------- writing

@@ -42,7 +42,8 @@ class WatchProgressRequest(Message):
 
 
 class WatchRequest(Message):
-    """What a client sends on the stream: one member of the oneof ``request_union``."""
+    """A message that a client sends on a watch stream. It contains exactly one request: to create a
+    watch, to cancel a watch, or to get a progress notification."""
 
     create_request: WatchCreateRequest | None = field(1, WatchCreateRequest, oneof="request_union")
     cancel_request: WatchCancelRequest | None = field(2, WatchCancelRequest, oneof="request_union")

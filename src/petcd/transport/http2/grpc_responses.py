@@ -15,11 +15,13 @@ from petcd.transport.grpc_status import percent_encode
 from petcd.transport.hpack import Field, encode_block, encode_literal
 
 HEAD_START: Final = b"\0\0\x02\x01\x04"
-"""The first five bytes (all but the stream ID) of the response's HEADERS frame header, when the
-response refers to entries in the client's HPACK table."""
+"""The start of the HEADERS frame that opens a successful response: the frame's length, type and
+flags. The stream ID follows. The length is correct only if the response refers to entries in the
+client's HPACK table instead of sending literal fields."""
 TAIL_START: Final = b"\0\0\x01\x01\x05"
-"""The first five bytes (all but the stream ID) of the trailers' frame header, when the response
-refers to entries in the client's HPACK table."""
+"""The start of the HEADERS frame that carries a successful response's trailers: the frame's length,
+type and flags. The stream ID follows. The length is correct only if the trailers are `TAIL_BLOCK`,
+a reference to an entry in the client's HPACK table."""
 TAIL_BLOCK: Final = b"\xbe"
 """The HPACK-encoded trailers of a successful response: a reference to `grpc-status: 0` at index 62
 of the client's table."""
@@ -42,8 +44,12 @@ _OK: Final = (b"grpc-status", b"0")
 
 
 class ResponseBlocks:
-    """Builds a connection's response header blocks. The fast path requires `indexed`, which is true
-    once content-type and `grpc-status: 0` are both in the client's HPACK table."""
+    """Builds the HPACK-encoded response headers and trailers for one connection.
+
+    `indexed` is true once content-type and `grpc-status: 0` are both in the client's HPACK table.
+    Only then may `Http2Responses.reply` use this module's precomputed bytes, which refer to those
+    two entries.
+    """
 
     __slots__ = ("_head", "_literal", "_resize", "_tail", "indexed")
 

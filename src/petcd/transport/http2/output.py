@@ -83,11 +83,13 @@ class Http2Output:
         """The part of `queued_bytes` that belongs to streaming responses."""
         self.unsent_control_bytes = 0
         self.iteration_bytes = 0
-        """The number of DATA bytes in `out`. Once this exceeds `OUTPUT_CHUNK_BYTES`, further DATA
-        goes to the stream queues, where it counts toward backpressure."""
+        """The number of DATA bytes in the output buffer `out`. Once this number exceeds
+        `OUTPUT_CHUNK_BYTES`, further DATA waits in each stream's own queue instead. Queued bytes
+        count as unsent output, and so trigger backpressure."""
         self.idle_frames = 0
-        """The number of control frames that the peer has sent since the last request or response
-        data. `IDLE_FRAMES_MAX` is the limit."""
+        """The number of control frames that the peer has sent since the connection last carried
+        request or response data. To stop floods of such frames, the number is limited to
+        `IDLE_FRAMES_MAX`."""
         self.sent_since_ping = False  # whether response data was sent since the peer's last PING
 
     def on_drained(self, stream: Stream) -> None:

@@ -1,9 +1,14 @@
-"""Classifies a request by its headers: the method and timeout, or the reason to reject it.
+"""Classifies a request by its headers. The result is either the gRPC method to call and the call's
+timeout, or the reason to reject the request.
 
-`classify_request` is pure. A connection caches the results by header block, so a repeated request
-costs one lookup. Rejections follow grpc-go: a request that is malformed in HTTP/2 is reset, a
-violation of gRPC's rules gets both an HTTP error status and a gRPC status, and an unknown method
-gets HTTP status 200 with UNIMPLEMENTED.
+`classify_request` is a pure function, so a connection can cache its result for each header block. A
+repeated request then costs one lookup.
+
+Requests are rejected in the same way as in grpc-go:
+
+* If the request is malformed HTTP/2, its stream is reset.
+* If the request violates gRPC's rules, it gets both an HTTP error status and a gRPC status.
+* If the method is unknown, the request gets HTTP status 200 and gRPC status UNIMPLEMENTED.
 """
 
 from __future__ import annotations

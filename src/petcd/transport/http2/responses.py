@@ -45,7 +45,8 @@ def no_time() -> float:
 
 
 class ResponseStream(MessageStream):
-    """The state of a gRPC call that is needed to write its response. `Call` initializes it."""
+    """The part of a gRPC call's state that is needed to write the call's response. The subclass
+    `Call` initializes these attributes."""
 
     __slots__ = ("code", "headers_sent", "method", "text", "trailers")
 
@@ -63,9 +64,12 @@ _StreamT = TypeVar("_StreamT", bound=ResponseStream)
 class Http2Responses(Http2Connection):
     """The part of a server connection that writes gRPC responses.
 
-    `clock` is the source of the times passed to `receive`, and is used to measure call latency.
-    During a graceful shutdown (`draining`), the fast path is disabled, because only the slow path
-    closes the connection when the last call ends.
+    `clock` returns the current time, on the same clock as the timestamps that are passed to
+    `receive`. It is used to measure call latency.
+
+    `reply` and `reply_many` normally write a whole response in one step. During a graceful shutdown
+    (`draining`), they call `send_message` and `finish` instead, because only a response that ends
+    through `finish` closes the connection after the last call.
     """
 
     __slots__ = ("clock", "draining", "message_bytes_sent", "response_blocks")

@@ -56,15 +56,16 @@ from petcd.transport.router import UNARY, Method, Router
 
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
-"""The payloads of the server's PINGs. The client echoes a payload, which shows which PING it
-acknowledges."""
+"""`_KEEPALIVE` and `_DRAIN` are the payloads of the server's keepalive PING and graceful-shutdown
+PING. The client echoes the payload in its acknowledgement, so the server can tell which PING was
+acknowledged."""
 _EXPIRED: Final = Rejection(200, status.DEADLINE_EXCEEDED, "context deadline exceeded")
 """The response to a call whose timeout is zero. Older Go clients send a zero timeout when they
 retry a call after its deadline. The server must not run the retry: the first attempt may still be
 applied, so a write could take effect twice."""
 MANY_CALLS: Final = 4
-"""The fewest calls that are passed to a batch handler. Fewer calls are faster to handle
-individually."""
+"""The minimum number of calls that must arrive together for the server to pass them to the method's
+batch handler (`take_many`). Smaller groups are faster to handle one call at a time."""
 
 
 def no_clock(at: float) -> None:
@@ -347,7 +348,8 @@ class Http2ServerEngine(Http2Dispatcher):
     def on_reset(self, sid: bytes, code: int) -> None:
         stream = self.streams.get(sid)
         if stream is not None:
-            # this frame counts toward the limit on resets instead of `IDLE_FRAMES_MAX`
+            # Resets of open streams have their own rate limit, so do not also count this RST_STREAM
+            # toward the limit on control frames (`IDLE_FRAMES_MAX`).
             self.idle_frames -= 1
             self.abuse.reset(stream.started, self.now)
             self.abort(stream, code)

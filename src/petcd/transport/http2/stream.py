@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from typing import Final
 
 AWAITS_UNARY: Final = 0
-"""The state of a unary gRPC call on the server whose headers have arrived but whose request is not
-yet complete. The server's fast path accepts a DATA frame only for a stream in this state."""
+"""The state of a unary gRPC call on the server after its headers have arrived and before its
+request message is complete. Only in this state may the server pass the message in a DATA frame
+straight to the handler, bypassing the general frame handling."""
 OPEN: Final = 1
 DONE: Final = 2
 """The stream has completed, or was reset or cancelled."""
@@ -89,7 +90,8 @@ class Receiver:
 
 
 class Stream:
-    """One stream of a connection. `state` only increases: AWAITS_UNARY < OPEN < DONE."""
+    """One stream of an HTTP/2 connection. Its `state` only moves forward, in the order
+    AWAITS_UNARY, OPEN, DONE."""
 
     __slots__ = (
         "cancelled",

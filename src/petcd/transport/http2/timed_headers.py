@@ -39,12 +39,13 @@ _FIRST_DYNAMIC: Final = 0xBE
 _LAST_SHORT: Final = 0xFE
 _UNFIT: Final = 0xFF
 _EVICTED_MAX: Final = 2
-"""The most HPACK table entries that inserting one timeout can evict. A timeout entry takes at most
-53 bytes: 12 for the name, 9 for the value and 32 of overhead.
+"""The maximum number of old entries that can be evicted from the HPACK table when one
+`grpc-timeout` entry is inserted. A timeout entry takes at most 53 bytes: 12 for the name, 9 for the
+value and 32 of overhead.
 
-The fields after the timeout in a header block are decoded after this eviction. If any of them
-refers to one of the table's `_EVICTED_MAX` oldest entries, the block is therefore not served from
-the cache.
+The fields that follow the timeout in a header block are decoded after this eviction. If such a
+field refers to one of the table's `_EVICTED_MAX` oldest entries, that entry may be gone by then, so
+the block is not served from the cache.
 """
 
 
@@ -95,8 +96,8 @@ class TimedHeaders:
         entry that the block refers to. Once that entry has been evicted, the cached headers are
         invalid."""
         self._at = 0
-        """The offset of the timeout in the client's header blocks, or 0 until a cacheable block has
-        arrived."""
+        """The byte offset at which the `grpc-timeout` field starts in this client's header blocks.
+        It is 0 until the first cacheable block has arrived."""
         self.timeout_s = 0.0
 
     def find(self, block: bytes) -> RequestHeaders | None:

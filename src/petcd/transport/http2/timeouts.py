@@ -16,12 +16,18 @@ PING: Final = 1
 DISCONNECT: Final = 2
 """Close the connection, because the client has sent nothing since the server's PING."""
 TOO_SLOW: Final = 3
-"""The client is taking too long to complete its preface or a header block."""
+"""The result of `due_action` when the client has taken too long to finish sending the HTTP/2
+connection preface or a header block."""
 
 
 class ClientTimeouts:
-    """The timers of one connection. `_pinged_at` is -1 while no PING is outstanding. `_unfinished`
-    identifies the preface or header block that has been incomplete since `_since`."""
+    """Tracks the keepalive and slow-client timeouts of one connection.
+
+    `_pinged_at` is the time at which the server sent its keepalive PING, or -1 if no PING is
+    outstanding. If the client has sent only part of the connection preface or of a header block,
+    `_unfinished` identifies that input, and `_since` is the time at which it was first seen
+    incomplete.
+    """
 
     __slots__ = ("_limits", "_pinged_at", "_since", "_unfinished")
 

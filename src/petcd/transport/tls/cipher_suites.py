@@ -39,7 +39,8 @@ UNAVAILABLE = (
     "TLS_RSA_WITH_3DES_EDE_CBC_SHA",
     "TLS_ECDHE_RSA_WITH_3DES_EDE_CBC_SHA",
 )
-"""Broken suites that Go still implements and that OpenSSL is built without."""
+"""Insecure cipher suites that Go still implements, but that are not available in builds of OpenSSL.
+"""
 
 _DEFAULT = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:!AESCCM"
 """The default cipher list. As in Go, it has only suites with forward secrecy."""

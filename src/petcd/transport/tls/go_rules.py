@@ -177,7 +177,8 @@ def _constraint_problem(issuer: Certificate, issued: Sequence[Certificate]) -> s
     constraints = issuer.extension(x509.NameConstraints)
     for excluded in (constraints and constraints.excluded_subtrees) or ():
         if isinstance(excluded, x509.DNSName):
-            # Go rejects a wildcard name that covers an excluded name, and OpenSSL does not.
+            # Go rejects a certificate whose wildcard name (`*.example.com`) matches a name that the
+            # CA excludes (`a.example.com`). OpenSSL accepts it.
             wildcard = "*." + excluded.value.lower().partition(".")[2]
             if not excluded.value.startswith(".") and any(
                 name.lower() == wildcard for each in issued for name in each.identity.dns_names

@@ -15,7 +15,8 @@ from time import perf_counter
 from typing import Protocol
 
 TIMEOUT_S = 10.0
-"""Handshakes that take longer are dropped (GHSA-6vch-q96h-7gc3: etcd had no limit)."""
+"""The server closes a connection whose TLS handshake takes longer than this many seconds. etcd's
+lack of such a timeout was reported as the vulnerability GHSA-6vch-q96h-7gc3."""
 HANDSHAKES_MAX = 1000
 """The most handshakes in progress at one time."""
 BUDGET_MIN_S = 0.002

@@ -18,7 +18,8 @@ from OpenSSL import SSL
 _ffi: Any = Binding.ffi
 _lib: Any = Binding.lib
 _BUFFER_BYTES = 64 << 10
-"""Holds the plaintext of any record (16 KiB), and the encrypted form of most responses."""
+"""The size of the scratch buffer into which OpenSSL writes its output. It is large enough for the
+plaintext of any TLS record (16 KiB), and for most responses after encryption."""
 
 
 class SessionEnded(Exception):
@@ -31,7 +32,8 @@ def new_buffer() -> Any:
 
 
 class RecordIo:
-    """The record layer of one connection that uses memory buffers."""
+    """Encrypts and decrypts the TLS records of one connection. It works on memory buffers and does
+    no socket I/O."""
 
     __slots__ = ("_buffer", "_connection", "_input", "_output", "_ssl")
 

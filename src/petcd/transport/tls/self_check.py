@@ -180,7 +180,9 @@ def _limitation(path: Sequence[Certificate]) -> tuple[str, str] | None:
         if constraints := each.extension(x509.NameConstraints):
             subtrees = go_rules.subtrees(constraints)
             if not any(isinstance(name, x509.DirectoryName) for name in subtrees):
-                return None  # Go enforces these constraints too
+                # Go also enforces name constraints other than directory names, so etcd would reject
+                # this chain too.
+                return None
     return (
         "the chain's signatures are valid, but its key identifiers or directory name constraints "
         "do not match, which etcd ignores and petcd does not",

@@ -49,8 +49,8 @@ class ServerContext:
         context.set_options(
             SSL.OP_NO_RENEGOTIATION | SSL.OP_NO_COMPRESSION | SSL.OP_CIPHER_SERVER_PREFERENCE
         )
-        # In TLS 1.3, OP_NO_TICKET makes session tickets refer to the server's session cache, so the
-        # cache must be disabled too.
+        # In TLS 1.3, OP_NO_TICKET alone does not prevent session resumption: OpenSSL still issues
+        # tickets, which refer to the server's session cache. Disable that cache too.
         context.set_options(SSL.OP_NO_TICKET)
         context.set_session_cache_mode(SSL.SESS_CACHE_OFF)
         context.set_mode(SSL.MODE_RELEASE_BUFFERS)  # saves 34 KiB for each idle connection
@@ -85,8 +85,8 @@ class ServerSession:
         self._partial_record = b""
         self._unread_records = 0
         """An upper bound on the number of TLS records that have been received but not yet
-        decrypted. `decrypt` calls OpenSSL this many times, which saves a final call that finds no
-        record."""
+        decrypted. `decrypt` calls OpenSSL at most this many times. Without the bound, it would
+        always need one extra call to learn that no record is left."""
         self._is_trusted = False
         self.chain: Sequence[Certificate] = ()
         """The client's verified certificate, followed by the other certificates that it sent."""

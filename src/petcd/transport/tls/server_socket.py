@@ -56,7 +56,8 @@ class TlsSocket(asyncio.Protocol):
         self._above = above
         self._allow_plaintext = allow_plaintext
         self._queued = b""
-        """Handshake input that is waiting for the next call to `step`."""
+        """Handshake bytes that were received from the client but not yet processed. The next call
+        to `step` processes them."""
         self._session: ServerSession | None = None
         self._socket: asyncio.Transport | None = None
         self._peer = self._host = ""

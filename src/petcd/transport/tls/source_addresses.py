@@ -32,7 +32,8 @@ CACHED_MAX = 1024
 
 Hosts = tuple[str, ...]
 Query = tuple[str, Hosts]
-"""A source address and the host names of a certificate."""
+"""The input of one DNS check: the client's source IP address, and the host names listed in the
+client's certificate."""
 
 
 def hosts_to_resolve(identity: Identity, address: str) -> Hosts | None:
@@ -52,7 +53,8 @@ def is_one_of(address: str, hosts: Hosts) -> bool:
 
 
 class SourceAddresses:
-    """Runs and caches the DNS lookups for one event loop."""
+    """Checks through DNS whether a client's source address matches a host name in its certificate,
+    and caches the results. Use an instance from only one event loop."""
 
     def __init__(self, look_up: Callable[[str, Hosts], bool] = is_one_of) -> None:
         """`look_up` may block: it runs in a thread."""

@@ -106,8 +106,9 @@ class Verifier:
                 failures.insert(0, CertificateRejected(UNSPECIFIED, problem))
             else:
                 return
-        # A bad signature usually means that a trusted CA merely has the same name as the real
-        # issuer, so report "unknown issuer" instead.
+        # Report the first failure that is not a bad signature, or "unknown issuer" if there is
+        # none. A bad signature usually means that a trusted CA merely has the same name as the real
+        # issuer, so reporting it would mislead.
         specific = (each for each in failures if each.verify_code != BAD_SIGNATURE)
         unknown = CertificateRejected(UNKNOWN_ISSUER, "unable to get local issuer certificate")
         raise next(specific, unknown)
@@ -170,7 +171,8 @@ def _validate_with_cryptography(
     except (verification.VerificationError, ValueError, x509.UnsupportedGeneralNameType):
         return None
     path = [known[each] for each in verified.chain]
-    # `cryptography` ignores policy constraints, so leave a path that has them to OpenSSL.
+    # `cryptography` ignores policy constraints. If the path has any, return None so that OpenSSL
+    # validates the chain instead.
     return None if any(map(_constrains_policies, path[:-1])) else path
 
 
