@@ -1,4 +1,5 @@
-"""Maps the flags of `petcd init` to operations on its directory, and builds the output."""
+"""Performs the operations that the flags of `petcd init` request on the directory of certificates
+and configuration files, and builds the text that the command prints."""
 
 import datetime
 import os

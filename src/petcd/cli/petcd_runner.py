@@ -75,8 +75,8 @@ def _run(words: Sequence[str], env: Mapping[str, str], console: Console) -> None
         group_code = UsageError.EXIT_CODE if target is ROOT else ERROR
         code = group_code if command is None else command.flag_error_code
         raise _with_hint(code, error, found.command_line()) from None
-    # A command group has arguments left over only if one of them is an empty string, or if the
-    # command name came after "--".
+    # The command line names a group, but none of its commands. Positional arguments can remain here
+    # in only two cases: one is an empty string, or the command name came after "--".
     if command is None and flags.args:
         problem = UsageError(f"expected a command, got {flags.args[0]!r}")
         raise _with_hint(UsageError.EXIT_CODE, problem, found.command_line())

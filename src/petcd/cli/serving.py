@@ -24,7 +24,8 @@ class Service(Protocol):
 
 
 class Log(Protocol):
-    """The log that receives failed systemd notifications and out-of-memory warnings."""
+    """The logger to which this module reports out-of-memory warnings and failures to notify
+    systemd."""
 
     def info(self, message: str, **fields: object) -> None: ...
 

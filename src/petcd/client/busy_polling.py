@@ -32,13 +32,15 @@ CREDIT_MAX: Final = 24
 """The maximum polling credit. The credit is a per-connection score, and the client suspends polling
 when the score falls below zero. Each response that arrives during polling adds 1."""
 MISS_COST: Final = 8
-"""The credit lost when a response does not arrive while polling."""
+"""How much a connection's polling score (its credit) drops when the client busy-polls for a
+response and the response does not arrive in time."""
 SKIP_MIN: Final = 16
 SKIP_MAX: Final = 1024
 
 
 class BusyPoller:
-    """The polling state of one connection. `poll(0)` checks for data without blocking."""
+    """Decides whether one connection should busy-poll for a response, and does the polling.
+    `poll(0)` must check the connection's socket for data without blocking."""
 
     def __init__(self, poll: Callable[[int], object], clock: Callable[[], float]) -> None:
         self._poll = poll

@@ -36,7 +36,8 @@ else:
     from petcd.client import sockets as socket
 
 WANTED_POLL_S = 0.1
-"""How often dialing calls the caller's `wanted` function to check whether to give up."""
+"""The interval in seconds at which a dial in progress calls `wanted`, a callback that tells it
+whether the caller still needs the connection."""
 STAGGER_S = 0.25
 """The delay before the next address is tried in parallel, as RFC 8305 recommends."""
 
@@ -70,9 +71,10 @@ class DialTimeout(DialError):
 
 
 class _Target:
-    """An endpoint being tried.
+    """An endpoint that is being dialed.
 
-    `error` is its first TLS handshake failure if there was one, and otherwise its first failure.
+    `error` is the failure to report for this endpoint: the first failed TLS handshake, or, if no
+    handshake has failed, the first failure of any kind.
     """
 
     __slots__ = ("endpoint", "error")

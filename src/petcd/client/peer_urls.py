@@ -1,4 +1,5 @@
-"""Validates user-supplied peer URLs before they are sent, with the messages of etcd's client."""
+"""Validates user-supplied peer URLs before they are sent to the server. The error messages match
+those of etcd's Go client."""
 
 from __future__ import annotations
 

@@ -21,7 +21,8 @@ the lease's TTL."""
 
 
 class RenewalSession:
-    """The state of one lease, which must be renewed at `due` and is lost after `deadline`."""
+    """The renewal state of one lease. `due` is the time of the next renewal. `deadline` is the time
+    after which the lease counts as lost unless a renewal has succeeded."""
 
     __slots__ = ("alive", "deadline", "due", "lease_id", "sent_at", "ttl_s")
 

@@ -1,9 +1,9 @@
 """The requests that `petcd tree`, `dump`, `load` and `diff` send.
 
-`--command-timeout` limits each request. If the flag is not set, its default applies only to the
-first request, and later requests get the longer `LATER_TIMEOUT_S`. They need more time because a
-busy etcd with a million keys takes seconds to return one page of a range: etcd also counts all the
-keys after that page.
+If the user sets `--command-timeout`, it limits each request. Otherwise, the first request has the
+flag's default timeout, and later requests have the longer `LATER_TIMEOUT_S`. Later requests need
+more time because a busy etcd with a million keys takes seconds to return one page of a range. etcd
+is that slow because it also counts all the keys after the page.
 """
 
 from __future__ import annotations
@@ -99,7 +99,7 @@ class Cluster:
                 found |= {each.raw_key: each for each in page if each.raw_key in wanted}
                 wanted -= {key for key in wanted if page and key <= page[-1].raw_key}
                 seen += len(page)
-        # The user lacks permission for the whole range, but may have it for each key.
+        # The user may not read the whole range, but may be allowed to read the individual keys.
         except PermissionDenied:
             pass
         if scan.call is not None:

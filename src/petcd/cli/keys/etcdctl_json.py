@@ -41,8 +41,8 @@ _NOT_SPACE: Final = re.compile(r"\S")
 
 
 class Opened(NamedTuple):
-    """An open dump, and warnings to show to the user. A warning reports that the input holds only
-    part of a key range, or that keys with a lease were skipped."""
+    """An open dump, and warnings to show to the user. There are two possible warnings: the input
+    holds only part of a key range, or keys with a lease were skipped."""
 
     dump: Dump
     warnings: list[str]
@@ -99,7 +99,8 @@ def _dump_lines(revision: int, pairs: list[Pair], leased_keys: LeasedKeys) -> It
     if isinstance(leased_keys, int):
         for lease_id in sorted({pair.lease for pair in pairs} - {0}):
             yield Lease(lease_id, leased_keys, leased_keys)
-    # Concatenated exports can overlap. The last value of a key wins.
+    # A file may hold the output of several `etcdctl get` commands, so a key can appear more than
+    # once. Keep its last value.
     for pair in {pair.key: pair for pair in pairs}.values():
         if leased_keys == "permanent":
             yield Pair(pair.key, pair.value)

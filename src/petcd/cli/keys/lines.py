@@ -65,7 +65,7 @@ class Node(NamedTuple):
 
 
 class End(NamedTuple):
-    """The end marker, whose absence shows that a dump is truncated."""
+    """The last line of a complete dump. A dump without this line is truncated."""
 
 
 Line = Head | Lease | Pair | Node | End

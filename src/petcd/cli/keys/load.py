@@ -47,7 +47,7 @@ class Conflict(Exception):
 
 
 class Counts:
-    """Counts the keys of a load by outcome."""
+    """Counts what `petcd load` did with the keys of a dump, with one counter for each outcome."""
 
     def __init__(self) -> None:
         self.new = self.replaced = self.same = self.kept = self.expired = self.leases = 0
@@ -65,7 +65,8 @@ class Counts:
 
 
 class Loader:
-    """Writes batches of key-value pairs. With `dry_run`, it only reads and counts."""
+    """Writes batches of key-value pairs to the cluster. With `dry_run`, it writes nothing: it only
+    reads the existing keys and counts what a real run would do."""
 
     def __init__(self, cluster: Cluster, dump: Dump, existing: str, *, dry_run: bool) -> None:
         self.counts = Counts()
@@ -111,7 +112,8 @@ class Loader:
         when = [Key(start=first, end=last + b"\0").create_revision == 0]
         try:
             self._expects_new_keys = self._put(wanted, when)
-        # The user lacks permission for the whole range, but may have it for each key.
+        # The condition needs permission for the whole key range. The user lacks that permission,
+        # but may still be allowed to write the individual keys.
         except PermissionDenied:
             self._expects_new_keys = False
         self.counts.new += len(wanted) * self._expects_new_keys
@@ -180,7 +182,8 @@ class Loader:
 
 
 class Batches:
-    """Splits a dump into batches. `next_line` is the first line that is not yet loaded."""
+    """Splits a dump into batches of keys. `next_line` is the number of the first line of the dump
+    that has not been loaded yet."""
 
     def __init__(self, dump: Dump, *, ops_max: int, first_line: int) -> None:
         self._dump = dump

@@ -28,7 +28,7 @@ CONCURRENT_WRITE_CODES: Final = (102, 105)
 """The codes of the v2 errors "Not a file" and "Key already exists". During a load, they mean that
 another client has written the node since the load read it."""
 FAILURES_MAX: Final = 3
-"""Maximum number of attempts to write a node when endpoints fail."""
+"""Maximum number of attempts to write one v2 node. A write is retried if its endpoint fails."""
 
 
 @contextmanager

@@ -145,8 +145,9 @@ def run(session: Session) -> None:
     # service's prefix, because the user may lack permission to read all of `prefix`.
     with open_client(session, f"{prefix}{services[0].name}/") as client, ExitStack() as registered:
         registry = client.registry(prefix)
-        # With a `Wakeup`, a signal only sets a flag instead of interrupting a registration, so
-        # every service that was registered is also deregistered.
+        # `Wakeup` makes a signal set a flag instead of raising an exception. A signal therefore
+        # cannot interrupt a registration halfway, and every registered service is deregistered on
+        # exit.
         wakeup = Wakeup()
         for one in services:
             if wakeup.is_interrupted:

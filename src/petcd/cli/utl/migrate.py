@@ -1,4 +1,5 @@
-"""`etcdutl migrate`: only checks the target version, because petcd has one storage format."""
+"""`etcdutl migrate`. petcd has only one storage format, so this command converts nothing and only
+validates the target version."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The command table of etcdutl, and its global flag."""
+"""The table of etcdutl's commands, and the one global flag that all of these commands accept."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""Sends the `Call` objects of `petcd.client.requests`, and adds context to their errors.
+"""Sends requests, given as the `Call` objects that `petcd.client.requests` builds. If a request
+fails, the error is annotated with the operation that failed.
 
 `petcd.client.blocking.calls` is generated from this file.
 """

@@ -51,9 +51,9 @@ control stops the server from sending more on that stream."""
 CLOSE_TIMEOUT_S = 0.5
 """How long a closing connection may take to send its last bytes."""
 SCAN_DELAY_S = 2e-6
-"""One timer per connection scans all open calls for expired deadlines. To bound the cost of these
-scans, the minimum interval between two scans is this many seconds multiplied by the number of open
-calls. With 5,000 calls, the interval is 10 ms."""
+"""Limits how often a connection scans its open calls for expired deadlines. The minimum interval
+between two scans is this many seconds multiplied by the number of open calls: for example, 10 ms
+with 5,000 calls. One timer per connection triggers the scans."""
 SOCKET_BUFFER_BYTES = 256 << 10
 """If the transport buffers more than this many unsent bytes, the HTTP/2 engine stops producing
 output for its streams until the buffer drains."""
@@ -85,7 +85,7 @@ class Connection(asyncio.Protocol):
         self.is_left = False
         self.pings_idle = False
         """Whether to send keepalive pings even while no calls are open. etcd servers do not allow
-        such pings."""
+        pings on an idle connection. The gRPC proxy enables them with `--permit-without-stream`."""
         self._gone: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
@@ -280,7 +280,8 @@ class Connection(asyncio.Protocol):
 
 
 class Stream:
-    """One streaming call. If its messages are not read, flow control pauses the server."""
+    """One streaming gRPC call. If the application stops reading the call's messages, HTTP/2 flow
+    control eventually stops the server from sending more."""
 
     __slots__ = ("_unread_bytes", "_waiter", "call", "connection")
 

@@ -11,8 +11,9 @@ from petcd.client.aio.io import Io
 from petcd.client.errors import Unauthenticated
 
 UNUSED_S = 10.0
-"""A new stream logs in again if the token is more than this many seconds old. An older token is not
-trusted, because a member that has restarted rejects the tokens issued before its restart."""
+"""Before the client opens a new stream, it logs in again if its auth token is more than this many
+seconds old. An older token might be invalid, because a member that has restarted rejects the tokens
+issued before its restart."""
 
 
 class Credentials:
@@ -31,8 +32,8 @@ class Credentials:
         self.password = password
         self.token = b""
         self.logins = 0
-        """The number of completed logins, used to detect that another request refreshed the token.
-        """
+        """The number of completed logins. A request whose token was rejected checks whether this
+        number has grown, to detect that another request has already refreshed the token."""
         self.unused_until = 0.0
         """The time on the `Io` clock until which a new stream may use the current token instead of
         logging in again."""

@@ -115,7 +115,8 @@ class Io:
 
 
 class Event:
-    """Like `asyncio.Event`, with a deadline for `wait`, and not bound to one event loop."""
+    """An event like `asyncio.Event`, with two differences: `wait` takes a deadline, and the event
+    can be used from more than one event loop."""
 
     def __init__(self) -> None:
         self._is_set = False
@@ -160,7 +161,8 @@ def _time_is_up(future: asyncio.Future[bool]) -> None:
 
 
 class Lock:
-    """A mutex built on the events of an `Io`."""
+    """A mutex that waits on `Event` objects created by an `Io`, instead of using asyncio directly.
+    """
 
     def __init__(self, io: Io) -> None:
         self._io = io

@@ -15,8 +15,9 @@ M = TypeVar("M", bound=AbstractAsyncContextManager[Any])
 
 
 class Items(Generic[V]):
-    """An empty counterpart of the mixin that gives the blocking client its `client["key"]` syntax.
-    The asyncio client does not support that syntax: use `await client.get("key")`."""
+    """A placeholder base class of the asyncio client. In the blocking client, the class of the same
+    name provides the `client["key"]` syntax. The asyncio client does not support that syntax, so
+    this class is empty: use `await client.get("key")` instead."""
 
     __slots__ = ()
 

@@ -150,9 +150,9 @@ class Leases:
         the first lease, and ending that task after the last lease is gone."""
         self._job: Job | None = None
         self.expiry_leases: dict[int, tuple[int, float]] = {}
-        """Leases that recipes, such as queues, use to delete keys after a maximum age. Keys with
-        the same maximum age share a lease. The dict maps a maximum age in seconds to `(lease ID,
-        time)`, where new keys may be attached to the lease until that time."""
+        """Shared leases that recipes, such as queues, attach to keys so that the keys are deleted
+        after a maximum age. The dict maps a maximum age in seconds to `(lease ID, deadline)`. New
+        keys with that maximum age reuse the lease until the deadline."""
 
     def now(self) -> float:
         """Return the current time on the clock that is used for lease deadlines."""

@@ -28,7 +28,8 @@ class Pool:
         self._io = io
         self._current: Connection | None = None
         self._open: list[Connection] = []
-        """All open connections, including dropped ones that still have requests in flight."""
+        """All open connections. This includes connections that no longer get new requests but still
+        have requests in flight."""
         self._dialling: _Dialling | None = None
         self._home: object = None
 
@@ -84,7 +85,8 @@ class Pool:
 
 
 class _Dialling:
-    """A connection attempt that runs as long as at least one request waits for it."""
+    """A connection attempt that concurrent requests share. The attempt is cancelled when no request
+    is waiting for it any longer."""
 
     def __init__(self, io: Io, done: Callable[[_Dialling, Connection | None], None]) -> None:
         self._io = io
@@ -95,7 +97,8 @@ class _Dialling:
         self._error: BaseException | None = None
         self._waiting = 0
         self.is_given_up = False
-        """Whether the attempt was cancelled, so that a new request must start another attempt."""
+        """Whether this connection attempt has been cancelled. If so, a new request cannot wait for
+        this attempt and must start another."""
 
     def start(self, make: Dial) -> None:
         """Start connecting in the background."""

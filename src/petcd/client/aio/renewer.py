@@ -23,8 +23,8 @@ from petcd.wire.codec import DecodeError
 from petcd.wire.lease import LeaseKeepAliveRequest, LeaseKeepAliveResponse
 
 FIRST_RESPONSE_EXTRA_S = 1.0
-"""While a lease's TTL is unknown, the time limit for the first keepalive response is the dial
-timeout plus this many seconds."""
+"""If the client does not yet know a lease's TTL, it waits for the first keepalive response for the
+dial timeout plus this many seconds."""
 RETRY_FIRST_S = 0.02
 RETRY_GROWTH = 2.0
 RETRY_MAX_S = 0.5

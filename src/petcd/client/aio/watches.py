@@ -42,9 +42,11 @@ T = TypeVar("T")
 Read = Callable[[Sequence[Event]], Sequence[T]]
 
 KEPT_EVENTS_MAX = 10_000
-"""Maximum number of buffered events before a watch is paused."""
+"""The maximum number of events that a watch buffers for the application. Beyond this number, the
+client pauses the watch until the application catches up."""
 PAGE_KEYS = 1000
-"""Keys per page when relisting after a compaction."""
+"""Keys per page when a watch reads all its keys again because the history that it needs was
+compacted."""
 
 
 class Watches:
@@ -203,12 +205,13 @@ class Watch(Generic[T]):
         self._reset = reset
         self._state: WatchState | None = None
         self._events: list[Event] = []
-        """Wire events that have been received but not yet converted."""
+        """Protobuf events received from the server that have not yet been converted to the events
+        that the application sees."""
         self._ready: deque[T] = deque()
         self._before: list[int] = []
-        """One revision for each event of the batch in `_ready`. While an event is the next to be
-        delivered, the `revision` property returns that event's item of this list. The item is the
-        last revision whose events have all been delivered by then."""
+        """The values that the `revision` property returns while the events in `_ready` are
+        delivered, one value per event. Each value is the latest revision that has been delivered
+        completely at the moment just before that event is delivered."""
         self._end: WatchUpdate | None = None
         self._is_paused = False
         self._is_entering = False

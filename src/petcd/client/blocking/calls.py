@@ -1,6 +1,8 @@
 # Generated from petcd/client/aio/calls.py. Do not edit.
 # Edit that file, then run: ./dev exec python -m tools.generate_blocking
-"""Sends the `Call` objects of `petcd.client.requests`, and adds context to their errors."""
+"""Sends requests, given as the `Call` objects that `petcd.client.requests` builds. If a request
+fails, the error is annotated with the operation that failed.
+"""
 
 from __future__ import annotations
 

@@ -60,7 +60,8 @@ a new attempt connects sooner than an old attempt whose TCP retransmissions have
 limit doubles after each timeout up to `DIAL_MAX_S`, which is grpc-go's connect timeout."""
 DIAL_MAX_S = 20.0
 UNRESPONSIVE_S = 0.9
-"""Fail over if a request times out after waiting at least this long for its response."""
+"""If a request times out after waiting at least this many seconds for its response, the channel
+treats the endpoint as hung and fails over to the next endpoint."""
 EARLY_S = 0.1
 """The server may report an expired deadline slightly before the client's own timer fires. A
 deadline or cancellation error that arrives within this many seconds of the deadline counts as a
@@ -71,8 +72,9 @@ CALLER = "client/channel.py"
 
 _API_VERSION = (b"client-api-version", CLUSTER_VERSION.rpartition(".")[0].encode())
 _USUAL = (_API_VERSION, *methods.REQUIRE_LEADER)
-"""The gRPC metadata of most requests. These requests all pass this one tuple, so a connection can
-tell with an `is` comparison that the metadata has not changed."""
+"""The gRPC metadata that most requests carry. Those requests share this one tuple object, so a
+connection can use a cheap `is` comparison to detect that a request has the same metadata as the
+previous request."""
 _STALE_TOKEN = (e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
@@ -121,8 +123,8 @@ class Channel:
         self._order = list(endpoints)
         """The endpoints in the order in which to try them."""
         self._given = self._order if self._order[0].network == "srv" else []
-        """The SRV domain to resolve again if all discovered endpoints fail. Empty without DNS
-        discovery."""
+        """The configured `srv://` endpoints, kept so that the channel can repeat the DNS lookup if
+        all the discovered endpoints fail. Empty if DNS discovery is not used."""
         self._pool = Pool(self.io)
         self._last_connection_error = ""
         self._closed = False
@@ -501,9 +503,9 @@ class Channel:
             try:
                 return self.log_in(until)
             except e.Unavailable as error:
-                # An error marked `unprocessed` means here that the channel's `Io` object has given
-                # up connecting, so the login is not retried. For example,
-                # `compat.etcd3.connecting.FailFastIo` gives up after one attempt.
+                # If the error has `unprocessed` set, the channel's `Io` object has given up
+                # connecting, so do not retry the login. For example,
+                # `compat.etcd3.connecting.FailFastIo` gives up after one connection attempt.
                 if error.unprocessed:
                     raise
                 self._pause(REDIAL_FIRST_S, until)

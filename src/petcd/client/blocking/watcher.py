@@ -40,14 +40,14 @@ PROGRESS_TIMEOUT_S = 15.0
 stream. Applies only with `persistent=True`."""
 OPEN_S = 5.0
 """The time limit for one attempt to open a stream, if the `Watcher` was created with
-`persistent=True`. The limit lets `wait` notice a call to `interrupt` while the cluster is
-unreachable."""
+`persistent=True`. Without this limit, `wait` would block while the cluster is unreachable, and
+would not notice a call to `interrupt`."""
 
 _AUTH_ERRORS = (e.PERMISSION_DENIED, e.INVALID_AUTH_TOKEN, e.AUTH_OLD_REVISION, e.USER_EMPTY)
 
 
 class Watcher:
-    """Runs watches on one stream of a channel. Only one task or thread may wait at a time."""
+    """Runs watches over one gRPC stream. Only one task or thread at a time may call `wait`."""
 
     def __init__(self, channel: Channel, *, persistent: bool = False) -> None:
         self.channel = channel
@@ -64,10 +64,10 @@ class Watcher:
         self._asked_at: float | None = None
         """When the pending progress request was sent, or None if none is pending."""
         self._supports_progress = False
-        """Whether the server has answered a progress request on this stream.
+        """Whether the server has ever responded to a progress request on this stream.
 
-        etcd's proxies never answer one, so an unanswered request causes a failover only if this is
-        true.
+        The watcher treats an unanswered progress request as a reason to fail over only if this flag
+        is true, because etcd's proxies never respond to progress requests.
         """
 
     def create(self, request: WatchCreateRequest) -> Watch:

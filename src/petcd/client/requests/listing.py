@@ -37,9 +37,11 @@ from petcd.client.transactions import Get
 V = TypeVar("V")
 
 PAGE_KEYS = 100
-"""Keys in the first page. Reading this many keys takes about as long as one extra round trip."""
+"""The number of keys in the first page of a listing. The server reads this many keys in about the
+time of one network round trip."""
 PAGE_KEYS_MAX = 5_000
-"""The maximum page size in keys. The size doubles after each page that does not end in a folder."""
+"""The maximum number of keys per page. The page size doubles, up to this limit, after each page
+whose last key is not inside a folder."""
 
 
 class Listing(Generic[V]):

@@ -17,7 +17,8 @@ V = TypeVar("V")
 PAGE_BYTES = 1 << 20
 """Target size of a page. A larger page works too, but uses more memory."""
 FIRST_KEYS = 50
-"""Keys in the first page, before the size of the values is known."""
+"""The number of keys to request in the first page. It is small because the client does not yet know
+how large the values are."""
 KEYS_MAX = 10_000
 
 

@@ -38,9 +38,9 @@ TTL_S = 10
 class LockQueue(NamedTuple):
     """Describes the queue that a waiter joins, and which keys block the waiter.
 
-    `name` and `before` are key prefixes. The waiter's key is created under `name`. The waiter is
-    blocked as long as `before` has at least `seats` keys that are older than the waiter's key.
-    `seats` is thus the number of holders allowed at a time.
+    `name` and `before` are key prefixes. The waiter's key is created under the prefix `name`. The
+    waiter is blocked as long as at least `seats` keys under the prefix `before` are older than its
+    own key. `seats` is thus the number of holders allowed at a time.
     """
 
     name: bytes
@@ -49,7 +49,8 @@ class LockQueue(NamedTuple):
 
 
 class Ownership:
-    """A waiter key that has reached the front of the queue, with its lease."""
+    """A held lock or leadership: the key of the waiter that has reached the front of the queue, and
+    the lease of that key."""
 
     def __init__(
         self, context: RecipeContext[Any], lease: AsyncLease, key: bytes, revision: int
@@ -72,7 +73,8 @@ class Ownership:
 
 
 class Waiter:
-    """One attempt to reach the front of a queue. `value` is stored in the waiter key."""
+    """One attempt to acquire a lock or win an election, by waiting to reach the front of its queue.
+    `value` is stored as the value of this waiter's key."""
 
     def __init__(
         self,

@@ -117,8 +117,8 @@ class Topic(Generic[V]):
         with suppress(e.ClientError):
             wanted = Get(prefix=self.messages, limit=count - self._messages_max, keys_only=True)
             oldest = await self._page(wanted, until)
-            # Recompute the excess, because another publisher may have deleted old messages in the
-            # meantime.
+            # Recompute how many messages exceed the limit, because another publisher may have
+            # deleted old messages in the meantime.
             extra = min(oldest.count - self._messages_max, len(oldest))
             if extra > 0:
                 end = oldest[extra - 1].key + "\0"
@@ -268,8 +268,8 @@ class Group(Queue[V]):
             jobs.append(Put(f"{self._jobs}{PRIORITY:03}/{last:016x}", pair.raw_value, lease=age))
         if jobs:
             moved = Txn([Key(key).revision == position.revision], [*jobs, Put(key, b"%d" % last)])
-            # An unknown outcome can be ignored, because the next call reads the group's position
-            # key again.
+            # It does not matter whether this transaction was applied if its response is lost: the
+            # next call reads the group's position key again.
             with suppress(e.OutcomeUnknown):
                 await self.writer.write(moved)
         return bool(jobs)

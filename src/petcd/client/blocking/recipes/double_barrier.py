@@ -41,7 +41,8 @@ class DoubleBarrier:
         self._ttl = ttl
         self._lease: Lease | None = None
         self._ready_at = 0
-        """The revision at which `NAME/ready` was written, or 0 while outside the barrier."""
+        """The revision at which the key `NAME/ready` was written to let the participants enter. 0
+        while this participant has not entered the barrier."""
         self._watch: Watch[Any] | None = None
 
     def enter(self, timeout: float | None = None) -> bool:

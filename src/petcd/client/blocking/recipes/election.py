@@ -79,7 +79,8 @@ class Election(Holder, Generic[V]):
         data = self._context.view.codec.encode(value)
         put = Put(ownership.key, data, lease=ownership.lease)
         while True:
-            # Comparing the revision stops a delayed request from overwriting a newer value.
+            # Write only if the key's revision is unchanged, so that a delayed request cannot
+            # overwrite a newer value.
             change = Txn(
                 [Key(ownership.key).revision == ownership.revision], [put], [Get(ownership.key)]
             )

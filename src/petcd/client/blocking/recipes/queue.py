@@ -335,14 +335,14 @@ class Queue(Generic[V]):
         try:
             return self._end(job, then)
         except e.OutcomeUnknown:
-            # If the claim's lease is still alive, no other worker can take the job, so it is safe
-            # to raise OutcomeUnknown and let the caller decide what to do.
+            # While the claim's lease is alive, no other worker can take the job. In that case it is
+            # safe to raise OutcomeUnknown and let the caller decide what to do.
             if self.writer.is_on(job._lease):
                 raise
-        # This client considers the lease lost, but the lease may not have expired in the cluster
-        # yet. Delete the claim, so that the unconfirmed request fails if it is still in flight. If
-        # the claim is already gone, look for the job: if it is in neither the queue nor the
-        # dead-letter queue, assume that the unconfirmed request was applied.
+        # The request to finish the job got no response, and this client considers the claim's lease
+        # lost. The lease may still exist in the cluster, so delete the claim: the request then
+        # fails if it is still in flight. If the claim is already gone, and the job is in neither
+        # the queue nor the dead-letter queue, assume that the request was applied.
         job_keys = [Get(job.pair.key), Get(self._dead_letter_key(job.pair.key))]
         leaving = Txn([job.guard], [Delete(self.claim_of(job.pair.key))], job_keys)
         left = self._context.send(txn.transaction(self._context.raw, leaving))

@@ -29,11 +29,11 @@ from petcd.client.results import TransactionResult
 from petcd.client.transactions import Get, Key, Put, Txn
 
 AGE_SHARE = 0.1
-"""Keys that must be deleted after a maximum age share leases. New keys are attached to the same
-lease for this fraction of the maximum age, and then a new lease is granted.
+"""How long a shared expiry lease is reused, as a fraction of the keys' maximum age.
 
-For example, keys with a maximum age of 100 s share one lease if they are written within 10 s of its
-grant. A key can therefore exceed its maximum age by up to this fraction.
+Keys that must be deleted after a maximum age are attached to a shared lease. With a maximum age of
+100 s, all keys written in the first 10 s after the lease was granted use that lease, and later keys
+get a new lease. A key can therefore outlive its maximum age by up to this fraction.
 """
 
 
@@ -49,7 +49,8 @@ class Written(NamedTuple):
 
 
 class Writer:
-    """Sends idempotent transactions. Tasks or threads may share it; their writes are serialized."""
+    """Sends transactions so that each takes effect at most once, even if it is retried. Tasks or
+    threads may share a `Writer`, which then sends their transactions one at a time."""
 
     def __init__(self, context: RecipeContext[Any], name: str, ttl: int) -> None:
         self._context = context
@@ -100,9 +101,9 @@ class Writer:
                 result = self._context.once(self._call(once, lease), until)
             except e.NotFound:  # A lease is missing, so this attempt was not applied.
                 self._lease = None
-                # The first "lease not found" error replaces the writer's own lease. If the error
-                # occurs again, the missing lease must be one of the shared leases that
-                # `expiry_lease` returns.
+                # After the first "lease not found" error, retry with a new lease for this writer. A
+                # second such error means that the missing lease is one of the shared leases from
+                # `expiry_lease`, so forget those.
                 if has_failed:
                     self._context.expiry_leases.clear()
                     if unknown_outcome is None:
@@ -129,9 +130,9 @@ class Writer:
                 if written is None and unknown_outcome is not None:
                     self._number += 1
                     try:
-                        # An earlier attempt got no response and may still be in flight. An empty
-                        # write increments the marker key's version, so that attempt fails its
-                        # comparison if it arrives later.
+                        # An earlier attempt got no response and may still be in flight. Send an
+                        # empty transaction to increment the marker key's version. If the earlier
+                        # attempt arrives later, it then fails its version check.
                         self._write_with_retries(Txn(), until)
                     except e.ClientError as error:
                         raise unknown_outcome from error
