@@ -7,9 +7,9 @@ the requester's member ID, and the Host header must match one of this member's p
 check also blocks DNS rebinding attacks from browsers.
 
 Only the leader responds, after a quorum has confirmed its leadership. The file therefore reflects
-every committed entry, including those that were committed with the requester's acknowledgement. The
-leader serves one requester at a time, so that corruption caused by a petcd bug is not copied to all
-members simultaneously.
+every committed entry, including entries whose quorum counted the requester, which may since have
+lost them. The leader serves one requester at a time, so that corruption caused by a petcd bug is
+not copied to all members simultaneously.
 
 `server.start.repair` decides whether the requesting member may use the file.
 """
@@ -67,10 +67,10 @@ class StateForRepair:
 
 
 class _Sending:
-    """One database download in progress.
+    """One download of this member's database by a peer.
 
-    `ended` becomes True once the download has released its resources, and another member may then
-    be served.
+    Only one download may run at a time. `ended` becomes True once this download has released its
+    resources, and the next one may then start.
     """
 
     def __init__(self, host: Host, respond: HttpResponder, headers: list[Header]) -> None:

@@ -111,8 +111,8 @@ class Timers:
         Revision history is aged for the purpose of automatic compaction. Raft timing and request
         timeouts are unaffected. v2 keys are not aged here, because they expire by the wall clock.
         """
-        # Run automatic compaction first, so that it records the current revision before time
-        # advances.
+        # Automatic compaction records which revision was current at which time. Run it before the
+        # jump, so that the current revision is recorded with the old time and ages too.
         self._compact()
         applier = self._runtime.member.applier
         applier.lessor.skip(span_s)

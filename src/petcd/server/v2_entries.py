@@ -3,9 +3,10 @@
 An etcd member would apply such an entry to its separate v2 store, and its keys would permanently
 diverge from the other members' keys. A member therefore receives v2 entries only after it has
 identified itself as petcd by publishing its attributes. The leader normally reads the attributes
-from the member list. It also reads them from the member's proposal to publish them, which arrives
-before the member list is updated. A new member can forward that proposal to the leader before it
-has received any entries, so withholding entries does not prevent the identification.
+from the member list. A member publishes its attributes with a Raft proposal, so the leader also
+inspects that proposal, which arrives before the member list is updated. A new member can forward
+that proposal to the leader before it has received any entries, so withholding entries does not
+prevent the identification.
 
 Until a member has identified itself as petcd, the leader truncates each append message to that
 member before the first v2 entry. To Raft this looks like message loss, so Raft resends the omitted
@@ -25,7 +26,8 @@ from petcd.wire.hot import parse_internal
 
 
 class Withholding:
-    """Filters the leader's appends to members that may be etcd members."""
+    """Removes v2 API log entries from the append messages that the leader sends, unless the
+    receiver is known to run petcd. An etcd member would apply such entries to the wrong store."""
 
     def __init__(self, membership: Membership) -> None:
         # The index of the newest entry withheld from a member that is known to run etcd. That

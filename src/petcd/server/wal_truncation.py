@@ -89,8 +89,8 @@ class WalTruncation:
         self._is_wanted = is_wanted
         self._withholding = withholding
         self._waiting = False
-        # The value of `bytes_written` at the last truncation. Entries replayed at startup count as
-        # written since then.
+        # The value of the WAL's `bytes_written` counter at the last truncation. The size of the
+        # entries replayed at startup is subtracted, so that they count toward the next truncation.
         self._bytes_at_cut = wal.bytes_written - payloads_size(_entries(member.raft_storage))
         self._bytes_at_start = 0  # `bytes_written` when the current truncation began
         self._cut_at = 0

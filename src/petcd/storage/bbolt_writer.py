@@ -77,7 +77,8 @@ class _Pages:
 
 
 class _Branch:
-    """The unfinished branch page of one tree level above the leaves."""
+    """A branch page that is still being filled with child pages. While a B+ tree is written, each
+    level above the leaves has one such page."""
 
     __slots__ = ("children", "size")
 
@@ -147,8 +148,9 @@ class _Tree:
         branch = self._branches[level]
         need = ELEMENT_BYTES + len(key)
         if branch.size + need > PAGE_BYTES and len(branch.children) > 2:
-            # This branch page is full. Carry its last child over to the next branch page, so that
-            # the next page has at least two children even if no more follow the new child.
+            # This branch page is full, so the new child starts the next branch page. Move this
+            # page's last child there too: every branch page needs at least two children, and the
+            # new child may be the last one.
             children, branch.children = branch.children[:-1], branch.children[-1:]
             branch.size = PAGE.size + ELEMENT_BYTES + len(branch.children[0][0])
             self._put_branch(level, children)

@@ -1,4 +1,4 @@
-"""Reads a copy of petcd's `member/snap/db` in place of a snapshot file.
+"""Lets tools that expect a snapshot file read a copy of petcd's database file, `member/snap/db`.
 
 etcd's database file has the format of a snapshot without the trailing SHA-256, so etcd runbooks
 copy that file and restore it with --skip-hash-check. petcd's database file has LMDB's format, so

@@ -47,7 +47,8 @@ class WalNotFound(WalError):
 
 
 class WalSnapshotNotFound(WalError):
-    """The WAL cannot be read from (`index`, `term`), because it has no snapshot record there."""
+    """The caller asked to read the WAL starting after the snapshot at (`index`, `term`), but the
+    WAL contains no record of that snapshot."""
 
     def __init__(self, directory: str, index: int, term: int) -> None:
         super().__init__(
@@ -114,7 +115,8 @@ class DataDirLocked(DataDirError):
 
 
 class DataDirForeign(DataDirError):
-    """The directory contains data that is not petcd's. `found` names the unexpected entry."""
+    """The data directory contains data that petcd did not write. `found` is the name of the
+    unexpected file or subdirectory."""
 
     def __init__(self, path: str, found: str, why: str) -> None:
         super().__init__(path, f"{path} is not a petcd data directory: found {found}: {why}")

@@ -64,14 +64,14 @@ MAP_BYTES: Final = (1 << 40, 1 << 36, 1 << 33)
 READERS_MAX: Final = 126
 # The size of LMDB's lock file: one 64-byte cache line per reader, plus a header.
 _LOCK_BYTES: Final = 64 * (READERS_MAX + 8)
-# Bounds on the number of rows that a commit writes between two sleeps. A row takes 0.25-0.5 us, so
-# the event loop waits at most 0.5 ms for the GIL. Within these bounds, a commit is split into
-# _SLICES groups of rows.
+# A commit writes its rows in groups, and sleeps between groups so that the event loop can take the
+# GIL. It aims for _SLICES groups, but keeps the number of rows per group between these two bounds.
+# A row takes 0.25-0.5 us, so the event loop waits at most 0.5 ms for the GIL.
 SLICE_ROWS_MIN: Final = 250
 SLICE_ROWS_MAX: Final = 1000
 _SLICES: Final = 16
 _SLEEP_S: Final = 0.0001
-# Bytes per transaction in ``write_database``.
+# ``write_database`` commits its transaction each time it has written this many bytes.
 _TRANSACTION_BYTES: Final = 16 << 20
 
 # LMDB errors that indicate a corrupt or incompatible file.
@@ -118,7 +118,8 @@ class Views:
 
 
 class LmdbView:
-    """A ``backend.View`` with its own read transaction on the last commit."""
+    """The LMDB implementation of ``backend.View``. It holds its own read transaction, so it keeps
+    seeing the rows that were committed when it was opened."""
 
     __slots__ = ("_databases", "_owner", "_path", "_txn", "_views")
 

@@ -150,7 +150,9 @@ class _Walk:
         """
         _, flags, depth, *recorded = _TREE.unpack_from(self._pages, record)
         root = recorded.pop()
-        # LMDB stores the environment's flags in the same field as the free list tree's own flags.
+        # A bucket's tree and the main tree must have no flags. The free list tree must have
+        # _INTEGER_KEYS. Only its low flag byte is checked, because LMDB stores the flags of the
+        # whole environment in the same field.
         wanted = 0 if values is None else flags & ~0xFF | _INTEGER_KEYS
         if flags != wanted or depth > _DEPTH_MAX or (root == _NO_PAGE) != (depth == 0):
             raise self._corrupt(record, "invalid tree record")

@@ -84,7 +84,8 @@ class MemoryView:
 
 
 class MemoryBackend(PendingWrites):
-    """A ``backend.Backend`` on `store`, or on a new ``MemoryStore`` by default."""
+    """An in-memory implementation of ``backend.Backend``. It keeps its committed rows in `store`,
+    or in a new ``MemoryStore`` if `store` is omitted."""
 
     __slots__ = ("store",)
 

@@ -6,9 +6,9 @@ before puts. Keys that arrive in ascending order (revisions) stay sorted at no c
 sorted on demand.
 
 ``merge`` applies overlays to one chunk of stored rows. It reads a limited number of rows from the
-storage and from each overlay, so memory use is bounded by the chunk size. The merged chunk ends
-before the lowest key that any of these sources has not delivered yet, and the next chunk starts at
-that key.
+storage and from each overlay, so memory use is bounded by the chunk size. A source that reaches the
+limit may have unread keys. To skip none of them, the merged chunk ends before the lowest unread key
+of any source, and the next chunk starts at that key.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from typing import Final
 from petcd.slices import SLICE_BYTES, take_slice
 
 Row = tuple[bytes, bytes]
-# A chunk of rows, and the key to continue from, or None at the end of the range.
+# One step of a range scan: (rows read, key at which the next step starts). The key is None if the
+# scan has reached the end of the range.
 RowSlice = tuple[list[Row], bytes | None]
 
 # Estimated bytes of file space per row in addition to its value: a 17-byte revision key, LMDB's
@@ -29,7 +30,8 @@ ROW_BYTES: Final = 40
 
 
 class Overlay:
-    """The pending writes of one bucket. `row_bytes` estimates the file space of the puts."""
+    """The uncommitted puts and deletes of one bucket. `row_bytes` estimates how many bytes the puts
+    will occupy in the database file."""
 
     __slots__ = ("_keys", "deletes", "last", "ordered", "puts", "row_bytes")
 

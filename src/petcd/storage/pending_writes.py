@@ -15,7 +15,8 @@ from petcd.buckets import CHUNK_ROWS, Row
 from petcd.storage.backend import BUCKETS, Batch
 from petcd.storage.overlay import ROW_BYTES, Overlay, RowSlice, merge
 
-# Most scans need few rows, so the first chunk is small and later chunks grow.
+# A scan reads rows in chunks. Most scans need few rows, so the first chunk has only this many rows,
+# and later chunks are larger.
 _FIRST_ROWS: Final = 64
 
 
@@ -26,7 +27,9 @@ def flatten(chunks: Iterator[list[Row]]) -> Iterator[Row]:
 
 
 class PendingWrites:
-    """Base class of backends: reads, buffered writes, `begin_commit` and `end_commit`."""
+    """The base class of the backends. It buffers writes in memory until they are committed, and
+    serves reads from that buffer and the stored rows. It also implements `begin_commit` and
+    `end_commit`."""
 
     __slots__ = ("_active", "_active_bytes", "_batch", "_batch_bytes", "_held", "pending")
 

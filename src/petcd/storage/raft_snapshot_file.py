@@ -25,7 +25,8 @@ from petcd.wire.snappb import Snapshot as Envelope
 
 
 class NoSnapshot(StorageError):
-    """The WAL does not start at the first entry, and `directory` has no snapshot to start from."""
+    """The WAL no longer contains the first entries of the Raft log, and `directory` has no valid
+    snapshot file that covers the missing entries."""
 
     def __init__(self, directory: str) -> None:
         super().__init__(f"{directory} has no intact .snap file that matches a WAL snapshot record")

@@ -56,7 +56,7 @@ class Status(NamedTuple):
 
 
 class DigestMissing(BoltCorrupt):
-    """The file does not end in a digest."""
+    """The snapshot file lacks the SHA-256 digest that `snapshot save` puts at its end."""
 
     def __init__(self, path: str) -> None:
         super().__init__(path, "snapshot missing hash but --skip-hash-check=false")

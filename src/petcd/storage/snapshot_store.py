@@ -12,12 +12,12 @@ crash depends on when the crash happened:
     after the record, before install  the new state; the next start installs it (`settle`)
     after install                     the new state
 
-All operations except ``install`` run in a worker thread and can be slow, including deleting a large
-file. ``install`` takes milliseconds on the thread that owns the backend. A body is the snapshot's
-data: the path of a bbolt file for the LMDB backend, or the rows themselves for the memory backend.
-A member without enough disk space for the file generates the snapshot while sending it
-(`SnapshotStream`). This needs no file, but keeps the backend's read view open until the transfer
-ends.
+All operations except ``install`` run in a worker thread, because they can be slow. Even deleting a
+snapshot is slow if its file is large. ``install`` takes milliseconds on the thread that owns the
+backend. A body is the snapshot's data: the path of a bbolt file for the LMDB backend, or the rows
+themselves for the memory backend. A member without enough disk space for the file generates the
+snapshot while sending it (`SnapshotStream`). This needs no file, but keeps the backend's read view
+open until the transfer ends.
 
 Callers decide whether to accept a snapshot, write the WAL, and reload the state machines.
 """

@@ -71,7 +71,8 @@ class SnapshotStream:
 
 
 class StreamReader:
-    """One sequential pass over a stream, for one thread at a time."""
+    """Reads a `SnapshotStream` once, from start to end, like a file. Only one thread at a time may
+    use a reader."""
 
     __slots__ = ("_chunk", "_chunks", "_offset", "_stream")
 

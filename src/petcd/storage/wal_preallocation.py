@@ -15,11 +15,11 @@ While the backend commits 5,000 rows every 100 ms, batches of 20 entries of 300 
 ms (p99 1.1-1.6 ms) with preallocated (spare) segments and in 0.29 ms (p99 3.6 ms) without. With
 batches of 200 entries (30 MB/s of WAL writes) there is no difference.
 
-Why a spare file instead of zeroing ahead in the active segment: each sync of the active segment
-would also have to flush the zeros. A new WAL therefore starts with a small segment, which is cheap
-to create. While that segment fills, a thread writes a full-size spare in small slices and syncs
-each slice, so a WAL sync never waits for more than one slice. The WAL rotates to the spare when its
-preallocated space is used up.
+The zeros go into a separate file, the spare, which becomes the next segment. If they were written
+to the end of the active segment, each WAL sync would also have to flush them. A new WAL therefore
+starts with a small segment, which is cheap to create. While that segment fills, a thread writes a
+full-size spare in small slices and syncs each slice, so a WAL sync never waits for more than one
+slice. The WAL rotates to the spare when its preallocated space is used up.
 
 Failing to create a spare (on a full disk) is not an error. The WAL grows its current file instead,
 and fails only if that file cannot grow. No spare is created if it would leave less than one segment
@@ -44,10 +44,11 @@ FIRST_SEGMENT_BYTES: Final = 8 << 20
 # Bytes of zeros written and synced at a time (one slice). A concurrent WAL sync is delayed by one
 # slice's transfer time, about 0.2 ms at 1 GB/s.
 SLICE_BYTES: Final = 256 << 10
-# After writing each SLICE_BYTES of zeros, the thread sleeps for the time that this took, multiplied
-# by (REST_TIMES + WAL bytes per second / REST_WAL_BYTES). An idle WAL gets its spare segment within
-# two seconds. Under full load, writing zeros would cost more disk time than it saves, and the long
-# sleeps mean that few spare segments are completed.
+# These two constants throttle the thread that fills the next WAL segment with zeros. After each
+# write of SLICE_BYTES, the thread sleeps for the duration of that write multiplied by (REST_TIMES +
+# WAL bytes per second / REST_WAL_BYTES). If the WAL is idle, the next segment is ready within two
+# seconds. Under full load, the sleeps are so long that few segments are preallocated. That is
+# intended: writing zeros would then cost more disk time than it saves.
 REST_TIMES: Final = 3
 REST_WAL_BYTES: Final = 1_000_000
 SPARE_NAME: Final = "0.tmp"

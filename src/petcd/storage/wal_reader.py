@@ -13,10 +13,11 @@ The replay rules are etcd's, except where noted:
   snapshot came from a leader and replaced the whole Raft log. Entries written before the snapshot
   record are then discarded.
 
-The CRC covers a record's data but not its type, and an entry without data has the same encoding as
-a hard state, so a flipped bit in the type can turn one into the other unnoticed. The reader detects
-this by checking Raft's invariants: entry terms start at 1 and neither decrease nor jump by more
-than 2**32, and the term and commit index of hard states never decrease.
+The CRC covers a record's data but not its type. An entry without data has the same encoding as a
+hard state. A flipped bit in the type can therefore turn such an entry into a hard state, or the
+reverse, without failing the CRC check. The reader detects this by checking Raft's invariants: entry
+terms start at 1 and neither decrease nor jump by more than 2**32, and the term and commit index of
+hard states never decrease.
 
 Reading modifies nothing, so tools can read the WAL of a running member. The caller chooses the
 start position and truncates any torn tail.
@@ -51,8 +52,9 @@ from petcd.storage.wal_segment import (
 from petcd.storage.wal_tail import corruption_at
 from petcd.wire.hot import DecodeError, parse_raft_entry
 
-# A term grows by one per election, so no real term jumps by this much. Such a value is the vote (a
-# 64-bit member ID) of a hard state record that was misread as an entry.
+# The reader treats an entry as corrupt if its term exceeds the term of the last hard state by more
+# than this. Real terms grow by one per election. Such a jump occurs when a hard state record is
+# misread as an entry: its vote, a 64-bit member ID, is then taken for the term.
 _TERM_JUMP: Final = 1 << 32
 # A start index greater than any real index, so that the reader retains no entries.
 _BEYOND: Final = 1 << 64

@@ -9,8 +9,9 @@ Iteration stops at the end of the file, at a frame (a record's length prefix) of
 first invalid record. It reports where and why it stopped, and the ``wal_tail`` module decides
 whether that is corruption.
 
-etcd has padded records to 8 bytes since 3.0. Later versions kept appending to unpadded segments, so
-unpadded records are accepted up to the first padded one.
+etcd has padded records to 8 bytes since 3.0. After an upgrade, etcd appended padded records to a
+segment that began with unpadded ones. Unpadded records are therefore accepted, but only before the
+segment's first padded record.
 
 Source: etcd's naming and framing.
 """

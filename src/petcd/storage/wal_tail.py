@@ -77,8 +77,9 @@ def _is_torn(data: bytes, offset: int, content: int, is_unpadded: bool) -> bool:
     border = min(stop, start - start % SECTOR_BYTES + SECTOR_BYTES)
     if not any(data[start:border]):
         return True
-    # The part of the record in its first sector is not all zeros, so that sector reached the disk.
-    # Assume that the next sector reached the disk too, unless it is all zeros.
+    # Find `arrived`, the offset up to which the record's bytes can be trusted. The record's first
+    # sector reached the disk, because the record has non-zero bytes in it. Assume that the next
+    # sector reached the disk too, unless it is all zeros.
     arrived = content if any(data[border : border + SECTOR_BYTES]) else border
     if not _may_start_record(data[start : min(arrived, content, start + _HEAD_BYTES)], size):
         return False

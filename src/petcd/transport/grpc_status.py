@@ -69,7 +69,8 @@ _TIMEOUT_UNITS: Final = {
     ord("n"): 1e-9,
 }
 _TIMEOUT_S_MAX: Final = 292.0 * 365 * 86400
-"""grpc-go clamps timeouts to the range of an int64 of nanoseconds."""
+"""The longest timeout, about 292 years. It matches grpc-go, which stores timeouts as an int64 of
+nanoseconds and reduces longer ones to that maximum."""
 _PLAIN: Final = frozenset(range(0x20, 0x7F)) - {0x25}
 
 

@@ -42,7 +42,8 @@ increases it by 1."""
 
 
 class HpackError(ValueError):
-    """A connection error: the block is malformed or, if `too_large` is set, exceeds a limit."""
+    """A header block is malformed or, if `too_large` is set, exceeds a decoder limit. The HTTP/2
+    connection must close."""
 
     def __init__(self, why: str, too_large: bool = False) -> None:
         super().__init__(why)

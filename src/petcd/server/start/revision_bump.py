@@ -60,7 +60,8 @@ def bump_revision(buckets: Iterator[Bucket], bump: int) -> Iterator[Bucket]:
         if name == KEY_BUCKET:
             yield name, longer(chunks)
         elif name == META_BUCKET:
-            # The key bucket sorts first and has been read, so `bumped` has its final value.
+            # Buckets arrive in name order, so the key bucket has already been read. Reading it set
+            # `bumped` to the final revision, which is recorded here as the compaction revision.
             assert KEY_BUCKET < META_BUCKET
             rows = dict(row for chunk in chunks for row in chunk)
             rows[SCHEDULED_COMPACT] = row_key(bumped, 0)

@@ -2,10 +2,10 @@
 
     SERVER span "etcdserverpb.KV/Put"   rpc.system, rpc.service, rpc.method, rpc.grpc.status_code
 
-Spans are recorded by a second router, which sits in front of the router that dispatches calls to
-the gRPC services. If a client sends `traceparent`, that header decides whether the call is sampled.
-A sampled call is wrapped in a `TracedCall`, and any other call is passed on unchanged. If tracing
-is disabled, the second router is not installed.
+A `Router` dispatches calls to the gRPC services. To record spans, a second router receives each
+call first and then passes it on. If a client sends `traceparent`, that header decides whether the
+call is sampled. A sampled call is wrapped in a `TracedCall`, and any other call is passed on
+unchanged. If tracing is disabled, the second router is not installed.
 """
 
 from __future__ import annotations
@@ -28,7 +28,8 @@ _FAULTS: Final = frozenset(
 
 
 class Span(Protocol):
-    """A recorded span. `end` takes the gRPC status code, and a message for a server error."""
+    """The tracing span of one sampled call. `end` takes the call's gRPC status code and, if that
+    code counts as a server error, the error message."""
 
     def end(self, code: int, fault: str) -> None: ...
 
@@ -64,7 +65,8 @@ def _handle(method: Method, tracer: Tracer, call: Call, *body: bytes) -> None:
 
 
 class TracedCall:
-    """Wraps a call for its handler, and ends the span when the call ends."""
+    """A wrapper around a sampled gRPC call, which the handler receives in place of the call itself.
+    The wrapper ends the call's tracing span when the call ends."""
 
     call: Call
     _span: Span | None
@@ -87,7 +89,8 @@ class TracedCall:
 
     def _left(self, close: Callable[[], Any] | None = None) -> None:
         """End the span because the client disconnected or the call's deadline expired."""
-        # Calls through the JSON gateway have no `code` attribute.
+        # A gRPC call stores its final status in `code`. A call that came through the JSON gateway
+        # has no such attribute, so its span ends as CANCELLED.
         code = getattr(self.call, "code", 0)
         self.ended(code or status.CANCELLED, self.call.text if code else "")
         if close is not None:

@@ -45,7 +45,8 @@ RESPONSE_BYTES_MAX = 16 << 20
 """The largest response body that `fetch` and `post` accept. Member lists and errors take only
 hundreds of bytes."""
 KEEPALIVE_S = 30
-"""TCP keepalive period for quiet watches and streams, as in etcd."""
+"""The TCP keepalive period, as in etcd. Keepalive probes detect a dead peer on a connection that
+carries no data for a long time, such as an idle watch."""
 SOCKET_BUFFER_BYTES = 256 << 10
 """A sender waits while more than this many bytes of a request body are unsent."""
 
@@ -105,7 +106,8 @@ class _BufferingSink:
 
 
 class Stream:
-    """A GET whose response streams into a sink until `close`."""
+    """A GET request in progress. Its response is passed to a `ResponseSink` as it arrives, until
+    the caller calls `close`."""
 
     def __init__(self, client: HttpClient, url: str, request: bytes, sink: ResponseSink) -> None:
         self._client = client

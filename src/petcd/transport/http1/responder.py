@@ -101,8 +101,9 @@ def status_line(status: int) -> bytes:
 
 
 class Http1Output:
-    """The part of a server connection that a responder uses: the output buffer, and the properties
-    of the current request that decide the framing."""
+    """The base class of an HTTP/1.1 server connection, with the state that `Http1Responder` needs
+    to write a response. It holds the output buffer and the properties of the current request, such
+    as the HTTP version, that decide how the response is framed."""
 
     __slots__ = (
         "_idle",

@@ -20,8 +20,8 @@ from petcd.transport.limits import HTTP_HEADER_BYTES_MAX
 
 _STATUS_LINE = re.compile(rb"HTTP/1\.([01]) (\d{3})(?: [\t\x20-\x7e\x80-\xff]*)?")
 _ENDLESS = 1 << 62
-"""The body size limit, which is effectively infinite because a stream may stay open for years.
-Callers enforce their own limits."""
+"""The size limit that this parser applies to a response body. It is effectively infinite, because a
+streamed response may stay open for years. Callers enforce their own limits."""
 
 
 class ExchangeFailed(Exception):

@@ -109,8 +109,9 @@ class Http1ServerEngine(Http1Output):
         self.open_sink: SinkOpener | None = None
         self.now = 0.0
         self.lingers = False
-        """Whether the client may still be sending when the connection closes. The driver must then
-        keep reading for a while, or a TCP reset could destroy the response."""
+        """Whether the client may still be sending when the server closes the connection. If so, the
+        code that owns the socket must keep reading for a while. Closing a socket with unread input
+        causes a TCP reset, which could make the client lose the response."""
         self.draining = False
         self.wants_input = True
         self.write_paused = False
@@ -271,8 +272,8 @@ class Http1ServerEngine(Http1Output):
         assert self.open_sink is not None
         self.method = line.method
         self.minor = line.minor
-        # If `open_sink` responds immediately, the request body remains unread, so the connection
-        # cannot be reused.
+        # `open_sink` may reject the request by responding immediately. The request body would then
+        # remain unread, so assume for now that the connection must close after the response.
         self.close_after = True
         responder = Http1Responder(self)
         request = self._request(line, section, b"")

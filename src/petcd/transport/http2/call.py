@@ -268,8 +268,8 @@ def no_date() -> bytes:
 
 
 class Http2Dispatcher(Http2Responses):
-    """The part of a server connection that `Call` objects use. It runs handlers, and delays new
-    calls while too much output is unsent."""
+    """The base class of an HTTP/2 server connection, with the methods that `Call` objects need. It
+    runs the handler of each call, and delays new calls while too much output is unsent."""
 
     __slots__ = (
         "common_name",

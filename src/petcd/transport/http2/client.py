@@ -67,8 +67,9 @@ acknowledgement is sent with the next call. There is no delay if data is waiting
 credit. Without the delay, the server would send a new PING for each short call, and the client
 would have to wake up for two more packets: the PING and its acknowledgement."""
 _NEVER: Final = b"\xff" * 5
-"""A placeholder for `head_start` and `end_start` while no response is cached. No valid frame starts
-with these bytes, so the fast path's comparison always fails."""
+"""The value of `head_start` and `end_start` while no response is cached. `receive` compares
+incoming bytes with those two attributes to recognize a repeat of the cached response. No valid
+frame starts with this value, so the comparison always fails."""
 
 
 class Http2ClientEngine(CallSender):
@@ -386,8 +387,8 @@ class Http2ClientEngine(CallSender):
         fields = decode_block(self.decoder, block)
         if changes != self.decoder.changes or len(self.heads) >= HEADER_CACHE_ENTRIES_MAX:
             self.heads.clear()
-            # The fast path must forget its saved header blocks too: after a change to the HPACK
-            # table, the same bytes may decode to different headers.
+            # Also forget the cached response that `receive` compares incoming bytes with. After a
+            # change to the HPACK table, the same bytes may decode to different headers.
             self.head_start = self.end_start = _NEVER
         if changes == self.decoder.changes and len(block) <= HEADER_CACHE_BLOCK_BYTES_MAX:
             self.heads[block] = fields
@@ -396,7 +397,8 @@ class Http2ClientEngine(CallSender):
     def _on_response(self, call: ClientCall, fields: list[Field]) -> None:
         if first(fields, b":status")[:1] == b"1":
             return  # an interim response; the final response follows
-        # `self.heads` caches one list per block, so comparing identity is enough
+        # Skip validation if these are the headers that were last found valid (`good_head`). `is`
+        # suffices, because the cache `self.heads` returns the same list for the same bytes.
         if fields is not self.good_head:
             rejection = _http_rejection(fields)
             if rejection is not None:

@@ -74,8 +74,8 @@ class ClientCall(MessageStream):
         self.on_headers: Callable[[], Any] | None = None
         self.on_end: Callable[[], Any] | None = None
         self.waiter: Any = None
-        """An optional future that is completed when the call ends. It is faster than an `on_end`
-        callback."""
+        """An optional future that is completed when the call ends. A caller that only awaits the
+        end of the call should set this future, which costs less than an `on_end` callback."""
 
     def send(self, body: bytes, last: bool = False) -> None:
         """Send a request message. If `last` is true, also tell the server that no more messages
@@ -146,7 +146,8 @@ class ClientCall(MessageStream):
 
 
 class CallSender(Http2Connection):
-    """The part of a client connection that a `ClientCall` uses: sending messages and cancelling."""
+    """The base class of a client connection, with the methods that a `ClientCall` needs to send
+    messages and to cancel itself."""
 
     __slots__ = ("max_message_bytes", "waiting")
 

@@ -13,10 +13,11 @@ never raises. On a protocol violation it queues GOAWAY and sets `error` and `clo
 (the code that owns the socket) then writes the remaining output and closes the socket.
 
 Each stream has a flow-control window of `stream_window` bytes, which is refilled as data is
-consumed. A message that is longer than the window borrows credit for all its remaining bytes from a
-reserve of `RESERVE_BYTES`, which the connection's streams share in FIFO order. The reserve bounds
-the memory used by incomplete messages. Because a message gets all its credit in one grant, partly
-received messages cannot block each other.
+consumed. A message that is longer than the window needs extra credit. The connection has a reserve
+of `RESERVE_BYTES` for this, and lends each such message enough credit for all its remaining bytes.
+If the reserve is used up, streams wait for it in FIFO order. The reserve bounds the memory used by
+incomplete messages. Because a message gets all its credit in one grant, partly received messages
+cannot block each other.
 
 This module has no socket and no clock: the driver passes in the current time as `now`. Source: RFC
 9113.
@@ -260,9 +261,10 @@ class Http2Connection(Http2Output):
                 raise Http2Error(f.FLOW_CONTROL_ERROR, "initial window too large")
             grown = value > self.peer_window
             self.peer_window = value
-            # The loop below visits every stream, which is expensive if there are many. To limit
-            # abuse, count this frame as one additional control frame for every 16 streams, so that
-            # the peer reaches the limit `IDLE_FRAMES_MAX` sooner.
+            # The loop below visits every stream, so a peer could waste CPU time by repeating this
+            # setting. `idle_frames` counts the peer's control frames against the limit
+            # `IDLE_FRAMES_MAX`. Add one for every 16 streams, so that such a peer reaches the limit
+            # sooner.
             self.idle_frames += len(self.streams) >> 4
             for stream in self.streams.values():
                 sender = stream.sender

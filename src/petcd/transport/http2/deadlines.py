@@ -15,8 +15,12 @@ from petcd.transport.http2.stream import DONE, Stream
 
 
 class Deadlines:
-    """The deadlines of one connection. Every open call with a deadline is either in the heap or has
-    a stream ID above `_seen`, the newest ID that `expire` has scanned."""
+    """Finds the calls on one connection whose deadline has passed.
+
+    `expire` adds the deadlines of new calls to a heap, and stores the highest stream ID that it has
+    examined in `_seen`. An open call with a deadline is therefore either in the heap, or has a
+    stream ID above `_seen` and will be added by the next `expire`.
+    """
 
     __slots__ = ("_heap", "_seen", "armed")
 

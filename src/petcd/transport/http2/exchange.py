@@ -178,8 +178,9 @@ class Exchanges:
     of requests are served per event-loop iteration.
 
     Responses from earlier iterations may still be unsent. They delay new requests only if their
-    total size exceeds the connection's output limit. Waiting for all of them could deadlock,
-    because a client may send more requests before it reads any response.
+    total size exceeds the connection's output limit. If new requests had to wait until every
+    earlier response was sent, the connection could deadlock, because a client may send more
+    requests before it reads any response.
     """
 
     __slots__ = ("_budget", "_engine", "_left_bytes", "_waiting")

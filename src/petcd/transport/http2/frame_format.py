@@ -92,7 +92,8 @@ SETTING: Final = Struct(">HI")
 
 
 class Http2Error(Exception):
-    """A connection error. GOAWAY carries `code`, with `reason` as its debug data."""
+    """An error that closes the whole HTTP/2 connection. The GOAWAY frame sent to the peer has
+    `code` as its error code and `reason` as its debug data."""
 
     def __init__(self, code: int, reason: str) -> None:
         super().__init__(f"{reason} (HTTP/2 error {code})")
