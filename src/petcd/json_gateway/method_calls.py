@@ -33,8 +33,11 @@ class HttpResponse(NamedTuple):
 
 
 class Watch(NamedTuple):
-    """A watch to open. If `has_missed` is true, the stream first notifies the client that it has
-    missed events."""
+    """The result of an HTTP request that opens a watch instead of getting a single response.
+
+    If `has_missed` is true, the event stream begins with a notice that the client has missed
+    events.
+    """
 
     wanted: WatchCreateRequest
     has_missed: bool = False

@@ -21,8 +21,8 @@ from urllib.parse import urlsplit
 from petcd.transport.http import Header, HttpRequest
 
 ANY: Final = "*"
-# Matches the hosts that DNS rebinding cannot use, which are therefore always allowed: IP addresses,
-# single-label names, and names whose suffix cannot be publicly registered.
+# Matches the Host names that an attacker cannot use for DNS rebinding: IP addresses, single-label
+# names, and names whose suffix cannot be publicly registered. Such hosts are always allowed.
 _OWN_HOST: Final = re.compile(
     r"[\d.]+|\[[\da-f:.%]+\]|[^.]+\.?|.*\.(localhost|local|internal|svc|test)\.?", re.IGNORECASE
 )

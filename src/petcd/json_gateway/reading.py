@@ -60,8 +60,9 @@ class InvalidMessage(ValueError):
 class OddNumber:
     """A JSON number that was not converted to `int`, stored as its source text.
 
-    Either the number is not an integer, or the JSON contains an integer that is too long for Python
-    to parse.
+    This form is used for every number that is not an integer. If a JSON document contains an
+    integer that is too long for Python to parse, all integers in that document are stored in this
+    form too.
     """
 
     __slots__ = ("text",)

@@ -131,7 +131,8 @@ BLOCKING_PATHS: Final = frozenset((PREFIX + "lock/lock", PREFIX + "election/camp
 
 
 class Route(NamedTuple):
-    """The gRPC method of a path, and the JSON field descriptions of its request and response."""
+    """Describes one gateway URL path: the gRPC method that serves it, and the JSON form of that
+    method's request and response."""
 
     method: Method
     request: Shape

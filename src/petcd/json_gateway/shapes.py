@@ -105,7 +105,8 @@ class Row:
 class Shape:
     """The fields of a message, indexed by name (.proto and lowerCamelCase) and by wire tag.
 
-    `zeros` maps field numbers to the JSON that plain mode writes for absent fields.
+    `zeros` maps each field number to the JSON of that field's zero value. Plain mode (petcd's text
+    variant of the gateway) writes these values for fields that are absent from a response.
     """
 
     __slots__ = ("by_name", "by_tag", "is_header", "is_pair", "is_plain", "name", "zeros")

@@ -126,7 +126,7 @@ class JsonStream(StreamCall):
         self._text, self._pos = "", 0
         """The buffered JSON input, and the position of the next request in it."""
         self._is_last = False
-        """True if no more input follows `_text`."""
+        """True if `_text` holds the end of the client's input, so no more will arrive."""
         self._has_all = False
         """True once the handler has received every request."""
         self._has_opened = self._is_feeding = False

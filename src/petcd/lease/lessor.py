@@ -23,8 +23,9 @@ Invariants:
 * A renewal does not update the heap that orders the leases by expiry. A lease's deadline in the
   heap may therefore be earlier than its real expiry, but never later. `expired` corrects the
   deadline when it becomes due. A renewal thus takes O(1), and a grant or revoke takes O(log n).
-* `promote` and `demote` do not compute an expiry for each lease. After a promotion, a lease gets
-  its new expiry lazily: on first access, or in batches in `expired`.
+* `promote` and `demote` do not compute an expiry for each lease. After a promotion, a lease's new
+  expiry is computed when the lease is first accessed, or by `expired`, which handles a batch of the
+  remaining leases per call.
 
 The lessor does not propose entries, delete keys or read a clock; times are parameters, in monotonic
 seconds. The caller must confirm that this member is still the leader before it proposes a
@@ -62,9 +63,9 @@ RETRY_INTERVAL_S = 3.0
 # As in etcd, the leader checkpoints a lease's remaining TTL to the Raft log at this interval, if
 # the TTL is longer than the interval.
 CHECKPOINT_INTERVAL_S = 300.0
-# Bounds the work of one call of `expired` or `checkpoints_due`: the maximum number of leases that
-# the call examines without returning them. Examining one lease takes 2 to 4 us when there are
-# 100,000 leases.
+# Limits the work of one call of `expired` or `checkpoints_due`. This is the maximum number of
+# leases that the call may examine and find to need no action. Examining one lease takes 2 to 4 us
+# when there are 100,000 leases.
 EXAMINED_MAX = 1_000
 
 _NEVER = float("inf")
@@ -96,7 +97,9 @@ class _Lease:
     def __init__(self, ttl_s: int, remaining_s: int) -> None:
         self.ttl_s = ttl_s
         self.remaining_s = remaining_s  # the checkpointed remaining TTL, or 0 for none
-        self.checkpoint_due = False  # returned by `checkpoints_due` but not yet applied
+        # True if `checkpoints_due` has selected this lease for a checkpoint of its remaining TTL,
+        # and that checkpoint's Raft entry has not been applied yet.
+        self.checkpoint_due = False
         self.expiry_s = _NEVER
         self.epoch = 0
         self.keys: set[bytes] | None = None  # most leases have no key or one key
@@ -149,12 +152,17 @@ class Lessor:
         self._persist_checkpoints = persist_checkpoints
         self._leases: dict[int, _Lease] = {}
         self._primary = False
-        # Counts the calls of `promote`. If a lease's `epoch` is lower than this count, its expiry
-        # time has not been computed since the latest call.
+        # Counts the calls of `promote`, which runs when this member becomes the leader. If a
+        # lease's `epoch` is lower than this count, the lease's expiry time has not been recomputed
+        # since the latest call.
         self._epoch = 0
         self._promoted_s = 0.0
-        self._start_s = 0.0  # when TTLs start to run: promotion time plus `extend_s`
-        self._without_expiry: list[int] = []  # IDs that may have no expiry since the last promotion
+        # The time from which a new leader counts the TTLs of existing leases: the time of the
+        # `promote` call plus its `extend_s` (the election timeout).
+        self._start_s = 0.0
+        # The IDs of leases whose expiry time may not have been recomputed yet since this member
+        # became the leader.
+        self._without_expiry: list[int] = []
         self._spread: ExpirySpread | None = None
         self._expiries = Deadlines()
         self._checkpoints = Deadlines()

@@ -14,7 +14,10 @@ differs: etcd sorts all leases, which stalls a member that has a million of them
 
 
 class ExpirySpread:
-    """Assigns expiry times under a per-second limit. Call `place` once for each lease."""
+    """Assigns lease expiry times so that only a limited number of leases expire in any one second.
+
+    Call `place` once for each lease.
+    """
 
     __slots__ = ("_counts", "_later", "_per_second_max")
 
@@ -22,7 +25,8 @@ class ExpirySpread:
         assert per_second_max > 0, per_second_max
         self._per_second_max = per_second_max
         self._counts: dict[int, int] = {}
-        self._later: dict[int, int] = {}  # full second -> next second to try for spare capacity
+        # Maps each second that has reached its limit of expiries to the next second to try.
+        self._later: dict[int, int] = {}
 
     def place(self, expiry_s: float) -> float:
         """Reserve a time for one lease's expiry, and return that time.

@@ -65,9 +65,10 @@ CLUSTER_MEMBER_ATTR_SET: Final = 1301
 
 Outcome = object
 REJECTIONS: Final = (MvccError, LeaseError, V2Rejected, AuthError, NoSpace, ClusterCorrupt)
-# A member caches the decoded transactions that it proposes until it applies them. The first
-# constant is the cache's size limit, which is larger than one batch of proposals. The second is the
-# overhead that is added to each transaction's size when it is counted against that limit.
+# A member caches the decoded transactions that it proposes until it applies them.
+# REMEMBERED_BYTES_MAX is the cache's size limit, which is larger than one batch of proposals. The
+# constant after it is a fixed overhead that each cached transaction is charged in addition to its
+# own size.
 REMEMBERED_BYTES_MAX: Final = 16 << 20
 REMEMBERED_OVERHEAD_BYTES: Final = 2_000
 

@@ -94,12 +94,13 @@ class V2NotWritable(RequestError):
 
 
 class MemberTooOld(RequestError):
-    """A member's version is too old for a cluster with authentication enabled.
+    """Authentication is enabled or is being enabled, but a member's version is too old to enforce
+    it.
 
-    Such a member skips permission checks on apply, so it would apply writes that the other members
-    reject. `version` is the old member's version, or "" if that member does not respond. `is_found`
-    is true if authentication was already enabled when the old member was discovered. In that case
-    the member that raises this error must exit.
+    The old member skips permission checks when it applies Raft entries, so it would apply writes
+    that the other members reject. `version` is the old member's version, or "" if that member does
+    not respond. `is_found` is true if authentication was already enabled when the old member was
+    discovered. In that case the member that raises this error must exit.
     """
 
     def __init__(self, name: str, version: str, *, is_found: bool = False) -> None:

@@ -89,8 +89,8 @@ class Member:
         self._first_commit_term = 0
         self._was_leader = False
         self.leader_changes = 0
-        # Counts the applied entries, except puts that were applied in bulk. Bulk puts change only
-        # keys, so while this count is unchanged, no entry has changed leases, users, alarms or
+        # Counts the applied Raft entries, except puts that were applied in bulk, which change only
+        # keys. If this count has not changed, then neither have the leases, users, alarms or
         # membership.
         self.others_applied = 0
         # The time at which this member learned of the current leader. While there is no leader, it
@@ -267,8 +267,8 @@ class Member:
             run = applier.apply_run(entries, position) if data and data[0] == PUT_TAG else None
             if run:
                 outcomes += run
-                # Each put creates one revision, so the revision grew by the number of entries
-                # applied.
+                # Each put entry creates exactly one revision, so the increase in the store's
+                # revision equals the number of entries just applied.
                 position += self.store.revision - revision
                 continue
             position += 1

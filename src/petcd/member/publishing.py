@@ -1,7 +1,8 @@
-"""The message that publishes a petcd member's attributes: etcd's message plus one field.
+"""The Raft request with which a petcd member publishes its name and client URLs to the cluster.
 
-etcd ignores the extra field and never writes it, so the field shows which members run petcd. This
-matters because petcd keeps v2 and v3 data in one store, whereas etcd keeps them separate.
+It is etcd's request plus the field `petcd_version`. etcd ignores that field and never writes it, so
+the field shows which members run petcd. This matters because petcd keeps v2 and v3 data in one
+store, whereas etcd keeps them separate.
 """
 
 from __future__ import annotations

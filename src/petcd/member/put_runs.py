@@ -22,14 +22,16 @@ PUT_TAG: Final = 0x22  # Protobuf tag of InternalRaftRequest.put.
 # The cache of parsed puts is keyed by the entry's bytes. Entries longer than this take more time to
 # hash than to parse, so they are not cached.
 KNOWN_BYTES_MAX: Final = 1024
-# Size limits of the two caches of parsed puts: the number of single puts, and the bytes of batched
-# puts. Each limit is enough for several batches of proposals. A full cache is cleared, so proposals
-# that are never committed do not accumulate.
+# Parsed puts are cached from proposal until apply, in two caches. These constants limit the number
+# of puts in the cache of single puts, and the bytes in the cache of batches. Each limit is enough
+# for several batches of proposals. A full cache is cleared, so proposals that are never committed
+# do not accumulate.
 KNOWN_MAX: Final = 10_000
 BATCHED_BYTES_MAX: Final = 8 << 20
 
-# (request ID, key, value). Typed as variable-length so that mypyc does not unbox and rebuild the
-# tuple at each step.
+# A parsed put that has no lease or options: (request ID, key, value). The tuple is typed as
+# variable-length so that the mypyc compiler does not unpack and rebuild it whenever it is passed
+# on.
 PlainPut = tuple[Any, ...]
 
 
@@ -55,7 +57,8 @@ class _Batch:
 
 
 class PutRuns:
-    """Applies consecutive puts in the Raft log to one store in bulk.
+    """Applies a sequence of consecutive put entries from the Raft log to the store in one
+    operation.
 
     Only puts without a lease and without options such as `prev_kv` are applied this way.
     """
@@ -63,7 +66,8 @@ class PutRuns:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._known: dict[bytes, PlainPut] = {}
-        self._batches: dict[bytes, _Batch] = {}  # Keyed by the first entry's bytes.
+        # Cached batches of proposed puts, keyed by the data of each batch's first Raft entry.
+        self._batches: dict[bytes, _Batch] = {}
         self._batched_bytes = 0
 
     def remember(self, data: bytes, put: PlainPut) -> None:

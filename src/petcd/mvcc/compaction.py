@@ -29,10 +29,10 @@ Invariant: a compaction never deletes a row that a read in progress still needs.
 its revision, and rows are deleted only up to ``space.trim_revision()``, which is at most the lowest
 pinned revision. The compaction continues when the reader releases the pin.
 
-A failed call of ``Compactor.step`` leaves rows in the backend that are no longer in the index.
-Every later call therefore raises the same error. Otherwise only the caller that happened to run the
-failing step, such as a HashKV request, would see the error, and the member would continue with the
-leftover rows.
+A failed call of ``Compactor.step`` leaves rows in the backend that are no longer in the index. The
+compactor therefore remembers the error and raises it again on every later call. If it did not, only
+the caller that happened to run the failing step, such as a HashKV request, would see the error, and
+the member would keep running with the leftover rows.
 
 The caller decides when to call ``step``. Compaction does not return disk space to the file system.
 
@@ -63,9 +63,9 @@ from petcd.mvcc.revision import (
 # Limits the work of one `Compactor.step`: the number of index queue entries that it processes plus
 # the rows that it deletes. Each entry or row costs 2 to 4 us.
 SLICE_WORK: Final = 400
-# The maximum number of one key's rows that are deleted for one entry of the compaction's work
-# queue. The queue has an entry for every row to delete, so later entries delete the key's remaining
-# rows.
+# The maximum number of rows of a single key that compaction deletes while it processes one entry of
+# its work queue. No rows are left behind: the queue has an entry for every row to delete, so later
+# entries delete the key's remaining rows.
 KEY_ROWS_MAX: Final = 64
 # The number of compaction hashes to retain, as in etcd.
 HASHES_MAX: Final = 10

@@ -5,7 +5,8 @@ row up to the requested revision R, in order. Let C be the compact revision. Two
 excluded, so that the hash does not depend on whether a member has finished compacting:
 
 * Rows at or below C that a compaction at R would delete, because their key was written again at or
-  before R. If no key at all exists at R, these rows are included, as in etcd.
+  before R. As an exception copied from etcd, these rows are included if the store has no keys at
+  revision R.
 * A tombstone exactly at C, which older etcd versions delete and newer versions retain.
 
 The hash is a pure function of the rows in the key bucket. It is computed in time slices and may run

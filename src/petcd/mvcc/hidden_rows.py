@@ -25,7 +25,10 @@ from petcd.mvcc.revision import Change
 
 
 class HiddenRows:
-    """The hidden rows of one keyspace, indexed by key."""
+    """The rows that the v2 API wrote for its own bookkeeping and that v3 clients must not see.
+
+    The rows are indexed by key.
+    """
 
     __slots__ = ("live", "revisions")
 

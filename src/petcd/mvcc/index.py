@@ -46,7 +46,8 @@ from typing import Final
 from petcd.mvcc.sorted_keys import SortedKeys
 from petcd.mvcc.turnover import Turnover
 
-# (create revision, version, main, sub, key)
+# The index entry for one version of a key: (create revision, version, main revision, sub revision,
+# key).
 Entry = tuple[int, int, int, int, bytes]
 
 RECORD_BYTES: Final = 16

@@ -84,7 +84,8 @@ class KeySpace:
         self.index = KeyIndex()
         self.hidden = HiddenRows()
         self.revision = 1  # the revision of an empty store
-        self.compact_revision = -1  # nothing compacted yet; clients see this number in HashKV
+        # -1 until the first compaction. Clients see this value in HashKV responses.
+        self.compact_revision = -1
         self.lease_of: dict[bytes, int] = {}
         self.changes: list[Change] = []
         self.pins: list[int] = []

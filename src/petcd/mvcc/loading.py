@@ -5,7 +5,8 @@ key, create revision, version and lease of each KeyValue are decoded.
 
 `snapshot restore --bump-revision` writes a row with an empty value as a placeholder for the store's
 starting revision. As in etcd, that row is indexed under the empty key, which no client can request.
-No write can supersede the row, so it survives compaction as it does in etcd, and the hashes match.
+No write can supersede the row, so it survives compaction as it does in etcd, and petcd's HashKV
+result matches etcd's.
 
 The store's revision is set to the revision of the last row, or to the compact revision if that is
 higher. The compact revision can be higher because the newest rows may have been tombstones that the
@@ -112,7 +113,7 @@ def created_key(kv: bytes, varint_bytes: int) -> bytes:
     # reads a byte inside the mod revision's varint, where every byte but the last is above 127.
     if not kv:
         return b""
-    create = kv[1] + 3  # offset of the create revision (field 2), if the key is short
+    create = kv[1] + 3  # offset of the create revision (field 2), for a key under 128 bytes
     mod = create + varint_bytes + 1
     tail = mod + varint_bytes  # offset of the version (field 4)
     size = len(kv)

@@ -24,8 +24,9 @@ from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterable, Iterator
 from typing import Final
 
-# The number of keys in a run (a block of adjacent keys) after a split. Sorting a run of twice this
-# size takes about 0.3 ms.
+# Keys are stored in blocks of adjacent keys, called runs, and a run that grows too large is split.
+# This is the number of keys per run after a split. Sorting a run of twice this size takes about 0.3
+# ms.
 RUN_KEYS: Final = 512
 GROUP_RUNS: Final = 32
 # If a block has at most this many unsorted new keys, each is inserted by binary search. That is

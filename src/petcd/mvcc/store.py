@@ -530,7 +530,8 @@ class Store:
             while not self._compactor.is_trimmed(compacted):
                 if not self._compactor.step():
                     # The compaction is recorded as finished, yet rows that it should have deleted
-                    # remain. The data is corrupt, so compute the hash, which will reveal that.
+                    # remain, so the data is corrupt. Stop waiting and compute the hash anyway: it
+                    # will differ from the other members' hashes.
                     break
                 yield
             exists_any = yield from exists_any_steps(space, revision)

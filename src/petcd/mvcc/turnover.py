@@ -6,7 +6,7 @@ deleted key of the range, for every page.
 
 Invariant: the records are in revision order, and include every creation and deletion after the
 revision of the first record. The first record may be a placeholder with an empty key, which only
-marks that revision.
+marks the revision at which recording began.
 
 Overwrites of existing keys are not recorded, and the records are not persisted.
 """
@@ -14,7 +14,8 @@ Overwrites of existing keys are not recorded, and the records are not persisted.
 from collections import deque
 from typing import Final
 
-# Scanning this many records takes about a millisecond.
+# The maximum number of key creations and deletions that are remembered. Scanning this many records
+# takes about a millisecond.
 RECORDS_MAX: Final = 10_000
 
 CreatedAndDeleted = tuple[set[bytes], set[bytes]]

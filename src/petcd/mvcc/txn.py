@@ -326,7 +326,8 @@ def _is_write(op: RequestOp) -> bool:
 
 
 class _Run:
-    """Executes a transaction whose branches are chosen and checked.
+    """Executes a transaction after its comparisons have selected the operations and those
+    operations have been checked for errors.
 
     ``sub`` counts the changes and ``done`` counts the operations started. ``budget_keys`` and
     ``budget_bytes`` are how much the transaction may still read while it is applied. Ranges that

@@ -111,7 +111,10 @@ def _parts(piece: Piece) -> list[bytes]:
 
 
 class TxnReading:
-    """A response whose reads are complete. ``parts`` encode all fields except the header."""
+    """A transaction's response after all of its range reads have completed.
+
+    ``parts`` holds the encoded TxnResponse without its header field.
+    """
 
     __slots__ = ("parts", "revision")
 
@@ -130,8 +133,9 @@ class TxnReading:
 class TxnResult:
     """The result of a transaction.
 
-    ``revision`` is the store's revision afterwards. ``unread`` lists the deferred reads that
-    `steps` must complete for the response.
+    ``revision`` is the store's revision after the transaction. ``unread`` lists the reads that were
+    too large to perform while the transaction was applied. `steps` performs them to complete the
+    response.
     """
 
     __slots__ = ("_response", "revision", "succeeded", "unread")

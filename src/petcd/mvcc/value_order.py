@@ -23,7 +23,8 @@ from petcd.slices import SLICE_BYTES
 SLICE_VALUES = 250
 
 ValueOf = Callable[[Entry], bytes]
-Run = list[Entry]  # in reverse order, so that pop() returns the next entry
+# A sorted batch of entries, stored in reverse so that pop() returns the next entry to merge.
+Run = list[Entry]
 
 
 def sort_by_value(
@@ -49,7 +50,8 @@ def _ascending(
     Only that part of each sorted batch is kept for the merge.
     """
     runs: list[Run] = []
-    firsts: list[tuple[bytes, int]] = []  # a heap of (first value, run number)
+    # A heap with one item per sorted run: (the run's smallest value, its index in `runs`).
+    firsts: list[tuple[bytes, int]] = []
     read: list[tuple[bytes, Entry]] = []
 
     def end_run() -> None:

@@ -9,8 +9,8 @@ three parts:
 Invariants:
 
 * All events of one revision are sent in one response, unless the watcher requested fragments.
-* A response with several revisions ends at the next revision boundary after it exceeds
-  EVENTS_BYTES_MAX, so that it fits gRPC's default limit of 4 MiB.
+* Once the events in a response exceed EVENTS_BYTES_MAX, no further revision is added to it. This
+  keeps a response with several revisions within gRPC's default limit of 4 MiB.
 
 Source: fragments follow etcd's server/etcdserver/api/v3rpc/watch.go.
 """

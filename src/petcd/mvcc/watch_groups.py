@@ -143,7 +143,9 @@ class Topic:
     def __init__(self) -> None:
         self.members: dict[int, dict[Watcher, None]] = {}
         self.size = 0
-        self.hits: list[int] = []  # indexes into the list of changes being matched
+        # The changes to deliver to these watchers, as indexes into the list of changes that was
+        # passed to `WatcherGroup.match`.
+        self.hits: list[int] = []
 
     def add(self, watcher: Watcher) -> None:
         """Add a watcher that is not in this topic."""
@@ -160,9 +162,10 @@ class Topic:
 
 
 class WatcherGroup:
-    """Watchers that have all received their events up to the same revision, indexed by key.
+    """A set of watchers that have all received their events up to the same revision.
 
-    ``position`` is the next revision to deliver to them. ``WatchHub`` maintains it.
+    The watchers are indexed by the key or range that they watch. ``position`` is the next revision
+    to deliver to them. ``WatchHub`` maintains it.
     """
 
     __slots__ = ("_exact", "_ranges", "position", "prev_kv_count", "size")
@@ -223,7 +226,7 @@ class WatcherGroup:
         ranges = self._ranges if len(self._ranges) else None
         touched: list[Topic] = []
         deliveries = 0
-        revision = 0  # the revision of the last hit
+        revision = 0  # the revision of the last change that matched a watcher
         for index, change in enumerate(changes):
             topic = exact.get(change.key)
             if ranges is None:

@@ -19,16 +19,18 @@ bookmarkable):
   position is `notified_revision + 1` for a synced watcher, the cohort's `position` for a watcher in
   a cohort, and the watcher's own `next_revision` otherwise. The position never decreases, and it is
   preserved when the watcher changes state.
-* All changes reach `notify` in order and without gaps, unless `skip_to` announces a gap.
+* All changes reach `notify` in order and without gaps, unless the hub is told through `skip_to`
+  that some revisions were skipped.
 * If events are compacted before a watcher receives them, the watcher is cancelled with a response
   that reports the compact revision. Events are never skipped silently.
 * The hub buffers no events, so memory use depends on the number of watchers, not on their lag.
 * One `catch_up_step` reads at most SLICE_CHANGES changes, rounded up to a complete revision, and
   delivers at most about DELIVERIES_MAX events.
 
-The hub has no timers or loops: after the `on_unsynced` callback, the server calls `catch_up_step`
-until it returns False. Each stream's sink (`WatchSink`) handles flow control. As in etcd, events
-are sent as soon as they are applied, without waiting for the backend commit.
+The hub has no timers or background tasks. When watchers fall behind, it calls the server's
+`on_unsynced` callback, and the server then calls `catch_up_step` until that returns False. Each
+stream's sink (`WatchSink`) handles flow control. As in etcd, events are sent as soon as they are
+applied, without waiting for the backend commit.
 
 Source: the behaviour follows server/mvcc/watchable_store.go of etcd 3.5.33. Cohorts are specific to
 petcd.
@@ -56,18 +58,22 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.slices import SLICE_BYTES
 from petcd.wire.hot import watch_response
 
-# The number of changes that one `catch_up_step` reads, which takes 1 to 3 ms. The number is lower
-# than history.CHUNK_ROWS (the rows per backend read), so that each call reads the backend only
-# once.
+# The number of changes that one `catch_up_step` call reads. Reading them takes 1 to 3 ms. The
+# number is lower than history.CHUNK_ROWS (the rows per backend read), so that each call reads the
+# backend only once.
 SLICE_CHANGES: Final = 250
-# Deliveries (events times watchers) per `catch_up_step`. A delivery costs 0.1 to 0.3 us.
+# The approximate limit on deliveries per `catch_up_step` call. A delivery is one event sent to one
+# watcher, and costs 0.1 to 0.3 us.
 DELIVERIES_MAX: Final = 10_000
 DELIVERIES_UNLIMITED: Final = 1 << 62
-# Watchers cancelled per `catch_up_step` because of a compaction. Each costs about 1 us.
+# The maximum number of watchers that one `catch_up_step` call cancels because the events they need
+# were compacted. Cancelling one costs about 1 us.
 ENDED_MAX: Final = 1_000
-# Bytes buffered for one stream before its sink's readiness is checked again.
+# Once this many bytes of responses are buffered for a watch stream, the hub passes them to the
+# stream's sink (its sending side) and checks whether the sink can accept more.
 FLUSH_BYTES: Final = 64 * 1024
-# As in etcd: the default --max-request-bytes plus 512 KiB of gRPC overhead.
+# The size above which a watch response is split, if the watcher requested fragments. As in etcd, it
+# is the default --max-request-bytes plus 512 KiB of gRPC overhead.
 FRAGMENT_BYTES: Final = 1536 * 1024 + 512 * 1024
 
 
@@ -116,8 +122,9 @@ class WatchHub:
         self._synced = WatcherGroup(0)
         self._cohorts: SortedDict[int, WatcherGroup] = SortedDict()
         self._future: SortedDict[int, dict[Watcher, None]] = SortedDict()
-        # The next revision of the cohort (group of unsynced watchers) that `catch_up_step` served
-        # last.
+        # Round-robin cursor for `catch_up_step`, which serves one cohort (group of unsynced
+        # watchers) per call. After serving a cohort, it stores here the next revision that this
+        # cohort needs.
         self._last_served = 0
         self._signalled = False
 

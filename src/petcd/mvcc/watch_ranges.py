@@ -21,8 +21,9 @@ from __future__ import annotations
 
 from typing import Final, Generic, TypeVar
 
-# The maximum number of different prefix lengths that get their own dict. Each length adds a dict
-# lookup of about 0.1 us to every query, whereas a search of a small tree takes 1 to 2 us.
+# Prefix watches are indexed in one dict per prefix length. This is the maximum number of such
+# dicts; prefixes of other lengths go into an interval tree. Each dict adds about 0.1 us to every
+# query, whereas a search of a small tree takes 1 to 2 us.
 PREFIX_LENGTHS_MAX: Final = 16
 
 T = TypeVar("T")

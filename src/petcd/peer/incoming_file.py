@@ -3,9 +3,9 @@
 The data is written to `tmp<random>.snap.db` in the snapshot directory. That file is then fsynced
 and renamed to its final name, and the directory is fsynced.
 
-Writing deliberately fails while the disk still has some free space, because a full disk would leave
-no space for the WAL, which makes the member exit. A temporary file left by a crash has the suffix
-`.snap.db`, so the member finds and removes it at its next start.
+The write is aborted before it can fill the disk, because a member exits if it has no space for its
+WAL. A temporary file left by a crash has the suffix `.snap.db`, so the member finds and removes it
+at its next start.
 
 Every method may block, so callers run the methods on a worker thread. `discard` may be called while
 another method is running.

@@ -70,10 +70,11 @@ _routes: dict[tuple[int, int], bytes] = {}
 
 
 class Route:
-    """The receiver and sender IDs of the messages from one peer, and their encoding.
+    """Caches the receiver and sender IDs of one peer's Raft messages, as numbers and as encoded
+    bytes.
 
-    An encoded ID usually takes ten bytes, and all messages of a stream have the same two IDs, so
-    the decoder compares the bytes instead of parsing them.
+    All messages of a stream have the same two IDs, and an encoded ID usually takes ten bytes. The
+    decoder therefore compares each message with the cached bytes instead of parsing the IDs again.
     """
 
     __slots__ = ("end", "prefix", "sender", "to")

@@ -58,8 +58,8 @@ from petcd.transport.tls.contexts import ClientTls
 TICKS_PER_TIMEOUT = 10
 """How many times per read timeout the streams are checked for inactivity."""
 REMOTES_MAX = 64
-"""The most "remotes" whose URLs are stored. A remote is a member that has contacted this member but
-is not yet a known peer. etcd has no limit."""
+"""The maximum number of "remotes" whose URLs are stored. A remote is a member that has contacted
+this member but is not yet a known peer. etcd has no limit."""
 
 
 class PeerNetwork:
@@ -83,8 +83,8 @@ class PeerNetwork:
         self.client = HttpClient(dial_timeout_s, tls)
         self.counters = NetworkCounters(identity.member_id)
         self.flush_writes: Callable[[], None] | None = None
-        """Called at the end of `send` to make the peer listener write its buffered stream data to
-        the sockets immediately."""
+        """Called at the end of `send`. It makes the peer port's HTTP listener write the buffered
+        Raft messages to its sockets immediately."""
         self.on_removed: Callable[[], None] = lambda: None
         """Called, possibly many times, when a peer reports that this member was removed."""
         self.context = Context(

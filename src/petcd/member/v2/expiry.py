@@ -1,8 +1,8 @@
 """Tracks the absolute expiration times of v2 nodes, indexed by the ID of each node's lease.
 
 Each node with a TTL is attached to its own lease, so that v3 clients see a lease and snapshots
-include that lease. The lease does not trigger the expiry, and is granted for longer than the node's
-TTL. Instead, as in etcd, the leader proposes a SYNC entry that carries its current time, and
+include that lease. The lease is granted for longer than the node's TTL, so it is not what makes the
+node expire. As in etcd, the leader proposes a SYNC entry that carries its current time, and
 applying that entry deletes every node that has expired by that time. All members thus remove the
 same nodes in the same order, and a leader change does not extend any TTL.
 

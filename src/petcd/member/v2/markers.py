@@ -10,9 +10,10 @@ parent directories. Such a revision is recognized by this pattern of keys and va
     /a/b/file  value
 
 The backfill writes a note for each such revision. It runs only once, and the key `petcdNoted` in
-the `meta` bucket records that it has run. If the file was later overwritten and its original
-version compacted, the pattern no longer matches. The markers of that revision then stay visible to
-v3 clients, like any key that a v3 client might have put.
+the `meta` bucket records that it has run. It misses a revision if the file (`/a/b/file` above) has
+since been overwritten and its original version compacted, because the pattern then no longer
+matches. The markers of that revision then stay visible to v3 clients, like any key that a v3 client
+might have put.
 
 Revisions that already have a note are skipped. This module only writes notes; the store hides the
 markers from v3 clients.

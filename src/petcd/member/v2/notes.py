@@ -125,8 +125,10 @@ class Notes:
 
     def __init__(self, backend: Buckets) -> None:
         self._backend = backend
-        self._newest = sys.maxsize  # Upper bound of the revisions that have a note.
-        self._trimmed = 0  # Compact revision at the last `trim_steps` in this process.
+        self._newest = sys.maxsize  # No revision above this one has a note.
+        # The store's compact revision when `trim_steps` last removed obsolete notes. It is 0 until
+        # the first removal after startup.
+        self._trimmed = 0
 
     def load(self) -> None:
         """Find the newest revision that has v2 metadata, so that `get` can return None for later

@@ -7,8 +7,8 @@
 
 Paths are bytes, begin with a slash, and have no empty, "." or ".." component. The root is "/". A
 key that is not such a path (binary, without a leading slash, or with an empty component) has no
-node. v2 neither lists nor watches such a key, and only counts it when checking whether a directory
-is empty.
+node. v2 neither lists nor watches such a key, but a directory that contains one is not considered
+empty.
 """
 
 import re

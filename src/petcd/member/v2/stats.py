@@ -17,7 +17,10 @@ OPERATIONS: Final = (
 
 
 class StoreStats:
-    """Success and failure counts per operation. Writes are counted on every member."""
+    """The number of successes and failures of each v2 operation.
+
+    Every member counts a write when it applies it, whichever member received the request.
+    """
 
     __slots__ = (
         "_fail",

@@ -62,8 +62,8 @@ from petcd.wire.lease import LeaseRevokeRequest
 from petcd.wire.v2hot import parse_plain_set
 from petcd.wire.v2request import Request
 
-# For an unsupported method, `apply` returns this error instead of raising it, so that every member
-# rejects the entry and continues.
+# The error message for a v2 request with an unsupported method. `apply` returns the error instead
+# of raising it, so that every member rejects the Raft entry and keeps running.
 _UNKNOWN_METHOD: Final = "v2 method {} is not served"
 
 

@@ -80,10 +80,11 @@ class V2Watch:
         self.ended = False
         # Events below this revision were not requested or have been delivered.
         self.next_revision = since
-        # A v3 transaction can produce several events in one revision. This is the number of events
-        # of `next_revision` to skip because the client already has them. After a long poll has
-        # received its event, this is instead the number of events delivered from that event's
-        # revision, so that the client's next poll can skip them. It is 0 if that revision cannot
+        # A v3 transaction can produce several events in one revision, but a long poll returns only
+        # one event. Until the watcher delivers an event, `told` is the number of events of
+        # `next_revision` to skip because the client already has them. After a long poll has
+        # received its event, `told` is the number of events that the client now has from that
+        # event's revision, so that its next poll can skip them. It is 0 if that revision cannot
         # have more events for this watcher.
         self.told = told
         self.history: Iterator[tuple[int, Iterator[Change]]] | None = None
