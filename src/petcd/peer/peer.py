@@ -6,10 +6,10 @@
              neither is open -> pipeline
 ```
 
-The peer opens the two streams on which this member sends. For the opposite direction, two
-StreamReaders connect to the peer and read its messages. The pipeline sends each message as a
-separate POST request. Each peer also has a SnapshotUploader and a Prober. As in etcd, a MsgApp uses
-the message stream if the append stream is not open.
+This member sends on two streams, both of which the peer opens with an HTTP request. For the
+opposite direction, two StreamReaders connect to the peer and read its messages. The pipeline sends
+each message as a separate POST request. Each peer also has a SnapshotUploader and a Prober. As in
+etcd, a MsgApp uses the message stream if the append stream is not open.
 """
 
 from __future__ import annotations

@@ -132,7 +132,7 @@ class SnapshotUploader:
             file.close()
 
     def _failed(self, url: str, message: Message, size_bytes: int, error: Exception) -> None:
-        # If the peer rejected the snapshot, it is still reachable.
+        # A rejection is a response from the peer, so it does not mean that the peer is unreachable.
         if not isinstance(error, PeerRejected):
             self._picker.unreachable(url)
             self._status.deactivate("post", "sendMsgSnap", error)

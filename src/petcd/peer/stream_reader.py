@@ -20,7 +20,8 @@ from petcd.transport.http1.client import Stream, Unreachable
 from petcd.transport.http1.response import ResponseHeaders
 
 DIAL_EVERY_S = 0.1
-"""The minimum interval between two dials of a stream, as in etcd."""
+"""The minimum interval, in seconds, between two attempts to open a stream to the peer. etcd uses
+the same value."""
 ERROR_BODY_BYTES_MAX = 1024
 """The maximum number of bytes retained from the body of an error response."""
 

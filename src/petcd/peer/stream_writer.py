@@ -16,12 +16,14 @@ from petcd.transport.http import HttpResponder
 
 _APP = MessageType.APP
 STREAM_BYTES_MAX = 16 << 20
-"""The limit of queued bytes per stream. etcd queues 4096 messages of any size."""
+"""The maximum number of unsent bytes that one stream may queue. etcd limits the number of messages
+instead, to 4096, regardless of their size."""
 
 
 class StreamWriter:
-    """Sends one stream of Raft messages to one peer. It can send only while the peer has an open
-    stream request, whose response was passed to `attach`."""
+    """Sends one stream of Raft messages to one peer. The peer opens the stream with an HTTP
+    request, and the caller passes the response to `attach`. Messages can be sent only while that
+    response is open."""
 
     def __init__(
         self, context: Context, peer_id: int, kind: StreamKind, status: PeerStatus

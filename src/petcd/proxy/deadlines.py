@@ -12,9 +12,8 @@ from __future__ import annotations
 from petcd.transport.grpc_status import CANCELLED, DEADLINE_EXCEEDED, UNAVAILABLE
 
 CLOCK_ERROR_S = 0.002
-"""How many seconds too early the proxy's computed deadline for a call can be, compared with the
-caller's true deadline. The error arises because the event loop's clock may have only millisecond
-resolution."""
+"""The proxy may compute a call's deadline up to this many seconds earlier than the caller's true
+deadline, because the event loop's clock may have only millisecond resolution."""
 MEMBER_MARGIN_S = 0.02
 """Extra time added to the timeout that is sent to a member, so that the proxy's timer normally ends
 the call first. The margin also covers members whose timers fire slightly early."""

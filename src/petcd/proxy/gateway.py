@@ -30,8 +30,8 @@ from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import WILDCARDS, bind_tcp
 
 DIAL_TIMEOUT_S = 5.0
-"""An endpoint that does not accept a connection within this time has failed. etcd waits for the
-operating system's timeout, which takes minutes."""
+"""The gateway treats an endpoint as failed if it does not accept a connection within this many
+seconds. etcd waits for the operating system's timeout instead, which takes minutes."""
 KEEPALIVE_S = 15
 """The TCP keepalive interval. etcd's gateway uses this value, which is Go's default."""
 SOCKET_BUFFER_BYTES = 256 << 10
@@ -136,8 +136,8 @@ class _Client(_Side):
 
 
 class Gateway:
-    """A gateway on one address. Create inside a running event loop; call `start` and `stop` once
-    each."""
+    """A TCP gateway that listens on one address. Create it inside a running event loop, and call
+    `start` and `stop` once each."""
 
     def __init__(
         self, *, remotes: Sequence[Remote], host: str, port: int, retry_delay_s: float, log: Log

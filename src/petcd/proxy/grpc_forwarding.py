@@ -11,9 +11,9 @@ flow-control window. The deadline is forwarded as described in `deadlines`, and 
 either side ends the call on the other side. Only messages of the methods in `rewritings` are
 modified.
 
-The client's messages are buffered (up to `REPLAY_BYTES_MAX`) until a member starts to respond, so
-that a call that one member certainly did not process can be replayed to the next member. Any other
-failure is returned to the client.
+The client's messages are buffered (up to `REPLAY_BYTES_MAX`) until a member starts to respond. If
+the call fails and the proxy is certain that the member did not process it, the proxy replays these
+messages to the next member. Any other failure is returned to the client.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class GrpcProxySettings:
     dialing: DialSettings = DIALLING
     tls: ProxyTls = PLAIN
     files: Tls | None = None
-    """The TLS settings with which the proxy's internal `AsyncClient` connects to members."""
+    """The TLS settings that the proxy's own `AsyncClient` uses to connect to members."""
     metrics_url: str = ""
     """An additional URL that serves `/metrics` and `/health`."""
     namespace: bytes = b""

@@ -38,7 +38,8 @@ from petcd.transport.http1.response import ExchangeFailed, ResponseHeaders
 GATHERED_BYTES_MAX = 64 << 10
 """Responses with a Content-Length up to this size are buffered and sent whole."""
 UNSENT_BYTES_MAX = 256 << 10
-"""The proxy stops reading from the member while more than this is queued for the client."""
+"""The proxy stops reading a member's response while more than this many bytes are waiting to be
+sent to the client."""
 _REPEATABLE = frozenset(("GET", "HEAD", "OPTIONS"))
 _WITHOUT_BODY = (204, 304)
 _WRITTEN_BY_US = (b"content-length", b"date")

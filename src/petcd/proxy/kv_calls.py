@@ -2,7 +2,7 @@
 
 | call | handling |
 | --- | --- |
-| Range, serializable | served from the cache if the entry is recent enough for this client |
+| Range, serializable | served from the cache, unless expired or older than what the client saw |
 | Range | forwarded; the response is cached for serializable reads |
 | Put, DeleteRange, Txn | forwarded; the written keys are evicted before and after the write |
 | all of these, with `--experimental-leasing-prefix` | see `leasing` |

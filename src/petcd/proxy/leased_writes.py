@@ -31,7 +31,8 @@ from petcd.wire.kv import (
 )
 
 WAIT_S_MIN, WAIT_S_MAX = 0.005, 0.2
-"""The backoff between write attempts, which gives the owning proxy time to release the key."""
+"""The minimum and maximum backoff, in seconds, between attempts to write a key that another proxy
+owns. The wait gives that proxy time to release the key."""
 Write = tuple[bytes, bytes]
 
 
@@ -56,9 +57,9 @@ class LeasedWrite:
         self._writes = list(dict.fromkeys(writes))
         self._on_response = on_response
         self._known: dict[Write, int] = {}
-        """For each written range, the revision at which this proxy last saw that no other proxy
-        owned a key in the range. The write's comparison fails only for ownership keys created after
-        that revision."""
+        """For each key range that this operation writes, the latest revision at which no other
+        proxy was known to own a key in that range. The transaction that wraps the write fails its
+        comparison only if an ownership key was created after that revision."""
         self._touched: list[tuple[bytes, Owned]] = []
         self._wait_s = WAIT_S_MIN
         self._try()

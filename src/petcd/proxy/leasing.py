@@ -11,12 +11,12 @@ bypasses them.
 
 Invariants:
 
-* A key is served from the cache only while the proxy's lease has certainly not expired, no write to
-  the key is in flight through this proxy, and the value was read from a member after the last
-  write.
-* If a write gets no response, the proxy gives up ownership of the written keys. Each write is
-  conditional on no newer ownership key existing, so a delayed write has no effect once the key has
-  been acquired again.
+* A key is served from the cache only if three conditions hold: the proxy's lease is known to be
+  still valid, no write to the key is in flight through this proxy, and the cached value was read
+  from a member after the last write.
+* If a write gets no response, the proxy gives up ownership of the written keys. Each write runs in
+  a transaction that fails if a newer ownership key exists. A delayed write therefore has no effect
+  once a proxy has acquired the key again.
 * The proxy does not own keys that have a lease, because lease expiry deletes such keys without a
   write through a proxy. The proxy does not own nonexistent keys either, because the Lock and
   Campaign RPCs create keys without checking ownership.
@@ -69,13 +69,15 @@ REVOKED_S = 2.0
 """How long the proxy waits before it tries again to acquire a key that it lost or failed to
 acquire. The wait limits load, because every attempt is a write to the cluster."""
 RESPONSE_S_MAX = 10.0
-"""If the response to the transaction that acquires a key takes longer than this many seconds, the
-proxy releases the key immediately. A writer may have revoked the ownership during that time, and
-`_lost`, which records revocations, may already have evicted its entry for the key."""
+"""The longest time, in seconds, that acquiring a key may take. If the acquiring transaction takes
+longer, the proxy releases the key immediately, because it can no longer be sure that it owns the
+key: a writer may have revoked the ownership, and the record of that revocation in `_lost` may
+already have been evicted."""
 OWNED_MAX = 10_000
 LOST_MAX = 100_000
-"""The maximum number of keys for which the proxy remembers losing ownership. The same limit applies
-to the keys that the proxy failed to acquire."""
+"""The maximum number of entries in `Leasing._lost`, which records the keys that the proxy has
+stopped owning. The same limit applies to `Leasing._refused`, which records the keys that it failed
+to acquire."""
 
 OnResponse = Callable[[bytes, str], None]
 
@@ -99,11 +101,11 @@ class Sender(Protocol):
 
 
 class Owned:
-    """The state of an owned key.
+    """The cache state of a key that this proxy owns.
 
     `since` is the revision at which this proxy acquired the key. `response` is the cached result,
-    or None if the key must be read from a member. `writes` counts the writes that have started, and
-    `in_flight` the writes that are still in flight.
+    or None if the key must be read from a member. `writes` counts all writes to the key that this
+    proxy has started, and `in_flight` counts those that have not finished yet.
     """
 
     __slots__ = ("header", "in_flight", "response", "since", "writes")
@@ -117,7 +119,11 @@ class Owned:
 
 
 class Leasing:
-    """The keys that one proxy owns. `client` uses the same namespace as the proxy's clients."""
+    """The leasing cache: tracks the keys that this proxy owns and serves reads of them.
+
+    `client` is the proxy's own connection to the cluster. It uses the same key namespace as the
+    applications that connect to the proxy.
+    """
 
     def __init__(self, sender: Sender, client: AsyncClient[bytes], prefix: bytes, log: Log) -> None:
         self.sender = sender
@@ -128,9 +134,9 @@ class Leasing:
         self._time = asyncio.get_running_loop().time
         self._lease: AsyncLease | None = None
         self._lost: OrderedDict[bytes, tuple[int, float]] = OrderedDict()
-        """Maps each key that this proxy has stopped owning to (revision, time at which the proxy
-        noticed the loss). If the proxy acquired the key at or before that revision, it no longer
-        owns the key."""
+        """Maps each key that this proxy has stopped owning to (revision of the loss, time at which
+        the proxy noticed the loss). Any acquisition of the key at or before that revision is no
+        longer valid."""
         self._refused: OrderedDict[bytes, float] = OrderedDict()
         """For each key, the time at which this proxy last failed to acquire it. Entries are dropped
         after `REVOKED_S`, because clients can read an unlimited number of distinct keys."""
@@ -138,8 +144,8 @@ class Leasing:
         self._releases: set[asyncio.Task[None]] = set()
         self._task: asyncio.Task[None] | None = None
         self._end: Callable[[], None] = _nothing
-        """Cancels the watch on the ownership keys, which makes `_own` drop all owned keys and
-        revoke the lease."""
+        """A callback that cancels the watch on the ownership keys. When that watch ends, the `_own`
+        method drops all owned keys and revokes the lease."""
 
     # -- the lease -------------------------------------------------------------------------------
 

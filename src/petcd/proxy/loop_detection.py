@@ -1,9 +1,9 @@
 """Detects endpoints that point back to the proxy or gateway itself.
 
-A proxy that forwards to itself would open connections endlessly for a single request. A target is
-the process itself if the process listens on the target's port, and the target's host resolves to
-the listen address. If the process listens on a wildcard address such as 0.0.0.0, every IP address
-of this machine counts as the listen address.
+A proxy that forwards to itself would open connections endlessly for a single request. A target
+address counts as this process if the process listens on the target's port, and the target's host
+resolves to the listen address. If the process listens on a wildcard address such as 0.0.0.0, every
+IP address of this machine counts as the listen address.
 """
 
 from __future__ import annotations

@@ -30,7 +30,8 @@ class DialSettings(NamedTuple):
 
     timeout_s: float | None = None
     keepalive_s: float = KEEPALIVE_S
-    """The proxy pings a member that has sent nothing for this long while calls are open."""
+    """While calls to a member are open, the proxy pings that member if it has sent nothing for this
+    many seconds."""
     keepalive_timeout_s: float = KEEPALIVE_TIMEOUT_S
     pings_idle: bool = False
     """Whether the proxy also pings while no calls are open."""

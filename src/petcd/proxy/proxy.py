@@ -1,7 +1,7 @@
 """Proxy mode (etcd's v2 proxy): serves a client port for a cluster without being a member.
 
 ```
-  HTTP/1.1 and plain HTTP/2  -> HttpForwarding --+
+  HTTP/1.1, non-gRPC HTTP/2  -> HttpForwarding --+
   gRPC                       -> GrpcForwarding --+--> Upstreams: members' client URLs
                                     refresh -----^    (fetched from a member periodically)
 ```
@@ -40,9 +40,9 @@ CONFIG_PATH = "/v2/config/local/proxy"
 IDLE_CONNECTIONS_MAX = 128
 """The maximum number of idle HTTP/1.1 connections to one member, as in etcd's proxy."""
 EAGER_BELOW_S = 30.0
-"""While the proxy knows no members, it fetches the member list every `EAGER_S` seconds instead of
-at the configured refresh interval. This applies only if the configured interval is at least this
-many seconds."""
+"""The shortest configured refresh interval, in seconds, for which the proxy retries early. With an
+interval at least this long, a proxy that knows no members yet fetches the member list every
+`EAGER_S` seconds instead of waiting for the next refresh."""
 EAGER_S = 1.0
 STOP_GRACE_S = 1.0
 
@@ -66,7 +66,10 @@ class ProxySettings:
 
 
 class Proxy:
-    """The v2 proxy. Call `start` and `stop` once each. `cors` returns a request's CORS headers."""
+    """The server for proxy mode (etcd's v2 proxy). Call `start` and `stop` once each.
+
+    The `cors` callback returns the CORS headers to add to the response to a request.
+    """
 
     def __init__(
         self,

@@ -22,8 +22,8 @@ ENTRIES_MAX = 2048
 RESPONSE_BYTES_MAX = 256 << 10
 """Larger responses are not cached, which limits the cache to 512 MiB."""
 AGE_S = 1.0
-"""The maximum age of an entry, and therefore how long a write that bypasses this proxy can stay
-invisible. etcd's proxy has no limit."""
+"""The maximum age of a cache entry, in seconds. After a write that bypasses this proxy, the cache
+can return the old value for at most this long. etcd's proxy has no limit."""
 WRITES_KEPT = 1024
 CLIENTS_MAX = 20_000
 """The maximum number of clients for which the cache tracks the highest revision seen. The value
@@ -38,7 +38,8 @@ class CacheKey(NamedTuple):
 
 
 class CacheEntry(NamedTuple):
-    """A cached response. `range_end` is empty for a single key."""
+    """A cached Range response. `key` and `range_end` are the range that was read; `range_end` is
+    empty if a single key was read."""
 
     message: bytes
     revision: int
@@ -62,8 +63,9 @@ class RangeCache:
         """
         self._writes: deque[tuple[bytes, bytes]] = deque(maxlen=WRITES_KEPT)
         self.written = 0
-        """The number of writes so far. Callers save this value when they send a read and pass it to
-        `add`, which then detects the writes made since."""
+        """The number of writes that have passed through the proxy. A caller saves this count when
+        it sends a read, and later passes the count to `add`. `add` uses it to find the writes that
+        were made while the read was in flight."""
         self._seen: OrderedDict[str, int] = OrderedDict()
 
     def __len__(self) -> int:

@@ -29,10 +29,12 @@ from petcd.wire.codec import DecodeError
 
 NO_LEADER = "etcdserver: no leader"
 RETRIED = frozenset((CANCELLED, INTERNAL, UNAVAILABLE, UNKNOWN))
-"""The status codes with which a member ends a stream when it stops or has no leader."""
+"""The gRPC status codes after which the stream reconnects. A member ends a stream with one of these
+codes when it shuts down or has no leader."""
 WAIT_S_MIN, WAIT_S_MAX = 0.05, 1.0
-"""The minimum and maximum backoff, in seconds, before the stream tries all members again after none
-of them worked. The backoff doubles each time, and is reset when a member responds."""
+"""The minimum and maximum backoff, in seconds. After failing on every member, the stream waits for
+the backoff before it tries them again. The backoff doubles each time, and is reset when a member
+responds."""
 
 
 class StreamOwner(Protocol):

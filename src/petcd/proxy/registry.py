@@ -25,7 +25,10 @@ DEREGISTER_TIMEOUT_S = 1.0
 
 
 class Registry:
-    """The proxies registered under one prefix. `client` uses the proxy's namespace."""
+    """Registers this proxy under a key prefix, and tracks the other proxies registered there.
+
+    `client` must add the proxy's `--namespace` prefix, if any, to its keys.
+    """
 
     def __init__(
         self, client: AsyncClient[bytes], *, prefix: str, address: str, ttl_s: int, log: Log

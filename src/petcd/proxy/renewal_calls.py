@@ -108,7 +108,8 @@ class _SharedStream:
         self._member = member
         self._clients: set[_Client] = set()
         self._asked: dict[int, list[_Client]] = {}
-        """For each lease, the clients that wait for the renewal in flight."""
+        """For each lease ID, the clients that are waiting for the response to the renewal that has
+        already been sent to the member."""
         self._next: dict[int, list[_Client]] = {}
         """For each lease, the clients that wait for the next renewal, because their requests
         arrived while a renewal was in flight."""

@@ -10,7 +10,8 @@ Rewriter = Callable[[bytes], bytes]
 
 
 class Rewriting(NamedTuple):
-    """The rewriters for one method's requests and responses."""
+    """The two functions that modify one gRPC method's messages as the proxy forwards them: one for
+    requests and one for responses."""
 
     request: Rewriter
     response: Rewriter

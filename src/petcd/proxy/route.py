@@ -17,7 +17,8 @@ RESPONSE_TIMEOUT_S = 5.0
 
 
 class Route:
-    """The members that one call has not tried yet."""
+    """The failover state of one forwarded call: the members to which the proxy has not yet tried to
+    send it."""
 
     __slots__ = ("_connections", "_left", "_tried", "_upstreams", "url")
 

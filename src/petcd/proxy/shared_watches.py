@@ -15,12 +15,12 @@ Invariants:
 
 * A client watch receives every event once and in order. Its `position` is the next revision to
   deliver, and older events are filtered out.
-* The stream to the member may be lost at any time. `opened` then recreates every watch from its
-  position, possibly on another member.
+* The stream to the member may be lost at any time. After reconnecting, possibly to another member,
+  the proxy recreates every watch from its position (see `SharedWatches.opened`).
 * Members respond to create requests in the order in which they were sent.
-* The proxy keeps no watch on the member that starts at a future revision, because the member would
-  then ignore progress requests for the whole stream. The proxy recreates such a watch at the
-  current revision, and discards the events before the client's `position`.
+* If a watch starts at a future revision, the member ignores progress requests for the whole stream.
+  The proxy therefore recreates such a watch at the current revision, and discards the events before
+  the client's `position`.
 
 `reconnecting_stream` handles the connection to the member, and `watch_clients` handles the clients'
 streams.
@@ -49,7 +49,8 @@ _WATCH_ID_TAG = b"\x10"
 
 
 class Selection(NamedTuple):
-    """The events that a watch selects. Watches with equal selections can be merged."""
+    """The key range and options that determine which events a watch receives. Watches with equal
+    selections can be merged."""
 
     key: bytes
     range_end: bytes
@@ -123,7 +124,7 @@ class SharedResponse:
 
 
 class MemberWatch:
-    """A watch on the member.
+    """A watch that the proxy has created on a member, on behalf of one or more client watches.
 
     `position` is the next revision expected from the member, or 0 to start at the current revision.
     `is_caught_up` is True once the watch is known to have caught up with the current revision.
@@ -214,8 +215,8 @@ class SharedWatches:
         self._is_open = True
         self._creating.clear()
         for watch in self._watches.values():
-            # Resume at the lowest revision that a client still needs, because older revisions may
-            # have been compacted.
+            # Skip ahead to the lowest revision that any of this watch's clients still needs,
+            # because older revisions may have been compacted.
             first = min([client.position for client in watch.clients])
             watch.position = max(watch.position, first)
             self._create(watch, watch.position)

@@ -19,12 +19,13 @@ from petcd.transport.http2.client_call import ClientCall
 
 
 class UnaryForwarder:
-    """A unary call with failover. The constructor starts the call.
+    """Forwards one unary call to a member, with failover. The constructor starts the call.
 
-    `on_response` receives the response and the member's URL, and must complete the client's call.
-    `last` is a member to try only if no other member responds. `on_no_response` is called if there
-    is no response, in which case a member may still have processed the request. If `on_no_response`
-    returns True, it is responsible for ending the client's call.
+    The `on_response` callback receives the response and the member's URL, and must complete the
+    client's call. `last` names a member that is tried only if no other member responds. The
+    `on_no_response` callback runs if no response arrives, in which case a member may still have
+    processed the request. If `on_no_response` returns True, it is responsible for ending the
+    client's call.
     """
 
     __slots__ = (

@@ -1,8 +1,9 @@
 """Tracks which members' client URLs are available, and orders them for each client.
 
-Each client connection gets a stable order of members. The client therefore uses one member, and
-reads its own writes, for as long as that member is healthy. When a member fails, only the clients
-that used it switch members, and they are spread across the remaining members (rendezvous hashing).
+Each client connection tries the members in its own fixed order. The client therefore uses one
+member, and reads its own writes, for as long as that member is healthy. When a member fails, only
+the clients that used it switch members, and they are spread across the remaining members
+(rendezvous hashing).
 
 A failed member is skipped for `failure_wait_s`, even if the member list is refreshed in the
 meantime.

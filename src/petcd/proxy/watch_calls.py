@@ -33,7 +33,8 @@ _CREDENTIALS = (b"token", b"authorization")
 
 
 class Sharing(NamedTuple):
-    """The key that decides which clients share a stream."""
+    """The lookup key for shared watch streams. Clients share a stream if they are routed to the
+    same member and have the same credentials."""
 
     member: str
     credentials: tuple[Field, ...]
@@ -59,7 +60,8 @@ class WatchCalls:
         self._saw = saw
         self._streams: dict[Sharing, _SharedStream] = {}
         self._joined_events = 0
-        """The number of responses that coalescing saved on streams that have since closed."""
+        """The number of watch responses that members did not have to send because watches were
+        coalesced. This total covers only the streams that have already closed."""
 
     def watch(self, call: Call) -> None:
         """Attach a new Watch call to its shared stream, opening that stream if necessary."""
@@ -101,12 +103,10 @@ class _SharedStream:
         self._on_end = on_end
         self._time = asyncio.get_running_loop().time
         self._report_no_leader_at: float | None = None
-        """The event loop time from which clients that require a leader get the "no leader" error.
-
-        The value is None while a member serves the stream. It becomes infinity when no member is
-        reachable, and stays so until a member serves the stream again. During that time, clients
-        wait instead of failing.
-        """
+        """The event loop time at which the proxy starts sending the "no leader" error to clients
+        that require a leader. The value is None while a member serves the stream. If no member is
+        reachable, the value is infinity until a member serves the stream again, so that clients
+        wait instead of failing."""
         self._stream: ReconnectingStream = ReconnectingStream(
             upstreams=calls.upstreams,
             connections=calls.connections,

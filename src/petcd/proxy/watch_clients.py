@@ -26,8 +26,8 @@ from petcd.wire.header import ResponseHeader
 from petcd.wire.watch import WatchCreateRequest, WatchRequest, WatchResponse
 
 QUEUED_BYTES_MAX = 1 << 20
-"""The size of a stream's send buffer at which its watches are paused. Members use the same limit.
-"""
+"""The proxy pauses a client's watches when this many bytes are waiting to be sent on the client's
+stream. Members use the same limit."""
 REASON_DUPLICATE_ID = "mvcc: duplicate watch ID provided on the WatchStream"
 _STATUS_PREFIX = re.compile(r"\Arpc error: code = \w+ desc = ")
 _STALE_CREDENTIALS = (
@@ -71,7 +71,7 @@ class ClientWatch:
         self.asked_id = request.watch_id
         self.watch_id = NO_WATCH_ID
         self.is_cancelled = False
-        """Whether the client cancelled the watch before the member created it."""
+        """Whether the client asked to cancel the watch while the member was still creating it."""
         self.is_created = False
         self.is_over = False
         self.source: MemberWatch | None = None

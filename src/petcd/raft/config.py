@@ -80,8 +80,8 @@ class Config:
         self.applied = applied
         self.async_storage_writes = async_storage_writes
         self.max_size_per_msg = max_size_per_msg
-        # If both options are 0, use 1 byte. A limit of 0 bytes would prevent any entry from being
-        # applied.
+        # If `max_committed_size_per_ready` and `max_size_per_msg` are both 0, use 1 byte. A limit
+        # of 0 bytes would prevent any entry from being applied.
         self.max_committed_size_per_ready = max_committed_size_per_ready or max_size_per_msg or 1
         self.max_uncommitted_size = max_uncommitted_size or NO_LIMIT
         self.max_inflight_msgs = max_inflight_msgs

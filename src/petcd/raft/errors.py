@@ -77,7 +77,8 @@ class ConfChangeCorrupt(RaftError):
 
 
 class InvariantBroken(AssertionError):
-    """A bug or a corrupt log. Never caught, so the process exits."""
+    """An internal Raft invariant was violated, which indicates a bug or a corrupt log. This
+    exception is never caught, so the process exits."""
 
 
 def broken(text: str) -> NoReturn:

@@ -13,10 +13,12 @@ NONE: Final = 0
 transfer."""
 
 LOCAL_APPEND_THREAD: Final = (1 << 64) - 1
-"""Target of `STORAGE_APPEND` messages (asynchronous storage writes)."""
+"""The pseudo node ID to which Raft addresses `STORAGE_APPEND` messages when asynchronous storage
+writes are enabled."""
 
 LOCAL_APPLY_THREAD: Final = (1 << 64) - 2
-"""Target of `STORAGE_APPLY` messages (asynchronous storage writes)."""
+"""The pseudo node ID to which Raft addresses `STORAGE_APPLY` messages when asynchronous storage
+writes are enabled."""
 
 NO_LIMIT: Final = (1 << 64) - 1
 """A byte limit that means "unlimited". If a limit has this value, Raft does not compute entry sizes

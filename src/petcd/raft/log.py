@@ -10,9 +10,9 @@
 * The term of `first_index - 1`, the last entry covered by the snapshot, can also be looked up.
 
 `max_applying_size` limits the bytes that were passed to the application but not yet reported as
-applied. At the limit, no more entries are returned for applying. This module only compares entries
-with the log to find matches and conflicts. Its callers decide which node may append entries and
-when an entry is committed.
+applied. At the limit, no more entries are returned for applying. This module finds where incoming
+entries match or conflict with the log, but makes no protocol decisions. Its callers decide which
+node may append entries and when an entry is committed.
 
 Source: Raft section 5.3; dissertation sections 3.5 and 10.2.1.
 """

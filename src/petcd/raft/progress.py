@@ -77,8 +77,8 @@ class Progress:
         self.pending_snapshot = 0
         """Index of the snapshot in flight, or 0 if there is none."""
         self.sent_commit = 0
-        """The highest commit index that the leader has sent to the node. It is lowered when the
-        appends that carried it may have been lost."""
+        """The highest commit index that the leader has sent to the node. The leader lowers this
+        value when its appends may have been lost, so that it sends the commit index again."""
         self.flow_paused = False
         """Whether appends are paused until the node responds."""
 
@@ -135,8 +135,8 @@ class Progress:
                 self.inflights.add(self.next - 1, size_bytes)
             self.flow_paused = self.inflights.is_full()
         elif self.state == _PROBE:
-            # Pause only after an append with entries. After an empty append, the leader may send
-            # entries without waiting for a response.
+            # Pause replication to this node only if the append contained entries. After an empty
+            # append, the leader may send entries without waiting for a response.
             if count:
                 self.flow_paused = True
         else:

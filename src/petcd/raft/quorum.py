@@ -16,8 +16,9 @@ from collections.abc import Collection, Mapping
 from typing import Final
 
 INDEX_MAX: Final = (1 << 64) - 1
-"""The committed index reported for an empty set of voters. It is the maximum value, so that an
-empty set never lowers the committed index of a joint configuration."""
+"""The committed index that is computed for an empty set of voters. A joint configuration uses the
+lower of its two sets' committed indexes, so with this maximum value an empty set has no effect on
+the result."""
 
 
 class VoteResult:

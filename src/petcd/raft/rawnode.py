@@ -244,9 +244,9 @@ class RawNode:
         if r.read_states:
             ready.read_states = r.read_states
             r.read_states = []
-        # `size` is the encoded size of the committed entries, which counts toward the limit on
-        # bytes that are still being applied. It is computed only with asynchronous storage writes,
-        # because otherwise `advance()` reports these entries as applied before the next Ready.
+        # `size` is the encoded size of the committed entries. It counts toward the limit on bytes
+        # handed to the application but not yet applied. Only asynchronous storage writes need it:
+        # in synchronous mode, `advance()` marks the entries as applied before the next Ready.
         size = log.applying_bytes(committed) if committed and self._async else 0
         if self._async:
             self._order_storage_work(ready)

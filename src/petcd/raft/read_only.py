@@ -1,9 +1,9 @@
 """The queue of linearizable reads that are waiting for a quorum to confirm the leader.
 
-Reads are numbered 1, 2, 3 and so on. A heartbeat carries the number (position) of the newest read,
-and a follower's response counts toward the quorum for all reads up to that position. A read is
-therefore confirmed only by heartbeats that were sent after it arrived, and any number of reads can
-share one round of heartbeats:
+Reads are numbered 1, 2, 3 and so on. A read's number is called its position. A heartbeat carries
+the position of the newest read, and a follower's response counts toward the quorum for all reads up
+to that position. A read is therefore confirmed only by heartbeats that were sent after it arrived,
+and any number of reads can share one round of heartbeats:
 
     confirmed ]  [ waiting ...................... ]
               ^ number of confirmed reads         ^ confirmed + len(waiting): heartbeat context

@@ -194,7 +194,8 @@ class ConfState:
 
 
 class SnapshotMetadata:
-    """The index and term of the last entry that a snapshot covers, and its configuration."""
+    """The index and term of the last entry that a snapshot covers, and the Raft configuration
+    (voters and learners) at that index."""
 
     __slots__ = ("conf_state", "index", "term")
 
@@ -243,7 +244,8 @@ class Snapshot:
 
 
 class ReadState:
-    """The result of a read request: serve the read with this `context` once `index` is applied."""
+    """The result of a ReadIndex request. `context` identifies the read, which the caller may serve
+    once it has applied the log up to `index`."""
 
     __slots__ = ("context", "index")
 

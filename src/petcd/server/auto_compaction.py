@@ -76,8 +76,9 @@ class PeriodicCompaction:
         while self._samples and now_s - self._samples[0][0] >= self._retention_s:
             due = self._samples.popleft()[1]
         if due:
-            # Put back the newest sample that is older than the retention period, so that a later
-            # call can still compact to its revision if this call does not.
+            # The sample with revision `due` is the newest one that is older than the retention
+            # period. Put it back, so that a later call can still compact to `due` if this call does
+            # not.
             self._samples.appendleft((now_s - self._retention_s, due))
         if due <= self._last or not is_leader:
             return None

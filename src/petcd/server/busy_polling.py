@@ -1,10 +1,10 @@
 """Busy polling for a client that sends its next request immediately.
 
-A client that sends one request at a time lets the member sleep between requests. The CPU halts, and
-waking it is expensive: 30 to 60 us on a virtual machine, out of 350 us for a put. After responding
-to an unbatched request (one that was not processed in a batch with many others), the loop therefore
-polls its sockets without sleeping, for about as long as a fast client needs to send its next
-request.
+If a client sends one request at a time, the member normally sleeps between requests. The CPU halts,
+and waking it is expensive: 30 to 60 us on a virtual machine, out of 350 us for a put. After
+responding to an unbatched request (one that was not processed in a batch with many others), the
+loop therefore polls its sockets without sleeping, for about as long as a fast client needs to send
+its next request.
 
     response written -> data within `QUICK_S`?  yes: poll after the next `POLL_BUDGET` responses
                                                 no:  the budget decreases by one
@@ -27,7 +27,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Final
 
-# A client on the same host sends its next request 40 to 100 us after a response, or later if the
+# A request that arrives within this many seconds of the previous response turns on polling. A
+# client on the same host sends its next request 40 to 100 us after a response, or later if the
 # client's CPU has been idle for a long time.
 QUICK_S: Final = 0.0002
 POLL_S: Final = 0.0005
@@ -39,9 +40,11 @@ TRY_AFTER: Final = 30
 
 
 class BusyPolling:
-    """Decides when to busy-poll and keeps the loop from sleeping. Runs on the loop thread.
+    """Decides when to busy-poll. While polling, it keeps the event loop from sleeping. Runs on the
+    event loop's thread.
 
-    `alone` returns whether the member can respond without waiting for other members.
+    The `alone` callback returns whether this member can respond to clients without waiting for
+    other members.
     """
 
     def __init__(
@@ -53,7 +56,7 @@ class BusyPolling:
         self._loop = loop
         self._stopwatch_s = stopwatch_s
         self._alone = alone
-        self._answered_s = 0.0  # time of the last unbatched response; 0 once data arrives
+        self._answered_s = 0.0  # time of the last unbatched response; reset when data arrives
         self._polls_left = 0  # how many more responses are followed by polling
         self._came_soon = 0  # requests within `SOON_S` since `_polls_left` reached 0
         self._polling = False

@@ -310,8 +310,8 @@ class AuditedWatches(AuditedStream):
 
 
 class AuditedRenewals(AuditedStream):
-    """A lease keepalive stream. Writes to the audit log the first renewal of each lease on the
-    stream, and the renewals that are still unanswered when the stream ends."""
+    """Wraps a lease keepalive stream for the audit log. Only the first renewal of each lease is
+    logged. When the stream ends, any renewals that are still unanswered are logged too."""
 
     _known: set[bytes]
 

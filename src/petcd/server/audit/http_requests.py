@@ -3,9 +3,9 @@
     {"ts":"...","user":"ann","remote":"10.0.0.7:4711","call":"PUT /v2/keys",
      "keys":[{"op":"put","key":"/app/a"}],"outcome":"201","revision_before":41,"revision_after":42}
 
-Of a request's parameters, the log shows only `recursive` and `wait` (as the operation "watch"),
-because other parameters may contain the values of keys. `user` is the name that the request claims;
-the outcome shows whether the password was valid.
+The log shows only two request parameters, because the others may contain the values of keys:
+`recursive`, and `wait`, which appears as the operation "watch". `user` is the user name that the
+client sent, even if its password was wrong; `outcome` shows whether the password was valid.
 """
 
 import json
@@ -52,7 +52,7 @@ class AnsweredHttp(NamedTuple):
         if request.common_name:
             fields["certificate"] = request.common_name
         fields["outcome"] = str(self.status)
-        if "message" in told:  # the "cause" field is omitted: it may contain values
+        if "message" in told:  # Do not log the error's "cause": it may contain stored values.
             fields["error"] = told["message"]
         if is_for_keys and request.method not in _READS and self.status < 300:
             fields["revision_before"], fields["revision_after"] = self.revision - 1, self.revision

@@ -7,8 +7,8 @@ are counted, and the next write begins with a line that reports how many were lo
 
     {"ts":"...","lost":12}
 
-If the process is killed, it loses the entries of the last GATHER_S seconds and the entries that the
-worker was writing.
+If the process is killed, the audit log loses the entries of the last GATHER_S seconds and the
+entries that the worker was writing.
 """
 
 import os
@@ -23,10 +23,11 @@ from petcd.server.loop_and_clocks import Loop
 from petcd.wire.console import AuditLogRequest, AuditLogResponse
 
 STDOUT: Final = "stdout"
-# How long entries are collected before a write.
+# How long, in seconds, the audit log buffers entries before it writes them to the file together.
 GATHER_S: Final = 0.05
-# Buffer limits, enough for about one second of calls on a busy member. The values that a request
-# writes count toward BYTES_MAX: they are never logged, but the buffer holds the whole request.
+# Limits on the buffer of unwritten entries, enough for about one second of calls on a busy member.
+# The values in put requests are never logged, but they count toward BYTES_MAX because the buffer
+# holds the whole request.
 ENTRIES_MAX: Final = 100_000
 BYTES_MAX: Final = 64 << 20
 # The maximum number of audit log reads that the web console may have queued. These reads run on the

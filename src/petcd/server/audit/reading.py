@@ -3,10 +3,11 @@
     |......... older .........|<- scanned now, at most SCAN_BYTES ->| before
                               next
 
-A page ends when it has enough lines or SCAN_BYTES have been scanned, even if nothing matched. The
-response's `next` field is the file offset that the client passes as `before` to get the next, older
-page. A line is parsed only if it contains the search strings, which keeps the scan short. That
-matters because the scan runs in a worker thread that competes with the event loop for the CPU.
+A page ends when it has enough matching lines, or when SCAN_BYTES bytes have been scanned. In the
+second case, the page may be empty. The response's `next` field is the file offset that the client
+passes as `before` to get the next, older page. A line is parsed only if it contains the search
+strings, which keeps the scan short. That matters because the scan runs in a worker thread that
+competes with the event loop for the CPU.
 
 Lines that are longer than SCAN_BYTES, incomplete, or not audit records are skipped. Such lines
 occur if the file is corrupt, or if another log writes to the same file.
