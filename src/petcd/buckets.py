@@ -13,7 +13,7 @@ from typing import Final, Protocol
 Row = tuple[bytes, bytes]
 
 # The default number of rows that a scan reads at a time. Other backend calls, including writes, may
-# run between two such chunks.
+# run between two reads of the same scan.
 CHUNK_ROWS: Final = 1000
 
 

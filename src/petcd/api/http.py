@@ -299,8 +299,8 @@ class Origins:
             origin = (request.header(b"origin") or b"").decode("latin-1")
             found = cors_headers(origin) if origin in self._origins else []
         # Requests to /v3/keys, a petcd extension, may also send the headers If-Match and
-        # If-None-Match. The response allows these two in a second Access-Control-Allow-Headers
-        # header. That works because browsers merge repeated headers.
+        # If-None-Match. To permit these two, add a second Access-Control-Allow-Headers header to
+        # the response. Browsers merge it with the first one.
         return [*found, _CONDITIONS] if found and request.target.startswith("/v3/keys") else found
 
 

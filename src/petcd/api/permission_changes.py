@@ -11,7 +11,8 @@ from petcd.api.service_host import Host
 class PermissionChanges:
     """Runs `steps` after each change to users or roles, but only while authentication is enabled.
 
-    `steps` returns a generator that checks every open stream once and yields periodically.
+    `steps` is a function that returns a generator. The generator rechecks the permissions of every
+    open stream once, and yields periodically so that the event loop can serve other requests.
     """
 
     def __init__(self, host: Host, steps: Callable[[], Generator[None, None, None]]) -> None:

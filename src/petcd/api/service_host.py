@@ -38,7 +38,7 @@ class Export(Protocol):
 class Maintenance(Protocol):
     """Backend operations, most of which take longer than one event-loop iteration."""
 
-    # Records the duration of each HashKV request.
+    # A callback that records the duration of one HashKV request, in seconds.
     hash_kv_durations_s: Callable[[float], None]
 
     def in_use_bytes(self) -> int:

@@ -6,9 +6,9 @@ shape of the interval tree in which etcd stores the user's permissions. A petcd 
 with etcd members must reach the same decision as they do, so this module builds an identical tree.
 
 The tree is a red-black tree of the granted ranges, ordered by start key. A search for [key, end)
-succeeds if it reaches a granted range that contains `key`. The search skips the subtrees of any
-granted range that lies entirely between `end` and `key`, so it can miss a range that contains
-`key`.
+succeeds if it reaches a granted range that contains `key`. If the range in a tree node lies
+entirely between `end` and `key`, the search does not descend into that node's children. It can
+therefore miss a granted range that contains `key`.
 
 Source: red-black insertion (Cormen et al., Introduction to Algorithms, 13.3), and the observed
 search behavior of etcd 3.5's interval tree.

@@ -39,7 +39,9 @@ class Granted:
     def __init__(self, ranges: list[Range]) -> None:
         self._keys = KeyRanges(ranges)
         self._ranges = ranges
-        self._tree: GrantedTree | None = None  # built lazily, because inverted ranges are rare
+        # This tree is needed only to check a request for an inverted range (end <= key). Such
+        # requests are rare, so the tree is built on first use.
+        self._tree: GrantedTree | None = None
 
     def covers(self, key: bytes, end: bytes) -> bool:
         """Whether the granted ranges cover the range from `key` to `end`, a request's `range_end`.

@@ -87,7 +87,9 @@ class AuthStore:
         self._permissions.clear()
         self._guest = None
         self._hashes.clear()
-        self.tokens.clear()  # a snapshot may include a password change, which invalidates tokens
+        # Discard all login tokens. If the data came from a snapshot, a password may have changed in
+        # it, and that user's tokens must no longer be accepted.
+        self.tokens.clear()
         self.enabled = self._backend.get(AUTH, ENABLED) == b"\1"
         self.revision = int.from_bytes(self._backend.get(AUTH, REVISION) or b"", "big") or 1
 

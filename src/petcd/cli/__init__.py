@@ -15,6 +15,9 @@ commands  flags  help_text  completion  command lookup, flag parsing, help, shel
 """
 
 COMMAND_PREFIX_VARIABLE = "PETCD_COMMAND_PREFIX"
-"""The name of an environment variable that `./dev` sets, because it runs petcd's programs from a
-checkout, where they are not on the PATH. petcd puts the variable's value before the program name in
-the example commands that it prints."""
+"""The name of an environment variable that holds a prefix for the example commands that petcd
+prints.
+
+The `./dev` script sets the variable, because in a source checkout petcd's programs are not on the
+PATH, and the examples would not run without the prefix.
+"""

@@ -125,8 +125,9 @@ def _open_reader(
         return
     page_timeout_s = timeout_s if "command-timeout" in session.flags.given else LATER_TIMEOUT_S
     try:
-        # The empty logger name turns off the logging of failed requests. `V3Reader` expects some of
-        # its requests to be denied, so those failures are not worth logging.
+        # The second argument is the logger name. Passing "" turns off the logging of failed
+        # requests. `V3Reader` expects some of its requests to be denied, so those failures are not
+        # worth logging.
         channel = session.open_channel(session.endpoint_texts, "")
     except ClientError as error:
         raise CommandError(BAD_CONNECTION, str(error)) from None

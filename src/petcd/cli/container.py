@@ -11,8 +11,8 @@ flag:
     --defaults --flag=value ...        run `etcd` with each flag whose ETCD_* variable is not set
 
 The image's default command uses `--defaults`, so that users can override its flags with ETCD_*
-variables. Plain flags would not allow that, because `etcd` rejects a flag whose variable is also
-set.
+variables. Passing the flags without `--defaults` would not allow that, because `etcd` rejects a
+flag whose variable is also set.
 """
 
 import os

@@ -103,8 +103,9 @@ def _serve(server: NameServer, zones: str, console: Console) -> None:
         hint = ""
         if isinstance(error, PermissionError):
             hint = "; ports below 1024 need root or CAP_NET_BIND_SERVICE"
-        # The text comes from the errno, because uvloop's own message repeats the address. A failed
-        # host lookup has no positive errno, so its own message is used.
+        # Describe the error with `os.strerror`, because the message of uvloop's exception would
+        # repeat the address. A failed host name lookup has no positive errno, so in that case use
+        # the exception's message.
         number = error.errno or 0
         why = os.strerror(number) if number > 0 else error.strerror or error
         raise CommandError(ERROR, f"cannot listen on {server.address}: {why}{hint}") from None

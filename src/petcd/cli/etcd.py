@@ -31,7 +31,7 @@ from petcd.storage.errors import BackendCorrupt, StorageError, WalCorrupt, WalNo
 from petcd.version import ETCD_VERSION, PETCD_VERSION
 from petcd.wire.codec import DecodeError
 
-# Startup shows its loading progress once it has read this many rows from the database.
+# A starting member begins to show its loading progress after reading this many database rows.
 PROGRESS_ROWS = 100_000
 CORRUPTION_ADVICE = (
     "if the other members have a quorum, replace this member with `etcdctl member replace`; "

@@ -118,7 +118,9 @@ class _AccessCheck:
         self._check = check
         self._proceed = proceed
         self._reject = reject
-        self._has_caught_up = False  # whether a linearizable read was requested
+        # Before denying access, a lagging member catches up with a linearizable read and checks
+        # again. This flag records that the read has already been requested.
+        self._has_caught_up = False
         self._revision = 0
         self._rejection: Exception | None = None
         self.name = self.password = ""

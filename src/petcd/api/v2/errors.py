@@ -106,6 +106,7 @@ def keys_error(rejection: Exception) -> KeysError:
         return KeysError(_NUMBERS[type(rejection)], rejection.cause, rejection.index)
     if isinstance(rejection, AuthError):
         return KeysError(UNAUTHORIZED, NO_CREDENTIALS)
-    if isinstance(rejection, V2NotWritable):  # avoid 500: clients take it for "no leader"
+    # Do not report this error with HTTP status 500, which v2 clients interpret as "no leader".
+    if isinstance(rejection, V2NotWritable):
         return KeysError(ROOT_READ_ONLY, status_of(rejection)[1])
     return KeysError(RAFT_INTERNAL, status_of(rejection)[1])

@@ -130,7 +130,8 @@ def _fault_of(pairs: bytes) -> str | None:
     if at < 0:
         return None
     shown = pairs[at : at + 3].partition(b"&")[0]
-    if pairs.rfind(b"=", 0, at) <= pairs.rfind(b"&", 0, at):  # the escape is in a name
+    # If the invalid escape is in the name of a name=value pair, quote it only up to the "=".
+    if pairs.rfind(b"=", 0, at) <= pairs.rfind(b"&", 0, at):
         shown = shown.partition(b"=")[0]
     return str(BadEscape(shown))
 

@@ -51,14 +51,19 @@ _plain_target: Final = re.compile(r"/v2/keys((?:/[^/.%?#][^/%?#]*)+)").fullmatch
 # A path of at most this many bytes cannot have more than `paths.PARTS_MAX` segments.
 PLAIN_PATH_BYTES_MAX: Final = 2 * paths.PARTS_MAX
 AMPERSAND: Final = 0x26
-# v2 clients poll the same files repeatedly, so response bodies are cached until the next write.
+# The maximum number of cached GET response bodies. v2 clients poll the same keys repeatedly, so the
+# bodies are cached until the next write.
 BODIES_MAX: Final = 256
 CACHED_BODY_BYTES_MAX: Final = 4096
 _DONE: Final = (nodes.SET, nodes.CREATE, nodes.UPDATE, nodes.COMPARE_AND_SWAP)
 
 
 class Signed(NamedTuple):
-    """The user of an authenticated write (`who`), and a callback that retries it (`again`)."""
+    """The authentication details of a write.
+
+    `who` is the user who sent the write. `again` is a callback that retries the write if it failed
+    because users or roles changed.
+    """
 
     who: Identity
     again: Callable[[], None]
@@ -70,7 +75,10 @@ Context = tuple[HttpResponder, Sequence[Header], bool, Signed | None]
 
 
 class Reading(NamedTuple):
-    """A read request and its user."""
+    """A pending read of /v2/keys.
+
+    It holds the request, what is needed to respond to it, and the user who sent it (`who`).
+    """
 
     parsed: KeysRequest
     request: HttpRequest
@@ -109,7 +117,8 @@ class KeysHandler:
         )
         self.recheck_permissions = self._watching.recheck_permissions
         self._clock_ns = clock_ns
-        self._finish_write: Finish = self._respond_write  # bind the method only once
+        # Store the bound method, so that Python does not create a new one for every write.
+        self._finish_write: Finish = self._respond_write
         self._bodies: dict[bytes, bytes] = {}
         self._bodies_revision = 0
 

@@ -14,9 +14,9 @@ The listing omits names that start with an underscore and keys that are not vali
 omits keys under a path that is a file: if the key /a exists, /a/b is not listed. Source: the
 behavior of etcd's v2 store.
 
-Invariant: whenever the listing reads a key, its entries for all smaller keys that the walk has
-already visited are up to date. To maintain this, `step` processes the due keys in key order, and
-before it continues the walk. The listing thus learns of a file /a before it reads /a/b, which it
+Invariant: before the listing reads a key, it is up to date for every smaller key that the walk has
+already visited. To maintain this, `step` first rereads the changed keys in ascending order, and
+only then continues the walk. The listing thus learns of a file /a before it reads /a/b, which it
 must then omit.
 """
 
@@ -38,8 +38,8 @@ from petcd.slices import SLICE_BYTES
 SLICE_KEYS: Final = 250
 # In addition to SLICE_KEYS keys, each call of `Listing.step` processes one extra key for each key
 # that has changed since the previous call, so that the backlog of changed keys cannot grow. This
-# constant is the maximum number of extra keys per call. It equals the maximum number of puts in one
-# event-loop iteration.
+# constant is the maximum number of extra keys per call. The value equals the maximum number of puts
+# that the server handles in one event-loop iteration.
 ARRIVED_KEYS_MAX: Final = 1_000
 # The budget for rebuilding the chunks' JSON in one call of `Listing.step`, in the cost units that
 # `Chunk.join` returns. It corresponds to about half a millisecond.
@@ -84,7 +84,9 @@ class Listing:
         self.prefix = paths.below(path)
         self._start = len(self.prefix)
         self._end = self.prefix[:-1] + b"0"
-        self.asked = True  # whether a client requested it since the last `Listings.sweep`
+        # Whether a client has requested this listing since the last call of `Listings.sweep`, which
+        # drops unused listings from the cache.
+        self.asked = True
         self.waiters: list[tuple[Done, Any, int]] = []  # (callback, context, request time in ns)
         self._now_ns = 0
         self._full_at_bytes = 0
@@ -93,7 +95,7 @@ class Listing:
     def restart(self) -> None:
         """Discard the contents and restart the walk."""
         self._fragments = Fragments()
-        # the next key to walk, or None when the walk is done
+        # The key at which the initial scan of the directory continues, or None once it is complete.
         self._cursor: bytes | None = self.prefix
         self._due: list[bytes] = []  # a heap of the changed keys that must be read again
         self._due_keys: set[bytes] = set()

@@ -40,7 +40,8 @@ _FRAGMENT_OVERHEAD_BYTES: Final = 80
 # each fragment, plus one unit for every _BYTES_PER_COST bytes.
 _BYTES_PER_COST: Final = 1024
 
-# The separator between two fragments, indexed by first kind * 3 + second kind.
+# The JSON punctuation that goes between two adjacent fragments. It depends on their kinds (OPEN,
+# LEAF or CLOSE). The index is 3 * (kind of the first fragment) + (kind of the second).
 _BETWEEN: Final = (
     *(b',"nodes":[', b',"nodes":[', b""),
     *(b",", b",", b"]"),
@@ -51,7 +52,9 @@ _BETWEEN: Final = (
 class Timed:
     """A JSON fragment with a TTL that counts down.
 
-    The TTL field goes between `before`, which ends with the expiration field, and `after`.
+    The remaining TTL changes over time, so the JSON is stored in two parts, and the TTL field is
+    inserted between them. `before` is the JSON up to and including the expiration field, and
+    `after` is the rest.
     """
 
     __slots__ = ("after", "before", "expiration_ns")

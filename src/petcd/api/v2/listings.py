@@ -22,8 +22,8 @@ from petcd.api.v2.listing_chunks import Fragments
 from petcd.member.v2.view import V2View
 from petcd.mvcc.revision import Change
 
-# The maximum number of cached listings. It is low because each changed key is compared with the
-# prefix of every cached listing.
+# The maximum number of cached directory listings. The limit is low because each changed key is
+# compared with the prefix of every cached listing.
 LISTINGS_MAX: Final = 16
 # The memory limit for all listings together. A listing of 100,000 files with short values uses a
 # third of this limit.
@@ -35,7 +35,8 @@ SWEEP_INTERVAL_S: Final = 60.0
 # `Listings.step`. That many chunks hold about 10,000 JSON fragments, and freeing them takes half a
 # millisecond.
 FREED_CHUNKS: Final = 24
-# The maximum number of waiting requests that receive a finished listing in one time slice.
+# Many requests may wait for the same listing. Once the listing is up to date, each call of
+# `Listings.step` responds to at most this many of them.
 RESPONSES_MAX: Final = 8
 
 
@@ -52,7 +53,9 @@ class Listings:
         self._sweep_later = sweep_later
         self._sweep_is_due = False
         self._listings: dict[tuple[bytes, bool], Listing] = {}
-        self._revision = view.store.revision  # the last revision that `forget` was told about
+        # The store revision up to which changed keys have been reported to this cache, through
+        # calls of the `forget` method.
+        self._revision = view.store.revision
         self._dropped: list[Fragments] = []
 
     def __len__(self) -> int:
@@ -80,8 +83,9 @@ class Listings:
         listing.asked = True
         if not listing.waiters:
             listing.begin(now_ns)
-            # If the revisions differ, the store has applied changes that `forget` has not received
-            # yet. The listing may then be stale, so the request must wait.
+            # If the revisions differ, the store has applied changes that have not yet been reported
+            # to this cache (through its `forget` method). The listing may then be stale, so the
+            # request must wait.
             if self._revision == self._view.store.revision and not listing.step():
                 done(context, listing)
                 self._keep_bounds()
@@ -99,7 +103,9 @@ class Listings:
                 return True
             self._dropped.pop()
         if self._revision != self._view.store.revision:
-            return False  # `forget` will report the new changes and call `wake`
+            # The store has changes that this cache has not received yet. They will arrive through
+            # the `forget` method, which wakes this cache if requests are waiting.
+            return False
         busy = [listing for listing in self._listings.values() if listing.waiters]
         if not busy:
             return False

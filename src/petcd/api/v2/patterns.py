@@ -5,7 +5,8 @@
     *           all paths, like /*
 
 `*` and `/*` are stored as different key ranges, so that a client reads back the pattern that it
-wrote. The range of `*` differs only in that it excludes the key /, which is not a v2 path.
+wrote. The only difference is that the range for `*` excludes the key `/`. That has no effect on v2
+clients, because this key is not a v2 path.
 
 The v3 API can grant ranges that no pattern expresses. The v2 API shows these ranges in the bracket
 notation below, so that administrators do not overlook them. A v2 client can use this notation to
@@ -14,8 +15,8 @@ revoke a permission, but not to grant a permission on a new range:
     [/a, /c)    a range that is not a prefix; [/a, ) has no end, and [, ) is all keys
     [/a*]       a single key that looks like a pattern
 
-A v3 role has one permission per range, of type read, write or both. The v2 API shows a permission
-of the third type by putting its pattern in both the read list and the write list.
+A v3 role has one permission per range, of type read, write or both. The v2 API shows a read-write
+permission by putting its pattern in both the read list and the write list.
 """
 
 from collections.abc import Iterable, Mapping, Sequence

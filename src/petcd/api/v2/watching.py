@@ -118,7 +118,9 @@ class Watching:
 
     def _leave(self, parsed: KeysRequest, index: int, told: int) -> None:
         """Remember how many events at `index` were sent, so that the next poll gets the rest."""
-        if parsed.peer:  # Unix socket clients have no address to identify them
+        # The record is keyed by the client's address. Clients on a Unix socket have no address, so
+        # nothing is recorded for them.
+        if parsed.peer:
             self._left[parsed.peer, parsed.path, parsed.recursive] = index, told
             if len(self._left) > LEFT_MAX:
                 del self._left[next(iter(self._left))]

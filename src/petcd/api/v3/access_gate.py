@@ -8,8 +8,9 @@
     BY_ALARM  any user may list alarms, but only root may change them
     IN_CALL   a streaming method, whose handler checks each request on the stream itself
 
-Calls of methods that are not in TABLE are denied. TABLE matches etcd 3.5.33, with one stricter
-rule: etcd lets unauthenticated clients run transactions that touch no key, and petcd does not.
+TABLE assigns one of these access levels to each gRPC method. A call to any other method is denied.
+TABLE matches etcd 3.5.33, with one stricter rule: etcd lets unauthenticated clients run
+transactions that touch no key, and petcd does not.
 """
 
 from collections.abc import Callable

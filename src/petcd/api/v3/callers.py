@@ -90,7 +90,9 @@ class Callers:
 
     def _admit_again(self, context: Any, failure: object) -> None:
         call, check, proceed, reject, rejection = context
-        if failure is None:  # authentication may have been disabled in the meantime
+        # The linearizable read succeeded, so repeat the permission check, unless authentication was
+        # disabled while the read was pending.
+        if failure is None:
             rejection = self.denial(call, check) if self._users.enabled else None
         if rejection is None:
             proceed()

@@ -26,8 +26,9 @@ Wait = Callable[[Resume], None]
 Waits = Generator[Wait, Any, Any]
 """A generator of the operations that one call waits for.
 
-It is resumed only when the operation that it yielded completes. A generator that `Host.drive` runs,
-by contrast, yields only to let other work run.
+The generator is resumed only when the operation that it yielded completes. Do not confuse it with
+the generators that are passed to `Host.drive`: those wait for nothing, and yield only to let the
+event loop run other work.
 """
 
 # etcd's Lock and Election services replace the code of any error from a KV or Lease request with

@@ -32,7 +32,11 @@ class _Renewal:
 
 
 class Renewals:
-    """Serves one stream until the client has half-closed it and received every response."""
+    """Serves one LeaseKeepAlive stream.
+
+    The stream ends once the client has closed its sending side and every renewal request has been
+    responded to.
+    """
 
     def __init__(self, host: Host, call: Call) -> None:
         self._host = host
@@ -63,7 +67,9 @@ class Renewals:
     def _renew_if_allowed(self, renewal: _Renewal) -> None:
         """Renew the lease if the user has write permission for every key attached to it."""
         host, lease_id = self._host, renewal.lease_id
-        self._call.identity = None  # revalidate the token, which also extends its TTL
+        # Clear the cached user, so that the client's auth token is validated again. Validating a
+        # simple token also postpones the token's expiry.
+        self._call.identity = None
         host.callers.admit(
             self._call,
             lambda who: host.member.applier.access.check_lease(who, lease_id),

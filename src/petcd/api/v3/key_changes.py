@@ -14,8 +14,9 @@ from petcd.api.service_host import Host
 from petcd.mvcc.watch_hub import WatchHub
 from petcd.wire.watch import WatchCreateRequest, WatchResponse
 
-# When this many responses await delivery, the watch hub pauses the stream. After their delivery,
-# the hub reads the events that the stream missed from the store's history.
+# When this many watch responses are queued for the `changed` callback, the store's `WatchHub`
+# pauses the internal watch stream. Once the callback has received them, the hub reads the events
+# that the stream missed from the store's history.
 _WAITING_MAX: Final = 100
 
 

@@ -59,14 +59,18 @@ from petcd.wire.kv import (
 )
 
 _SERVICE: Final = b"/etcdserverpb.KV/"
-SLASH: Final = 0x2F  # only v2 directory markers, which end with "/", are hidden from v3 clients
-# The maximum size of the tag and length that precede a key accepted by `parse_range_key`.
+# The byte "/". The v2 API marks each directory with a key that ends in "/". No other keys are
+# hidden from v3 clients, so a read calls `store.hides` only for keys that end in this byte.
+SLASH: Final = 0x2F
+# In an encoded RangeRequest, a protobuf tag and a length precede the key. Together they take at
+# most this many bytes in any request that `parse_range_key` accepts.
 KEY_HEAD_BYTES_MAX: Final = 3
 # A Range result is a list of buffers of encoded key-value pairs. Up to this many buffers are
 # concatenated before sending. A longer list is sent without concatenating.
 RUNS_JOINED: Final = 4
-# A transaction response of up to this many bytes is concatenated before sending. The limit is a
-# size rather than a number of buffers, because such a response may consist of many small buffers.
+# If a transaction response has at most this many bytes, its buffers are concatenated into one
+# before it is sent. The limit is a size rather than a number of buffers, because such a response
+# may consist of many small buffers.
 JOINED_BYTES_MAX: Final = 256 << 10
 # The two encodings of a `range_end` field that is present but empty: the first occurs in a range or
 # delete request, the second in a comparison. etcd treats such a field as absent in a client
@@ -89,7 +93,8 @@ class KvService:
         self._users = host.member.applier.users
         self._put_runs = host.member.applier.put_runs
         self._rules = host.member.applier.access
-        self._finish_put: Finish = self._respond_put  # bind the method only once
+        # Store the bound method, so that Python does not create a new one for every put.
+        self._finish_put: Finish = self._respond_put
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
@@ -199,7 +204,8 @@ class KvService:
             _fail(call, outcome)
             return
         header = self._header(outcome.revision)
-        # Protobuf fields may be in any order, so the header and count precede the key-value pairs.
+        # Protobuf fields may be in any order, so encode the header, `more` and `count` first. The
+        # key-value pairs, which are already encoded, can then follow them.
         head = range_response(header, [], outcome.more, outcome.count)
         runs = outcome.kvs
         self._host.range_ended(started_s, request, len(head) + sum(map(len, runs)))
@@ -360,7 +366,9 @@ class KvService:
             call, lambda: self.txn(call, body), self._rules.check_txn, request
         ):
             return
-        if any(end in body for end in EMPTY_RANGE_ENDS):  # a false match is harmless
+        # Re-encode the request to drop any empty `range_end` field. The searched bytes may also
+        # occur inside a key or value, which only causes an unnecessary re-encoding.
+        if any(end in body for end in EMPTY_RANGE_ENDS):
             body = request.encode()
         propose_body(host, call, TXN, body, self._respond_txn, (call, body), request)
 
@@ -446,8 +454,9 @@ class KvService:
             header = header_message(self._host, self._store.revision)
             call.reply(CompactionResponse(header=header).encode())
 
-        # As in etcd, a physical compaction at an already compacted revision returns its error only
-        # after the running compaction ends.
+        # With `physical` set, respond only after the compaction has finished in the backend. As in
+        # etcd, this wait also applies if the response is the error that the revision is already
+        # compacted.
         if request.physical and isinstance(outcome, (int, Compacted)):
             self._host.maintenance.when_compacted(self._store.compact_revision, respond)
         else:

@@ -7,9 +7,9 @@
 A unary call that is not rejected here then goes through the permission checks of the `access_gate`
 module.
 
-On a voter that has a leader, the learner and leader checks cost unary calls nothing, because the
-gate wraps the unary handlers only while the member is a learner or has no leader. Streaming
-handlers are always wrapped, so every new stream is checked.
+These checks are implemented as wrappers around the handlers. Unary handlers are wrapped only while
+the member is a learner or has no leader, so the checks add no cost to unary calls at other times.
+Streaming handlers are always wrapped, so every new stream is checked.
 
 Source: etcd 3.5's interceptors.
 """
@@ -26,8 +26,8 @@ from petcd.transport.router import UNARY, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.kv import RangeRequest
 
-# Open streams with the metadata `hasleader: true` are closed after this many election timeouts
-# without a leader.
+# Once the member has had no leader for this many election timeouts, it closes every stream that was
+# opened with the gRPC metadata `hasleader: true`.
 ELECTIONS_WITHOUT_LEADER = 3
 _STATUS = "Status"
 _RANGE = "Range"
@@ -126,7 +126,8 @@ class Gate:
         try:
             return RangeRequest.decode(body).serializable
         except DecodeError:
-            return True  # let the handler report the decoding error
+            # Let the malformed request through, so that the Range handler reports the error.
+            return True
 
     def _track(self, call: Call) -> None:
         """Track a stream that must be closed if the member loses its leader."""

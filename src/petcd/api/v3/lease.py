@@ -146,7 +146,9 @@ class LeaseService:
         else:
             assert isinstance(outcome, tuple), outcome
             (response.TTL, response.grantedTTL), response.keys = outcome
-        if response.keys:  # the keys came from the leader, so catch up before checking permissions
+        # The leader supplied the lease's keys, and this member may lag behind the leader. Wait for
+        # a linearizable read, so that the keys are checked against up-to-date permissions.
+        if response.keys:
             self._host.read(self._respond_with_keys, (call, response))
         else:
             call.reply(response.encode())

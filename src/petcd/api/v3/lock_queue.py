@@ -109,8 +109,10 @@ class Waiter:
     """One Lock or Campaign call and its key in the queue."""
 
     def __init__(self, queues: Queues, call: CancellableCall, name: bytes, lease_id: int) -> None:
-        self.joined: ResponseHeader | None = None  # from the response that created the key
-        self.header: ResponseHeader | None = None  # from the response that confirmed the lock
+        # The header of the response to the request that created this waiter's key.
+        self.joined: ResponseHeader | None = None
+        # The header of the response that confirmed that this waiter holds the lock.
+        self.header: ResponseHeader | None = None
         self.key = b""
         self.revision = 0
         self.lease_id = lease_id

@@ -4,8 +4,8 @@
 
 The Raft entry contains the user name and the random part of the token, never the password. A user
 may be deleted or get a new password while the password is being checked. As in etcd, the server
-therefore checks the password again if the auth revision changed between the check and the
-application of the entry.
+therefore checks the password again if the auth revision changed after the password check but before
+the Raft entry was applied.
 
 Clients configured with a name and password always log in first. If authentication is disabled, they
 receive the error "authentication is not enabled" and continue without a token.
@@ -93,7 +93,9 @@ class _Attempt:
 
     def _propose(self, entry: bytes) -> None:
         if not self.has_ended:
-            context = self._call, self  # the slow-request log needs the call to come first
+            # The code that logs slow requests expects the gRPC call as the first item of this
+            # tuple.
+            context = self._call, self
             propose_body(self._host, self._call, AUTHENTICATE, entry, _applied, context)
 
     def applied(self, outcome: object) -> None:

@@ -16,8 +16,8 @@ from petcd.transport.http2.call import Call
 from petcd.wire.hot_puts import internal_puts, parse_plain_puts
 from petcd.wire.hot_responses import HeaderFields
 
-# An upper bound on the size of a batched put's Raft entry without the value. It covers a key of
-# less than 128 bytes, the protobuf tags and lengths, and the request ID.
+# The Raft entry of a batched put is at most this many bytes larger than the put's value. This
+# overhead covers a key of less than 128 bytes, the protobuf tags and lengths, and the request ID.
 ENTRY_OVERHEAD_BYTES: Final = 160
 
 

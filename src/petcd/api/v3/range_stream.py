@@ -118,7 +118,9 @@ class RangeStreamSender:
         if isinstance(outcome, Exception):
             self._fail(outcome)
         else:
-            self._resume()  # the send queue may have drained in the meantime
+            # Reading may have stopped because the send queue was full. The client may have emptied
+            # the queue since then, so try to continue.
+            self._resume()
 
     def _send_chunks(self) -> Generator[None, None, None]:
         """Send chunks until the send queue is full or the range is complete."""

@@ -21,7 +21,8 @@ from petcd.transport.router import BIDI, Method, Router
 from petcd.wire.codec import DecodeError
 from petcd.wire.watch import WatchRequest
 
-# etcd buffers 1,024 responses per stream. petcd limits bytes, because responses vary in size.
+# A stream's watches are paused once this many bytes are waiting to be sent to its client. etcd's
+# limit is 1,024 responses per stream. petcd counts bytes instead, because responses vary in size.
 STREAM_QUEUE_BYTES = 1024 * 1024
 
 
@@ -94,7 +95,8 @@ class _Requests:
         self._waiting: deque[WatchRequest] = deque()
         self._is_checking = self._is_busy = False
         permissions.streams[self._stream] = call
-        # As in etcd, a client that half-closes the stream receives events until it cancels.
+        # As in etcd, a client that half-closes the stream keeps receiving events until it cancels
+        # the call.
         call.on_message = self._receive
         call.on_cancel = self._close
         call.on_drain = self._stream.drained
@@ -128,8 +130,8 @@ class _Requests:
         keys = range_to_watch(request.create_request)
         check_range = self._host.member.applier.access.check_range
         # Clear the cached identity, so that the token is validated again for the new watch. If the
-        # token has expired, only the new watch is rejected: `checked` restores the old identity, so
-        # the stream's existing watches continue.
+        # token has expired, only the new watch is rejected: the callback `checked` below restores
+        # the old identity from `call.context`, so the stream's existing watches continue.
         call = self._call
         call.context, call.identity = call.identity, None
 

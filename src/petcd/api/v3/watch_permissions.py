@@ -19,8 +19,9 @@ from petcd.mvcc.watch_stream import WatchStream
 from petcd.transport.http2.call import Call
 from petcd.wire.watch import WatchCreateRequest
 
-# The number of watches to check before other requests get to run. A batch of this size takes a few
-# tenths of a millisecond.
+# After users or roles change, the permissions of all watches are rechecked in batches of this many
+# watches. Other requests run between the batches. A batch of this size takes a few tenths of a
+# millisecond.
 WATCHES_PER_SLICE = 250
 
 
@@ -57,8 +58,9 @@ class WatchPermissions:
         if not self._users.enabled:
             return ""
         try:
-            # While the token is being revalidated for a new watch, `call.identity` is None and
-            # `call.context` holds the stream's user.
+            # Find the user who opened the stream. That user is normally in `call.identity`. When
+            # the client creates another watch, the user is moved to `call.context` until the
+            # client's token has been validated again.
             who: Identity = call.identity or call.context or self._host.callers.who(call)
             now = Identity(who.user, self._users.revision)
             self._host.member.applier.access.check_range(now, key, end)

@@ -29,7 +29,9 @@ MYPY_FLAGS = ("--config-file=", "--ignore-missing-imports", "--follow-imports=si
 # These compiler flags let the shared library's functions call each other directly, without a symbol
 # lookup. That is safe because no other code looks up those functions by name.
 DIRECT_CALLS = ("-fvisibility=hidden", "-fno-plt")
-UNIT_BYTES = 2_000_000  # C source per translation unit; about fifteen units can run in parallel
+# The maximum number of bytes of C source that are combined into one translation unit. This size
+# yields about fifteen units, which can be compiled in parallel.
+UNIT_BYTES = 2_000_000
 QUICK_UNIT = "quick_unit"  # file name prefix of the translation units compiled with -Og
 
 

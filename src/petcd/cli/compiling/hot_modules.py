@@ -3,7 +3,7 @@
 The list excludes modules that are not performance-critical, and modules whose classes cannot be
 compiled or must stay open to subclassing and patching:
 
-    raft/errors.py     its exceptions derive from AssertionError, which native classes cannot
+    raft/errors.py     a compiled class cannot derive from AssertionError, as its exceptions do
     raft/logger.py     the server's logger derives from its class
 
 A module with a class that derives from a compiled class must be compiled too.

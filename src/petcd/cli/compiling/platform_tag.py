@@ -5,8 +5,9 @@
     macosx_11_0_arm64        macOS 11 or newer on this architecture
 
 On Linux, a shared library lists the libraries and glibc symbol versions that it needs as plain
-text, so this module searches the file's bytes instead of parsing ELF. An accidental match can only
-restrict the tag to fewer systems than necessary.
+text, so this module searches the file's bytes instead of parsing ELF. If unrelated bytes happen to
+match, the tag becomes stricter than necessary, but it never claims a system on which the wheel
+would not work.
 
 On macOS, the architecture comes from the Mach-O headers. Python's own platform name is not
 reliable: a universal2 Python reports both architectures, but builds for only one if the ARCHFLAGS
@@ -23,7 +24,9 @@ GLIBC_VERSION = re.compile(rb"GLIBC_2\.(\d+)")
 LIBRARY = re.compile(rb"\0(lib[\w.+-]+\.so[\w.]*)(?=\0)")
 PARTS_OF_GLIBC = {b"libc.so.6", b"libm.so.6", b"libpthread.so.0", b"libdl.so.2", b"librt.so.1"}
 OLDEST = 17  # the oldest glibc 2.x that has a manylinux tag on every architecture
-PACKED_RELOCATIONS = b"GLIBC_ABI_DT_RELR"  # needs glibc 2.36, although the name has no version
+# A library that requires this symbol version needs glibc 2.36 or newer. Unlike other glibc symbol
+# versions, its name contains no version number.
+PACKED_RELOCATIONS = b"GLIBC_ABI_DT_RELR"
 PACKED_RELOCATIONS_SINCE = 36
 # The first 8 bytes of a 64-bit Mach-O file for one architecture: the magic number and the CPU type.
 MACH_O_ARCHITECTURES = {

@@ -69,7 +69,9 @@ def _flags(prefix: str) -> tuple[Flag, ...]:
 
 
 class Check:
-    """The steps that both checks share: preparation, load generation and cleanup."""
+    """The steps that `check perf` and `check datascale` share: preparation, load generation and
+    cleanup.
+    """
 
     def __init__(self, session: Session) -> None:
         self.session = session

@@ -44,7 +44,8 @@ def _campaign(session: Session) -> None:
 def _observe(session: Session) -> None:
     channel = session.channel
     for number in SIGNALS:
-        signal.signal(number, lambda *_: os._exit(SUCCESS))  # the output is already flushed
+        # Exiting without Python's cleanup loses nothing, because the output is already flushed.
+        signal.signal(number, lambda *_: os._exit(SUCCESS))
     try:
         for leader in observe(channel, os.fsencode(session.args[0])):
             session.printer.get(leader)

@@ -1,7 +1,7 @@
 """Reads `ETCDCTL_*` variables: `ETCDCTL_SOME_FLAG` sets the flag `--some-flag`.
 
-Only inherited flags have variables. These are the global flags and the flags of a command group,
-not a command's own flags.
+Only global flags and the flags of a command group can be set through environment variables. Flags
+that belong to a single command cannot.
 
 If a flag and its variable are both set, etcdctl exits with an error, as etcd's etcdctl does. For
 the subcommands of `petcd`, the flag overrides the variable instead. An unrecognized variable or an

@@ -3,9 +3,9 @@
 Each client has its own connection and at most one request in flight. A client is a socket with an
 HTTP/2 engine, and one thread drives all clients through a selector.
 
-Requests are scheduled evenly at the target rate. When all clients are busy, at most one request per
-client is queued. Further requests are skipped and never sent later, so that a slow server is
-measured without being overloaded.
+Requests are scheduled evenly at the target rate. When all clients are busy, requests wait in a
+queue that holds at most as many requests as there are clients. Further requests are skipped and
+never sent later, so that a slow server is measured without being overloaded.
 
 Latency is measured from when a client sends a request until its response has been read.
 """
@@ -103,7 +103,11 @@ class _Client:
 
 
 class LoadDriver:
-    """Runs one `Load`. `next_body` returns the encoded message for each request."""
+    """Sends the requests of one workload (`Load`) to the cluster and measures their latency.
+
+    The callback `next_body` is called once per request, and returns that request's encoded protobuf
+    message.
+    """
 
     def __init__(
         self,

@@ -4,10 +4,11 @@
     waiter.acquire(b"value")    # blocks until the lock is held; revoke the lease to release it
 
 Each waiter creates a key under the lock's name, and the oldest key holds the lock.
-`wire.lock_queue` and `wire.queue_position` build these requests, both for this module and for the
-Python client's `Lock` class. etcdctl does not use `Lock` for two reasons. Importing the Python
-client would slow down etcdctl's start. Also, `Lock` rejoins the queue if its key is deleted while
-it waits, whereas etcd's etcdctl exits with an error.
+The modules `wire.lock_queue` and `wire.queue_position` build the requests that create the key and
+find its position in the queue, both for this module and for the Python client's `Lock` class.
+etcdctl does not use `Lock` for two reasons. Importing the Python client would slow down etcdctl's
+start. Also, `Lock` rejoins the queue if its key is deleted while it waits, whereas etcd's etcdctl
+exits with an error.
 
 The caller must keep the lease alive, for example with `keep_lease`.
 """
@@ -61,7 +62,9 @@ class Waiter:
         request = predecessors_request(self.key, self.revision, queue=self._name, limit=1)
         ahead = self._predecessors(request)
         while ahead.keys:
-            with suppress(WatchLost):  # for example after a compaction: check the queue again
+            # If the server cancels the watch, for example after a compaction, ignore the error and
+            # check the queue again.
+            with suppress(WatchLost):
                 _wait_for_deletion(self._channel, ahead.revision, ahead.keys[0], self.key)
             ahead = self._predecessors(request)
             self.revision = ahead.revision
@@ -127,7 +130,9 @@ def observe(channel: Channel, name: bytes) -> Iterator[RangeResponse]:
         if not found.kvs:
             first = next(_puts(channel, (leader.key, leader.range_end), seen + 1))
             found.header, found.kvs = first.header, first.kvs
-            seen = first.kvs[0].mod_revision  # the header's revision may be later than this put
+            # Continue watching after the revision of this put. The revision in the response header
+            # may be later, so using it could skip changes.
+            seen = first.kvs[0].mod_revision
         yield RangeResponse(header=found.header, kvs=found.kvs)
         for put in _puts(channel, (found.kvs[0].key, b""), seen + 1):
             yield RangeResponse(header=put.header, kvs=put.kvs, more=found.more, count=found.count)
@@ -145,7 +150,9 @@ def _puts(channel: Channel, keys: tuple[bytes, bytes], revision: int) -> Iterato
             key=keys[0],
             range_end=keys[1],
             start_revision=revision,
-            progress_notify=True,  # so an idle watch does not resume at a compacted revision
+            # Progress notifications keep an idle watch's revision current. Without them, the watch
+            # might resume at a compacted revision after a reconnect.
+            progress_notify=True,
         )
     )
     try:

@@ -42,13 +42,17 @@ PAGE_KEYS = 1_000
 BATCH_BYTES = 1 << 20
 """The maximum total size of the values in one transaction, which stays below the server's default
 request size limit of 1.5 MiB."""
-# The global flags that have a `--dest-` counterpart.
+# Each of these global flags configures the connection to the source cluster. A flag of the same
+# name with the prefix `--dest-` does the same for the destination cluster.
 DESTINATION_FLAGS = ("cert", "key", "cacert", "insecure-transport", "user", "password")
 SHARED_FLAGS = ("dial-timeout", "keepalive-time", "keepalive-timeout")
 
 
 class Mirror:
-    """Writes to the destination. `total` counts the puts and deletes that were applied."""
+    """Writes mirrored keys to the destination cluster.
+
+    `total` counts the puts and deletes that were applied.
+    """
 
     def __init__(self, channel: Channel, ops_max: int) -> None:
         self.total = 0
@@ -168,7 +172,9 @@ def _follow(channel: Channel, names: Names, mirror: Mirror, revision: int) -> No
             key=key,
             range_end=end,
             start_revision=revision,
-            progress_notify=True,  # so an idle watch does not resume at a compacted revision
+            # Progress notifications keep an idle watch's revision current. Without them, the watch
+            # might resume at a compacted revision after a reconnect.
+            progress_notify=True,
         )
     )
     while True:

@@ -183,7 +183,8 @@ class FieldsPrinter(Printer):
         self._header(response.header)
         for permission in response.perm:
             kind = PermissionType.names().get(permission.permType, str(permission.permType))
-            self._field("PermType", f" {kind}")  # two spaces, as in etcd's output
+            # etcd's etcdctl prints an extra space before this value, so print one here too.
+            self._field("PermType", f" {kind}")
             self._field("Key", quote(permission.key))
             self._field("RangeEnd", quote(permission.range_end))
 

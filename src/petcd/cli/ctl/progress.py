@@ -15,7 +15,7 @@ from petcd.cli.ctl.console import Console
 from petcd.go_text.units import format_size
 
 NARROW_COLUMNS = 40
-"""Terminals narrower than this get no bar."""
+"""On a terminal with fewer columns than this, the progress line is shown without its bar."""
 BYTES = "bytes"
 KEYS = "keys"
 

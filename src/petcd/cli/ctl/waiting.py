@@ -3,9 +3,10 @@
     main thread     grant lease -> wait ---> print, or run a command -> wait -> revoke
     other threads       '--> renew, acquire --^          watch the key ---^
 
-The main thread blocks only on a wakeup pipe, to which both the other threads and signals write. A
-signal therefore ends any wait without interrupting an operation halfway, and the lock is released.
-A second signal terminates the process.
+The main thread waits by reading from a pipe. The other threads write to this pipe to wake it, and
+so does Python when a signal arrives. A signal therefore ends the wait without interrupting an
+operation halfway, and the main thread then releases the lock. A second signal terminates the
+process.
 """
 
 from __future__ import annotations
@@ -124,7 +125,9 @@ def acquired(session: Session, value: bytes, ttl_s: int, lost: str) -> Iterator[
         yield Ownership(session, waiter, wakeup)
     finally:
         wakeup.restore_signals()
-        channel.log = silent  # stop logs from a thread that still uses this channel
+        # The thread that waits for the lock may still be using this channel. Turn off the channel's
+        # logging, so that the thread prints nothing during cleanup.
+        channel.log = silent
         _revoke(session, lease_id, ttl_s)
 
 

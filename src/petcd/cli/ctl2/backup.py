@@ -19,7 +19,8 @@ from petcd.storage.errors import PidConflict, StorageError
 CHILD = "PETCD_BACKUP_CHILD"
 """If this process has the same PID as the running member, the backup is retried in a child process.
 
-This environment variable is set for that child, so that the child does not start another retry.
+This constant names an environment variable that is set for the child, so that the child does not
+start another retry.
 """
 
 

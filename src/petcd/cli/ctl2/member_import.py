@@ -125,8 +125,11 @@ def _write(client: Keys, key: Key) -> tuple[bool, bool]:
             raise
     try:
         node = client.get(key.path, None).node
-    except KeysError:  # a parent path is a key, not a directory
+    # The write failed because one of the key's parent paths exists as a key, not a directory.
+    except KeysError:
         return True, False
     if key.value is None or node.is_dir:
         return True, key.value is None and node.is_dir
-    return True, node.value == replace_surrogates(key.value)  # the API replaces invalid UTF-8
+    # The v2 API replaces invalid UTF-8 in the values that it returns. Apply the same replacement to
+    # the imported value before comparing.
+    return True, node.value == replace_surrogates(key.value)
