@@ -4,9 +4,9 @@
         -> propose the lowest, as major.minor.0
 
 While any member is unreachable, the cluster keeps its version, or gets the minimum version if it
-has none yet. The version rises when all members have been upgraded. It falls if a member that is
-exactly one minor version older joins; with an even older member, it stays unchanged. Source: etcd
-3.5.
+has none yet. The version rises when all members have been upgraded. It falls when a member joins
+whose version is exactly one minor version below the cluster version. If the joining member is older
+than that, the cluster version stays unchanged. Source: etcd 3.5.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -22,7 +22,7 @@ from petcd.version import ETCD_VERSION
 from petcd.wire.hot import internal_request
 from petcd.wire.membership import ClusterVersionSetRequest
 
-# How often the leader requests the versions. etcd's value.
+# How often the leader requests every member's version. etcd uses the same interval.
 INTERVAL_S = 5.0
 
 # A function that requests the versions of the given members. It calls the callback with a mapping

@@ -8,8 +8,8 @@ Invariant: `synced_index` is the applied index that is known to be on disk, and 
 released only up to that index.
 
 One commit runs at a time. Writes made during a commit go into the next commit, even if the applied
-index has not changed. An index therefore does not identify a commit, so `when_synced` numbers the
-commits and waits for the one that contains the caller's writes.
+index has not changed. Two commits can therefore have the same applied index. To wait for the commit
+that contains the caller's writes, `when_synced` uses a commit counter instead of the index.
 """
 
 from collections import deque
@@ -112,7 +112,9 @@ class Committer:
         The caller must have suspended commits with `hold`, and no commit may be running.
         """
         assert self._held and not self._running, (self._held, self._running)
-        self._begun += 1  # counts as a commit, so `when_synced` callbacks run
+        # Count the snapshot installation as a commit, so that the `when_synced` callbacks that wait
+        # for the next commit are called.
+        self._begun += 1
         self._finish(index)
 
     def commit_now(self) -> None:

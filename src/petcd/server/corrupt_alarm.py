@@ -81,7 +81,9 @@ class CorruptAlarmHandler:
                 self._end()
                 break
             if is_sound and not self._should_clear:
-                break  # the member that raised the alarm is the corrupt one
+                # This member's hash matches the majority's, so the corrupt member is the one that
+                # raised the alarm.
+                break
             if is_sound:
                 clear_corrupt_alarm(self._host, self._member.id)
             await asyncio.sleep(pause_s)

@@ -91,7 +91,11 @@ def majority_verdict(
 
 
 class Comparison(NamedTuple):
-    """The leader's own hash before and after querying its peers, and the peers' hashes."""
+    """The hashes that the leader collects in one corruption check.
+
+    They are the peers' hashes and two hashes of the leader's own data, one computed before it
+    queries the peers and one after.
+    """
 
     before: PeerHash
     after: PeerHash

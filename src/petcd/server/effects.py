@@ -27,7 +27,8 @@ from petcd.server.pending_requests import PendingRequests
 from petcd.server.slow_requests import SlowRequests
 from petcd.server.start.opening import WriteAheadLog
 
-# When the average fsync takes longer than this, fsyncs move to a thread.
+# If the average fsync takes longer than this, fsyncs run in a worker thread instead of on the event
+# loop.
 INLINE_SYNC_S: Final = 0.005
 # A `Ready` with at most this many committed entries counts as unbatched. Its responses are written
 # to the sockets as soon as the entries are applied, without waiting for the end of the Raft cycle.
@@ -60,8 +61,9 @@ class Effects:
         """
         self.sync_durations_s: Callable[[float], None] = lambda duration_s: None
         self.write_durations_s: Callable[[float], None] = lambda duration_s: None
-        # Writes queued responses to their sockets. Called after applying only a few entries, so
-        # that their responses do not wait for the end of the Raft cycle.
+        # A callback that writes queued responses to their sockets. If a `Ready` has only a few
+        # committed entries, it is called right after they are applied, so that their responses do
+        # not wait for the end of the Raft cycle.
         self.flush: Callable[[], None] = lambda: None
         self.now_s = environment.loop.time()  # start time of the current or last cycle
         # Whether a background fsync is running. No other code may use the WAL meanwhile.
@@ -89,7 +91,9 @@ class Effects:
         self._stopped = False
         self._sync_started_s = 0.0
         self._sync_average_s = self._last_write_s = self._last_sync_s = 0.0
-        self._cycle_sync_s = 0.0  # time spent in inline fsyncs since `now_s`
+        # The time spent in fsyncs on the loop thread since the current Raft cycle started
+        # (`now_s`).
+        self._cycle_sync_s = 0.0
 
     def start_cycle(self) -> None:
         """Record the start time of a Raft cycle (one batch of messages, proposals and reads)."""
@@ -124,7 +128,9 @@ class Effects:
 
         Raises StorageFailed.
         """
-        has_synced = False  # metrics are reported last, so that they delay no response
+        # Records that an fsync ran. Its metrics are reported at the end of this method, so that
+        # reporting them does not delay any response.
+        has_synced = False
         while True:
             ready = self._member.take_ready()
             if ready is None:
@@ -228,7 +234,8 @@ class Effects:
     def _apply(self, ready: Ready) -> list[tuple[int, object]]:
         """Apply the committed entries of `ready`, and log a warning if that is slow."""
         started_s = self._stopwatch_s()
-        # If these entries grant a lease, its TTL counts from the time `now_after_sync_s`.
+        # The second argument is the current time. If these entries grant a lease, its TTL starts at
+        # that time.
         outcomes = self._member.complete(ready, self.now_after_sync_s)
         took_s = self._stopwatch_s() - started_s
         if took_s > self._slow_apply_s:

@@ -56,7 +56,8 @@ from petcd.wire.hot import header_bytes, header_prefix
 # As in etcd, the gRPC receive limit is the request size limit plus this overhead.
 GRPC_OVERHEAD_BYTES = 512 * 1024
 
-# How long and how often a starting member checks whether its peers are connected. etcd's values.
+# A starting member waits up to `PEERS_AWAITED_S` for its peers to connect, and checks the
+# connections every `PEERS_POLL_S`. etcd uses the same values.
 PEERS_AWAITED_S = 5.0
 PEERS_POLL_S = 0.05
 
@@ -315,8 +316,9 @@ class Engine:
             next_request_id=runtime.next_request_id,
             name=config.name,
             client_urls=config.advertise_client_urls,
-            # A sole voter sets the cluster version itself before it calls `published`. In a cluster
-            # with more voters, the leader sets the version.
+            # If this member is the only voter, it sets the cluster version first and then calls the
+            # `published` callback. Otherwise it calls `published` immediately, and the leader sets
+            # the cluster version.
             done=lambda: (
                 self.cluster_version.decide(published) if self.member.is_sole_voter else published()
             ),

@@ -2,8 +2,8 @@
 
 Clients get the descriptors that the system allows, minus a reserve for the member's own files, peer
 connections and database copies. Without the reserve, clients could use up all descriptors. The
-member could then not accept peer connections or open a new WAL segment, and the latter is fatal.
-etcd reserves the same number of descriptors.
+member could then neither accept peer connections nor open a new WAL segment. Failing to open a WAL
+segment is fatal. etcd reserves the same number of descriptors.
 """
 
 import ctypes

@@ -31,9 +31,9 @@ from petcd.server.start.opening import Opened
 # request, so the collector is only needed for rare reference cycles. With the default threshold of
 # 700 objects, the collector would run every few requests.
 GC_THRESHOLDS = (50_000, 20, 50)
-# How long one thread may hold the GIL while another waits. After an fsync the event loop must
-# reacquire the GIL, and with Python's default of 5 ms that could take many times longer than the
-# fsync itself.
+# How long one thread may hold the GIL while another waits. After an fsync, the event loop must
+# reacquire the GIL. With Python's default interval of 5 ms, that wait could take many times longer
+# than the fsync itself.
 SWITCH_INTERVAL_S = 0.0005
 
 
@@ -110,7 +110,10 @@ class HostProcess(Protocol):
 
 
 class OwnProcess:
-    """A `HostProcess` that is dedicated to the member, which may change process-wide settings."""
+    """The `HostProcess` for a process that runs only this member.
+
+    The member may therefore change process-wide settings.
+    """
 
     outlive = False
 

@@ -31,7 +31,9 @@ class LeadershipTransfer:
 
     def __init__(self, member: Member) -> None:
         self._member = member
-        self._term = -1  # the term that the latest transfer started; -1 if none
+        # The term that the new leader has (or will have) after the most recent leadership transfer,
+        # or -1 if this member has seen no transfer.
+        self._term = -1
         self._kept: list[Message] = []
         self._kept_bytes = 0
 

@@ -45,16 +45,18 @@ CONFIRMED_FOR = 0.8
 NOT_FOUND = b"lease not found\n"
 """The body of the leader's 404 response for a lease that does not exist."""
 
-# Sends one request to the leader: (leader ID, timeout, callback for the HTTP status and body).
+# A function that sends one request to the leader. Its arguments are the leader's ID, a timeout, and
+# a callback that receives the HTTP status and body of the response.
 Ask = Callable[[int, float, Callable[[int, bytes], None]], None]
 
 
 class _LeaderRequest(NamedTuple):
-    """A request that only the leader can serve.
+    """A lease request that only the leader can serve, with the functions that handle it.
 
-    `here` serves it locally if this member is the leader. Otherwise `ask` forwards it, and `read`
-    parses the response, returning None to retry. Retries end at `until_s`. `finish` gets the
-    outcome.
+    If this member is the leader, the `here` function serves the request locally. Otherwise the
+    `ask` function forwards it to the leader, and the `read` function parses the leader's response.
+    If `read` returns None, the request is retried until the deadline `until_s`. The outcome is
+    passed to the `finish` callback.
     """
 
     here: Callable[[Finish], None]
@@ -177,8 +179,8 @@ class Leases:
         """
         checkpoints = [LeaseCheckpoint(ID=renewal.lease_id, remaining_TTL=0)]
         body = LeaseCheckpointRequest(checkpoints=checkpoints).encode()
-        # If this member is still the leader when the entry is applied, that confirms its leadership
-        # as of the time of the proposal.
+        # If this member is still the leader when the checkpoint entry is applied, it must also have
+        # been the leader when it proposed the entry. Record the proposal time as `led_s`.
         self._propose(LEASE_CHECKPOINT, body, applied, renewal._replace(led_s=self._runtime.now_s))
 
     def _expired(self, renewal: _Renewal, outcome: object) -> None:

@@ -35,7 +35,9 @@ class LinearReads:
         slow_requests: SlowRequests,
     ) -> None:
         self.failed_total = 0  # rounds that timed out without a read index
-        self.slow_total = 0  # failed rounds, plus late responses to earlier rounds
+        # The number of read rounds that timed out, plus the number of ReadIndex responses that
+        # arrived after their round had ended.
+        self.slow_total = 0
         # Send time of the latest confirmed ReadIndex request. The member that confirmed the request
         # was the leader at this time or later.
         self.led_s = 0.0
@@ -45,7 +47,9 @@ class LinearReads:
         self._slow_requests = slow_requests
         self._waiting: list[tuple[Serve, Any]] = []
         self._round: list[tuple[Serve, Any]] = []
-        self._round_ids: dict[bytes, float] = {}  # the send time of each request ID
+        # The ID and send time of each ReadIndex request that was sent for the current round of
+        # reads.
+        self._round_ids: dict[bytes, float] = {}
         self._round_started_s = 0.0
         self._asked_s = 0.0
         self._asked_id = 0
@@ -117,8 +121,9 @@ class LinearReads:
             self._report_slow_round(took_s, refusal)
             self._end(refusal)
         elif self._index is not None:
-            # The round has its read index, but the entries up to that index are not applied yet. On
-            # a slow disk that takes a while, so the leader keeps reconfirming its leadership.
+            # The current round of reads has its read index, but the entries up to that index are
+            # not applied yet. On a slow disk that takes a while. Meanwhile the leader keeps sending
+            # ReadIndex requests, so that its last leadership confirmation (`led_s`) stays recent.
             if member.is_leader and now_s - self._asked_s >= CONFIRM_AGAIN_S:
                 self._ask(now_s)
         elif now_s - self._asked_s >= RETRY_S or self._has_new_leader():

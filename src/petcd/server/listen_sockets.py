@@ -21,7 +21,8 @@ from petcd.server.config.flag_values import is_secure
 from petcd.transport.tcp_keepalive import keep_alive
 from petcd.transport.tcp_listening import bind_tcp
 
-# TCP keepalive detects clients whose machine vanished. The period is etcd's.
+# The TCP keepalive period, which is the same as etcd's. Keepalive probes detect clients whose
+# machine went down without closing the connection.
 KEEPALIVE_S = 30
 
 

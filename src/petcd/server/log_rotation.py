@@ -2,9 +2,9 @@
 
     etcd.log  --full-->  etcd-2026-01-02T03-04-05.123.log --compress--> .log.gz --too old--> deleted
 
-File names, settings and defaults match etcd's, so petcd and etcd can each continue with the other's
-log directory. Background threads compress and delete old files, one rotation at a time. The process
-does not wait for these threads at exit; the next start finishes their work.
+File names, settings and defaults match etcd's, so petcd can reuse a log directory that etcd wrote,
+and vice versa. Background threads compress and delete old files, one rotation at a time. The
+process does not wait for these threads at exit; the next start finishes their work.
 """
 
 from __future__ import annotations
@@ -62,7 +62,9 @@ class RotatedFile:
             if self._is_torn:
                 data = b"\n" + data
             written = self._file.write(data)
-            self._is_torn = written != len(data)  # partial write: the next line adds a newline
+            # If only part of the line was written, the next write starts with a newline, so that
+            # the two lines are not joined.
+            self._is_torn = written != len(data)
             self._size += written
 
     def flush(self) -> None:
@@ -89,7 +91,9 @@ class RotatedFile:
         thread = Thread(
             target=self._tidy_after, args=(self._tidying,), name="log rotation", daemon=True
         )
-        with suppress(RuntimeError):  # cannot start a thread; the next rotation catches up
+        # If no thread can be started, the old files are compressed and deleted after the next
+        # rotation instead.
+        with suppress(RuntimeError):
             thread.start()
             self._tidying = thread
 

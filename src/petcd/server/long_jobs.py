@@ -17,7 +17,10 @@ Done = Callable[["Future[Any]"], None]
 
 
 class LongJobs:
-    """A serial job queue for a worker. All methods run on the loop thread."""
+    """A queue of jobs that run one at a time in a worker thread.
+
+    All methods of the queue itself run on the event loop thread.
+    """
 
     def __init__(self, environment: Environment, worker: Worker | None = None) -> None:
         """`worker` defaults to the backend worker."""

@@ -34,7 +34,8 @@ from petcd.server.snapshots.sender import SnapshotSender
 from petcd.server.v2_entries import Withholding
 from petcd.wire.codec import DecodeError
 
-# The inbox fills only if this member stalls. Further messages are dropped, and Raft resends them.
+# The maximum number of incoming Raft messages that wait in the inbox. The inbox fills only if this
+# member stalls. Further messages are then dropped, and the sender's Raft resends them.
 INBOX_MAX: Final = 10_000
 # How many forwarded proposal batches are remembered for deduplication.
 FORWARDED_MAX: Final = 4_096
@@ -147,7 +148,9 @@ class Mailbox:
         if kind == _PROP and not self._member.membership.is_all_petcd:
             self.withholding.hear(message)
         if kind == _APP and self.snapshot_receiver.is_coming(message.index):
-            return  # rejecting this append would make the leader send another snapshot
+            # Drop this append, because it depends on a snapshot that is still being prepared. Raft
+            # would reject it, and the rejection would make the leader send another snapshot.
+            return
         if kind in _OF_TRANSFERS:
             self.transfer.hear(message)
         self._give(message)
@@ -159,8 +162,9 @@ class Mailbox:
         except (ProposalDropped, ConfChangeCorrupt, StepPeerNotFound, StepLocalMessage) as error:
             if message.type == _PROP and self.transfer.keep(message):
                 return
-            # The proposer retries a dropped proposal, or its request times out. Messages from
-            # unknown peers need no response.
+            # Nothing else needs to be done. If the message was a proposal, the proposer retries it
+            # or its request times out. If the message came from an unknown peer, it needs no
+            # response.
             self._log.debug(
                 "dropped a raft message",
                 type=MESSAGE_TYPE_NAMES[message.type],

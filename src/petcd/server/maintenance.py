@@ -2,11 +2,11 @@
 
 Compaction runs on the event loop in short time slices, and the other operations run in a worker.
 
-Compaction only reads the backend and fills its write buffer, so a full disk cannot make it fail. A
-failure therefore means an unreadable database or a bug, and would leave rows in the database that
-were already removed from the in-memory key index. A failed compaction is therefore fatal, like a
-failed commit. The next start detects the unfinished compaction from the compaction revisions stored
-in the database, and resumes it.
+Compaction only reads the backend and fills its write buffer, so a full disk cannot make it fail. If
+a compaction does fail, the cause is an unreadable database or a bug. The database may then still
+contain rows that the compaction has already removed from the in-memory key index. A failed
+compaction is therefore fatal, like a failed commit. The next start detects the unfinished
+compaction from the compaction revisions stored in the database, and resumes it.
 """
 
 from collections.abc import Callable
@@ -27,9 +27,10 @@ from petcd.server.snapshots.downloads import Download, Downloads
 from petcd.storage.backend import BUCKETS, Backend, View
 from petcd.storage.snapshot_store import Export, SnapshotStore
 
-# Minimum pause between two time slices of a compaction, in which the loop serves requests.
+# The minimum pause between two time slices of a compaction. The event loop serves requests during
+# the pause.
 COMPACTION_PAUSE_S = 0.001
-# Polling interval while waiting for another defragmentation to finish.
+# A defragmentation that must wait for another one to finish checks again at this interval.
 BUSY_RETRY_S = 0.01
 # Limit on concurrent snapshot downloads. Until the client has finished, each download either holds
 # a file as large as the database, or holds a read transaction open, which makes the database grow.
@@ -184,7 +185,8 @@ class Maintenance:
         def swap() -> None:
             try:
                 self._backend.end_defragment()
-            except Exception as error:  # the member no longer has an open database
+            # A failure here is fatal, because it leaves the member without an open database.
+            except Exception as error:
                 self._die(error)
             else:
                 end(None)

@@ -50,7 +50,8 @@ from petcd.server.runtime import Runtime
 
 # How long a peer must have been connected to count as healthy. etcd's value.
 HEALTH_INTERVAL_S = 5.0
-# A learner is in sync once it has this fraction of the leader's log. etcd's value.
+# A learner counts as in sync with the leader once it has replicated this fraction of the leader's
+# log. etcd uses the same value.
 READY_SHARE = 0.9
 RETRY_S = 0.05
 PROMOTE_PATH = "/members/promote/"

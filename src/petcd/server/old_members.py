@@ -32,9 +32,9 @@ from petcd.server.cluster_version import AskVersions
 from petcd.server.log import LogLines
 from petcd.server.loop_and_clocks import Loop
 
-# Maps an etcd (major, minor) version to its first patch release that checks permissions for nested
-# transactions and for a transaction's use of `prev_kv` or of a lease. Every release of a minor
-# version after those listed has these checks.
+# Maps an etcd (major, minor) version to its first patch release with complete permission checks.
+# Earlier releases skip the checks for nested transactions, and for a transaction's use of `prev_kv`
+# or of a lease. Minor versions newer than those listed have the checks in all releases.
 PATCH_MIN = {(3, 4): 44, (3, 5): 30, (3, 6): 11}
 PETCD_LEVEL_MIN = 2
 ASK_AGAIN_S = 5.0
@@ -52,7 +52,11 @@ def checks_permissions(version: str) -> bool:
 
 
 class OldMembers:
-    """Detects old members. `die` stops this member, and `remove` removes another member."""
+    """Detects members whose version has incomplete permission checks ("old" members).
+
+    The `die` callback stops this member, and the `remove` callback removes another member from the
+    cluster.
+    """
 
     def __init__(
         self,
@@ -71,9 +75,14 @@ class OldMembers:
         self._die = die
         self._remove = remove
         self._log = log
-        self._seen = (False, 0)  # (authentication enabled, membership change count)
-        self._joined: dict[int, bool] = {}  # by member ID: whether it joined after auth was enabled
-        self._round = 0  # each round queries all members and supersedes earlier rounds
+        # The state at the last `check`: (whether authentication was enabled, the number of
+        # membership changes).
+        self._seen = (False, 0)
+        # For each member ID: whether that member joined after authentication was enabled.
+        self._joined: dict[int, bool] = {}
+        # Numbers the rounds in which `check` queries the members' versions. Starting a new round
+        # makes the results of earlier rounds obsolete.
+        self._round = 0
 
     def find(self, finish: Finish, context: Any) -> None:
         """Check that no other member is too old for authentication to be enabled.

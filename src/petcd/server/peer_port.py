@@ -87,7 +87,9 @@ class PeerPort:
         self._tls = tls.port
         self._snap_directory = Path(snap_directory)
         self._tasks: set[asyncio.Task[None]] = set()
-        self._request_limits: dict[int, asyncio.Semaphore] = {}  # by member ID, see `_ask`
+        # For each member ID, a semaphore that limits the concurrent requests to that member (see
+        # `_ask`).
+        self._request_limits: dict[int, asyncio.Semaphore] = {}
         self._engine: Engine | None = None
         self._listener: Listener | None = None
         self.network = PeerNetwork(

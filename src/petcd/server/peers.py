@@ -1,9 +1,9 @@
 """Keeps the network's peer list in sync with the applied membership.
 
 A joining member's own member list is empty until it has applied the log. It asks the existing
-cluster for its initial peers, and receives the log from those peers. A peer is therefore dropped
-only when the log records its removal, not merely because it is missing from the applied member
-list.
+cluster for its initial peers, and receives the log from those peers. Those peers must stay
+connected although they are not in its member list yet. A peer is therefore dropped only when the
+log records its removal.
 """
 
 from collections.abc import Callable, Iterable

@@ -5,10 +5,10 @@ callback here by request ID, and responds. A request that is not applied in time
 still be applied later: after a timeout, the client does not know the outcome.
 
 A request that was sent to a previous leader fails with a timeout error as soon as the new leader's
-first entry is applied. The request is then not in the new leader's log, and has almost certainly
-been lost. After a leadership transfer, this member waits up to one election timeout before it fails
-the request, because the previous leader may still forward the request to the new leader (see
-`LeadershipTransfer`).
+first entry is applied. If the request has not been applied by then, the new leader did not inherit
+it in its log, so it has almost certainly been lost. After a leadership transfer, this member waits
+up to one election timeout before it fails the request, because the previous leader may still
+forward the request to the new leader (see `LeadershipTransfer`).
 """
 
 from collections.abc import Callable, Iterable

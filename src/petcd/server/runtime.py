@@ -53,8 +53,9 @@ from petcd.wire.maintenance import AlarmAction, AlarmRequest, AlarmType
 # therefore limits the number of queued proposals instead.
 PROPOSALS_MAX: Final = 100_000
 URGENT_MAX: Final = 2 * PROPOSALS_MAX
-# Limits on a proposal batch. They keep each cycle short, and keep one large message to the leader
-# from delaying other messages.
+# Limits on the number and total size of the proposals in one batch. They keep each Raft cycle
+# short. They also keep a batch that is forwarded to the leader from being so large that it delays
+# other messages.
 BATCH_PROPOSALS_MAX: Final = 1_000
 BATCH_BYTES_MAX: Final = 4 << 20
 # With at least this many queued proposals, the Raft cycle runs immediately, instead of waiting one
@@ -65,7 +66,8 @@ GATHERED_PROPOSALS: Final = 64
 # hook, their entries could fill memory before the next tick runs it.
 SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
-# A stand-in for the pending-request record of an abandoned proposal. Its callback does nothing.
+# The default value when a request ID is popped from `_waiters` but is no longer there, because the
+# proposal was abandoned. It has the form of a real item, and its callback does nothing.
 _NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
 # Pause between two time slices of background work. Even a pause of 0 lets the event loop poll its
 # sockets between the slices.
@@ -124,7 +126,7 @@ class Runtime:
         self.quota_bytes = quota_bytes
         self.after_cycle: list[Callable[[], None]] = []  # may be skipped: see `_run_cycle`
         # Called at the start of a Raft cycle if no background fsync is running, for work that needs
-        # the WAL. `after_cycle` is unsuitable: on a slow disk, an fsync is then running.
+        # the WAL. On a slow disk, an fsync is still running when the `after_cycle` hooks run.
         self.wal_is_free: Callable[[], None] = lambda: None
         self.mailbox = Mailbox(
             member=member,
@@ -158,11 +160,11 @@ class Runtime:
         self.effects = self._make_effects(environment, wal, election_timeout_s)
         self._proposed_to = 0  # the leader that received the most recent proposals
         self._alarm_due = self._cycle_scheduled = False
-        # When the first event of the next Raft cycle arrived; request timeouts count from here. The
-        # previous cycle's start would be too early if the process was suspended since.
+        # Arrival time of the next Raft cycle's first event. Request timeouts start at this time,
+        # not at the previous cycle's start, because the process may have been suspended in between.
         self._gathering_s = environment.loop.time()
         self._is_batching = self._stopped = self._cycle_is_redundant = False
-        self._others_seen = -1  # `Member.others_applied` at the last hook run; -1 forces a run
+        self._others_seen = -1  # `Member.others_applied` when `after_cycle` last ran; -1 if never
         self._id_prefix = (member.id & 0xFFFF) << 48
         self._id_suffix = (environment.wall_ns() // 1_000_000 & 0xFF_FFFF_FFFF) << 8
 
@@ -445,8 +447,9 @@ class Runtime:
             self._run_cycle(
                 is_small=len(self._queue) == 1 and len(self._queue[0]) <= SMALL_PROPOSAL_BYTES
             )
-            # The loop will still call the cycle that was scheduled. That call is redundant unless
-            # work remains, such as the ReadIndex request of a read that arrived meanwhile.
+            # The event loop still has a callback scheduled for the Raft cycle that just ran early.
+            # That callback is redundant unless work remains, such as sending the ReadIndex request
+            # for a read that arrived meanwhile.
             has_more = (
                 self._cycle_scheduled or self.effects.is_syncing or self.member.node.has_ready()
             )
@@ -465,7 +468,7 @@ class Runtime:
             if self.effects.hangs_for_s(now_s) > self._request_timeout_s:
                 self._reads.refuse_all()
             self._check_leader_change()
-        except Exception as error:  # fatal, as in a cycle
+        except Exception as error:  # An exception here is fatal, like an exception in a Raft cycle.
             self._die(error)
             return
         self.schedule_cycle()
@@ -522,7 +525,8 @@ class Runtime:
             self._reads.pump(effects.now_s)
             effects.perform()
             if self._queue and not had_leader and self.member.leader_id != NONE:
-                more = True  # proposals were waiting for this election
+                # A leader was just elected, so the queued proposals can now be proposed.
+                more = True
             if not is_small or self.member.others_applied != self._others_seen:
                 self._others_seen = self.member.others_applied
                 for hook in self.after_cycle:

@@ -380,7 +380,9 @@ class Server:
         def receive() -> None:
             polling.received()
             runtime.received()
-            if listener.has_unbatched_response():  # reads are served without a Raft cycle
+            # Responses are normally flushed by a Raft cycle. A single read may have been served
+            # without one, so flush its response now.
+            if listener.has_unbatched_response():
                 answer()
 
         runtime.effects.flush, listener.after_receive = answer, receive

@@ -33,7 +33,8 @@ from petcd.wire.kv import RangeRequest, TxnRequest
 
 LINE_INTERVAL_S: Final = 1.0
 SLOW_SYNC_S: Final = 1.0
-# As in etcd, a heartbeat is late if more than this many intervals have passed since the last one.
+# As in etcd, a heartbeat counts as late if more than this many heartbeat intervals have passed
+# since the previous heartbeat to the same peer.
 HEARTBEATS_APART: Final = 2
 # The values that etcd logs in the `prefix` field of a slow-request warning for a read.
 RANGE: Final = "read-only range "
@@ -148,7 +149,8 @@ class SlowRequests:
         call = context[0] if isinstance(context, tuple) and context else context
         if isinstance(call, AuditedCall):
             call = call.call
-        # Unwrap tracing second, because an AuditedCall wraps the TracedCall.
+        # A call can have both wrappers. The AuditedCall is then the outer one, so the TracedCall is
+        # unwrapped second.
         if isinstance(call, TracedCall):
             call = call.call
         if not isinstance(call, (Call, GatewayCall)) or now_s - call.started <= self.call_s:

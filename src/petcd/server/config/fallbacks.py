@@ -26,8 +26,8 @@ _ZERO_IS_DEFAULT: Final = (
     "watch-progress-notify-interval",
 )
 _KEEPALIVE: Final = ("grpc-keepalive-interval", "grpc-keepalive-timeout")
-# Maps other level names that etcd's logger accepts to petcd's levels. `dpanic` can map to `panic`
-# because petcd logs nothing at the dpanic level.
+# etcd's logger accepts these additional log level names. Each is mapped to the equivalent petcd
+# level. `dpanic` can map to `panic` because petcd logs nothing at the dpanic level.
 _LOG_LEVELS: Final = {"": "info", "warning": "warn", "dpanic": "panic"}
 
 
@@ -35,7 +35,9 @@ def apply_fallbacks(settings: Settings) -> list[str]:
     """Replace the values that etcd replaces, and return the warnings to log."""
     defaulted = [name for name in _ZERO_IS_DEFAULT if settings.value(name) <= 0]
     if any(settings.value(name) <= 0 for name in _KEEPALIVE):
-        defaulted += _KEEPALIVE  # etcd then uses gRPC's defaults (petcd's too) for both flags
+        # If either keepalive flag is zero or negative, etcd uses gRPC's defaults for both flags.
+        # petcd's defaults for these flags equal gRPC's.
+        defaulted += _KEEPALIVE
     if not settings.value("enable-distributed-tracing"):
         defaulted.append("distributed-tracing-sampling-rate")
     defaulted += [name for name in ("auto-compaction-mode",) if not settings.text(name)]
@@ -91,7 +93,7 @@ def _revision_retention(settings: Settings) -> list[str]:
     try:
         revisions = parse_duration(text)
     except DurationFault:
-        return []  # reported by the validation that follows
+        return []  # The configuration is validated later, which reports the invalid value.
     settings.set(flag, str(revisions))
     return [f"--{flag.name}={text} keeps {revisions} revisions in revision mode; {advice}"]
 

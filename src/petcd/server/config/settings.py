@@ -32,7 +32,11 @@ from petcd.transport.tls.contexts import TlsSettings
 
 @dataclass(frozen=True, slots=True)
 class ProxyConfig:
-    """The v2 proxy settings. `mode` is "off", "on" or "readonly". `tls` is for dialing members."""
+    """The v2 proxy settings.
+
+    `mode` is "off", "on" or "readonly". `tls` holds the TLS settings for the proxy's connections to
+    members.
+    """
 
     mode: str
     failure_wait_ms: int

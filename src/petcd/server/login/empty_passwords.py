@@ -3,9 +3,9 @@
 Such a user was added with an empty password, or had a password change applied by petcd 0.1.0. That
 version stored the hash of the empty password if the change request carried no plaintext password.
 
-Hashes are salted, so one precomputed hash of the empty password cannot be compared with them, and
-the check costs one bcrypt comparison per user. It runs in the background, one user at a time, and
-pauses between users so that logins keep most of the password worker's time.
+Because each stored hash has its own salt, the check needs a separate bcrypt comparison for every
+user. The check runs in the background, one user at a time, and pauses between users so that logins
+keep most of the password worker's time.
 """
 
 from concurrent.futures import Future
@@ -20,7 +20,7 @@ from petcd.server.loop_and_clocks import Loop
 from petcd.server.passwords import matches
 from petcd.wire.walking import bytes_text
 
-# The pause after a comparison, as a multiple of the time that the comparison took.
+# After each bcrypt comparison, the check pauses for this many times the comparison's duration.
 PAUSE_FACTOR: Final = 3
 # The check logs its findings each time it has examined this many users, so that a cluster with many
 # users gets warnings before the whole check has finished.

@@ -20,7 +20,8 @@ LONGEST_S: Final = 5.0
 FREE_NAMES: Final = 20
 RESET_AFTER_S: Final = 300.0
 
-# (address, user name). A user name of None stands for the address as a whole.
+# The key under which failed logins are counted: (address, user name). A user name of None stands
+# for the address as a whole.
 _Key = tuple[str, str | None]
 
 

@@ -2,9 +2,9 @@
 
     address -> user -> logins in arrival order
 
-A client that sends thousands of logins delays itself, and delays another client by at most one
-check. Only one login per user and address is checked at a time, because the next login must wait
-for the backoff if the current one fails.
+A client that sends thousands of logins mostly delays its own logins: it delays another client's
+login by at most one password check. Logins for the same user from the same address are checked one
+at a time, because if one of them fails, the next must wait for a backoff delay.
 """
 
 from collections import OrderedDict, deque
@@ -30,7 +30,9 @@ class _Address(Generic[LoginT]):
     def __init__(self) -> None:
         self.ready: OrderedDict[str, deque[LoginT]] = OrderedDict()
         self.held: dict[str, deque[LoginT]] = {}
-        self.holds = 0  # while nonzero, no login from this address is dequeued
+        # The number of `hold_address` calls that have not been released. While it is nonzero, no
+        # login from this address is dequeued.
+        self.holds = 0
         self.count = 0
 
 

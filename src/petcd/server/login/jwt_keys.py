@@ -24,7 +24,10 @@ _PUBLIC: Final = pem.Encoding.DER, pem.PublicFormat.SubjectPublicKeyInfo
 
 @dataclass(frozen=True, slots=True)
 class JwtKeys:
-    """A signing method and its keys in PyJWT's form. Without `private`, tokens cannot be signed."""
+    """A JWT signing method and its keys, as the key objects that PyJWT accepts.
+
+    Without the private key (`private`), tokens can be verified but not signed.
+    """
 
     method: str
     private: Any

@@ -40,7 +40,10 @@ class Tokens(Protocol):
 
 
 class NoTokens:
-    """The token provider for an empty --auth-token. Clients must use certificates instead."""
+    """The token provider for an empty --auth-token, which issues no tokens.
+
+    Clients must then authenticate with TLS client certificates.
+    """
 
     def random_part(self) -> str:
         """Return an empty string, so that no member stores a token for the login."""

@@ -48,7 +48,7 @@ class InstallWal(Protocol):
 
 
 class Prepared(NamedTuple):
-    """A snapshot that is ready to be installed."""
+    """A received snapshot whose temporary database and key index are built, ready to install."""
 
     snapshot: Snapshot
     staged: Backend
@@ -106,7 +106,9 @@ class SnapshotReceiver:
         """
         if self._is_old(message):
             self._discard(body)
-            self._to_raft(message)  # Raft responds with this member's current index
+            # Pass the outdated snapshot message to Raft anyway, so that Raft tells the leader this
+            # member's current index.
+            self._to_raft(message)
         elif self._busy:
             self._keep_newer(message, body)
         else:

@@ -38,15 +38,17 @@ from petcd.server.network import Network
 from petcd.storage.backend import Backend, View
 from petcd.storage.snapshot_store import Saved, SnapshotStore
 
-# Limit on concurrent transfers, as in etcd. Further peers wait until Raft retries.
+# The maximum number of concurrent snapshot transfers, as in etcd. Any further peer that needs a
+# snapshot waits until Raft requests one for it again.
 IN_FLIGHT_MAX: Final = 16
 # How long Raft log entries are retained for a peer to catch up after a snapshot transfer, and how
 # long a snapshot's data is kept for a retry. If the transfer itself took longer than this limit,
 # the transfer's duration becomes the limit, because a large snapshot is also slow to install.
 CATCH_UP_S: Final = 30.0
-# Backoff between unsuccessful attempts. The last value repeats.
+# The delays between successive failed attempts to send a snapshot. The last delay is used for all
+# further attempts.
 PAUSES_S: Final = (0.25, 0.5, 1.0, 2.0, 4.0)
-# The interval at which free disk space is checked while a snapshot's data is kept.
+# The interval at which free disk space is checked while a snapshot's database copy is on disk.
 CHECK_INTERVAL_S: Final = 1.0
 # A snapshot is rebuilt after this many failed attempts to send it, in case its data is faulty.
 TRIES_OF_A_BODY_MAX: Final = 10
@@ -65,11 +67,13 @@ class Made(NamedTuple):
 
 
 class _Peer:
-    """The state of a peer that needs a snapshot, kept until some time after the last attempt.
+    """The transfer state of a peer that needs a snapshot.
 
-    `made` holds the snapshot and its database copy during a transfer, and afterwards for a retry if
-    the transfer failed. `index` is the index of the last snapshot sent, or 0. `catches_up` is True
-    if the peer has received that snapshot but still lags.
+    The state is kept for a while after the last attempt to send a snapshot (see `CATCH_UP_S`).
+
+    The `made` attribute holds the snapshot and its database copy during a transfer. If the transfer
+    fails, they stay there for a retry. `index` is the Raft index of the last snapshot sent, or 0.
+    `catches_up` is True if the peer has received that snapshot but still lags.
     """
 
     __slots__ = ("began_s", "catches_up", "index", "is_sending", "made", "next_s", "tries")

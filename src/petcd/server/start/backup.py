@@ -42,7 +42,8 @@ from petcd.wire.internal import Metadata
 from petcd.wire.membership import ClusterMemberAttrSetRequest
 from petcd.wire.v2request import Request
 
-# Placeholders for the backup's only member until --force-new-cluster is used, as in etcd.
+# A placeholder name and peer URL for the backup's only member, as in etcd. The real values are set
+# when a server is started on the backup with --force-new-cluster.
 MEMBER_NAME = "etcdctl-v2-backup"
 PEER_URL = "http://use-flag--force-new-cluster:2080"
 MEMBER_ATTRIBUTES = re.compile("/0/members/[0-9a-fA-F]{1,16}/attributes")
@@ -57,7 +58,10 @@ class BackupFailed(Exception):
 
 
 class BackupPaths(NamedTuple):
-    """Source and target directories. An empty WAL path means the default in the data directory."""
+    """The source and target directories of a backup.
+
+    If a WAL path is empty, the WAL is at its default location inside the data directory.
+    """
 
     data_dir: str
     wal_dir: str

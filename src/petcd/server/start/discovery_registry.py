@@ -44,7 +44,7 @@ class DiscoveryFailed(ConfigError):
 
 
 class ClusterFull(DiscoveryFailed):
-    """Other members have already registered for all places in the cluster.
+    """The cluster has reached its configured size, because enough other members registered first.
 
     `initial_cluster` lists those members in the format of --initial-cluster.
     """
@@ -185,8 +185,8 @@ class DiscoverySession:
             except ServiceUnavailable as error:
                 unsure = True
                 await self._back_off("register member itself", error)
-        # The ID is already registered, but possibly by this member: an earlier request that seemed
-        # to fail may have succeeded.
+        # The registry already has an entry with this member ID. This member may have created that
+        # entry itself, if an earlier request that seemed to fail actually succeeded.
         if unsure:
             _, entries, _ = await self._read(member_id)
             if any((entry.member_id, entry.peers) == (member_id, peers) for entry in entries):

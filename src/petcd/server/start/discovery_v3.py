@@ -39,7 +39,7 @@ _Response = TypeVar("_Response", bound=Message)
 
 
 class _StatusError(ServiceUnavailable):
-    """A gRPC call ended with a status instead of a response message."""
+    """A gRPC call to the discovery service ended with a status code, without a response message."""
 
     def __init__(self, code: int, details: str) -> None:
         super().__init__(f"{details or 'no response'} (code {code})")
@@ -127,8 +127,8 @@ class V3Registry:
             call.send(WatchRequest(create_request=create).encode())
             while True:
                 answer = await _next(call, WatchResponse)
-                # A canceled watch means that the revision was compacted, so the caller must read
-                # the registry again.
+                # If the watch is canceled, its start revision has been compacted. The caller must
+                # then read the registry again, as it does after an event.
                 if answer.events or answer.canceled:
                     return
         finally:

@@ -216,8 +216,7 @@ def _members_at(
 
 
 def _apply_entry(membership: Membership, entry: Entry) -> None:
-    """Apply a Raft entry if it changes the membership or the cluster version; ignore it otherwise.
-    """
+    """Apply a Raft entry only if it changes the membership or the cluster version."""
     if entry.type != EntryType.NORMAL:
         change = decode_conf_change(entry)
         assert isinstance(change, ConfChange), entry

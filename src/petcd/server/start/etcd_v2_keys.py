@@ -68,8 +68,8 @@ def tree_of(member: str, wal_path: str) -> Tree:
     snapshot = newest_snapshot(os.path.join(member, "snap"), valid_snapshots(wal_path))
     tree = Tree.from_json(snapshot.data) if snapshot.data else Tree()
     replay = read_wal(wal_path, (snapshot.index, snapshot.term))
-    # The v2 rules differ between etcd versions. The etcd version that ran last replayed the whole
-    # WAL at its startup, so that version's rules apply to every entry.
+    # etcd versions differ in how they apply v2 requests. The etcd version that ran last replayed
+    # the whole WAL at its startup, so apply every entry the way that version does.
     version = major_minor(_last_version(tree, replay.entries))
     tree.updates_directories = version is not None and version < (3, 5)
     for entry in replay.entries:

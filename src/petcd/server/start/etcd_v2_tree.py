@@ -60,9 +60,10 @@ class Node:
 
 
 class Tree:
-    """The v2 store. `index` counts changes.
+    """A model of etcd's v2 store.
 
-    `updates_directories` allows updating a directory's TTL, as etcd does before 3.5.
+    `index` is the store index, which counts changes. If `updates_directories` is True, a request
+    may update a directory's TTL, as in etcd before 3.5.
     """
 
     def __init__(self) -> None:

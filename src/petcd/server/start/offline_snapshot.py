@@ -1,8 +1,9 @@
 """Saves a stopped member's data as a snapshot file, in the format of `etcdctl snapshot save`.
 
 etcd can restore the file, so this converts petcd's data to etcd's without a running member. Only
-the database is copied. If the WAL has committed entries that are not yet in the database, as after
-a member was killed, saving fails, and the member must first be started and stopped cleanly.
+the database is copied. Saving therefore fails if the WAL has committed entries that are not yet in
+the database, which can happen when a member is killed. In that case, start the member and stop it
+cleanly first.
 """
 
 import hashlib

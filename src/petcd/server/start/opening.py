@@ -38,8 +38,9 @@ from petcd.storage.wal_reader import Replay, valid_snapshots
 from petcd.wire.internal import Metadata
 
 HEARTBEAT_TICKS = 1
-# Limits on the total size of the entries in one Raft append message, and on the number of
-# unacknowledged append messages per follower. Same as etcd.
+# `MESSAGE_BYTES_MAX` limits the total size of the entries in one Raft append message.
+# `INFLIGHT_MESSAGES_MAX` limits the unacknowledged append messages per follower. etcd uses the same
+# values.
 MESSAGE_BYTES_MAX = 1024 * 1024
 INFLIGHT_MESSAGES_MAX = 512
 # Limit on the committed entry bytes applied at once. It bounds the work of one Raft cycle.
@@ -179,7 +180,8 @@ class Opening:
         # Write to the WAL only after the database has been loaded, so that the WAL (including a
         # torn tail) stays untouched if the database turns out to be unreadable.
         if self._config.force_new_cluster or hard_state.term > held.term:
-            # The term must be durable before this member votes or acknowledges entries in it.
+            # Save the hard state now: a term must be durable before this member votes or
+            # acknowledges entries in that term.
             wal.save(hard_state, added)
             wal.sync()
         is_new = not replay.entries and not conf_state.voters and held.is_empty()

@@ -10,11 +10,11 @@ Why this preserves Raft's safety:
   or an entry that counted toward a commit, and no copy can restore that. Such a member must never
   vote again and has to be replaced under a new ID.
 * A **torn tail** (an incomplete write at the end of the WAL) is normally harmless: it was never
-  synced, so nothing in it was acknowledged. However, a crash cannot corrupt the database unless the
-  disk loses synced writes. If the database is corrupt and the WAL is torn, the disk may also have
-  lost acknowledged WAL writes, so the member has to be replaced. Startup truncates a torn tail only
-  after reading the database successfully, so restarting the member cannot hide the torn tail from
-  this check.
+  synced, so nothing in it was acknowledged. A torn tail together with a corrupt database is not
+  harmless. A crash can corrupt the database only if the disk loses synced writes, and such a disk
+  may also have lost acknowledged WAL writes. The member then has to be replaced. Startup truncates
+  a torn tail only after reading the database successfully, so restarting the member cannot hide the
+  torn tail from this check.
 * A WAL that ends before the database's **applied index** has lost entries, whether or not it is
   torn, so the member has to be replaced. This check is skipped only if corrupt pages make the
   applied index unreadable.
@@ -22,8 +22,8 @@ Why this preserves Raft's safety:
   sends its database only after a quorum has confirmed its leadership, so the copy reflects every
   entry committed up to then. If the local WAL has an entry with the copy's applied index and term,
   the member continues from that entry, as after any restart.
-* Otherwise the local WAL ends before the copy's applied index or has an entry of another term
-  there, so no local entry after that index can have been committed. The WAL then restarts at that
+* If the local WAL ends before the copy's applied index, or its entry at that index has a different
+  term, then no local entry after that index can have been committed. The WAL then restarts at that
   index, as for a snapshot sent by the leader. The member syncs a snapshot record for that index to
   the WAL before it replaces the database, so a crash between the two steps only causes another
   repair.
@@ -84,12 +84,14 @@ PAUSE_S: Final = 1.0
 # corruption. The database may in fact be intact, and the member is unavailable to the cluster while
 # it retries.
 ALARM_RETRY_TIMEOUT_S: Final = 30.0
-# Hashing a history of millions of revisions takes a member several seconds.
+# The timeout for getting a peer's key-value hash. It is long because hashing a history of millions
+# of revisions takes several seconds.
 HASH_TIMEOUT_S: Final = 60.0
 # The download fails if no data arrives for this long.
 STALL_S: Final = 60.0
-# The wait between the response headers and the first body byte may last this many times STALL_S,
-# because the leader first writes the whole snapshot to its own disk.
+# The leader writes the whole snapshot to its own disk between sending the response headers and
+# sending the first body byte. The timeout for that wait is therefore longer: `STALL_S` multiplied
+# by this factor.
 PREPARING_STALLS: Final = 30
 
 
@@ -391,8 +393,9 @@ def _align_with_wal(staged: str, intact: IntactWal) -> tuple[Position, tuple[int
         is_there = intact.has(position.index, position.term)
         start = intact.start if is_there else (position.index, position.term)
         save_wal_start(backend, *start)
-        # petcd scans older databases once, to record which keys represent v2 directories. The
-        # leader's database already has these records, so set the flag that skips the scan.
+        # petcd records in the database which keys represent v2 directories. A database from before
+        # these records existed is scanned once to add them. The leader's database already has the
+        # records, so set the flag that skips the scan.
         mark_noted(backend)
         backend.commit()
     finally:
