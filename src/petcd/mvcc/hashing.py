@@ -2,7 +2,7 @@
 
 The hash is a CRC-32C over the name of the key bucket, followed by the stored key and value of every
 row up to the requested revision R, in order. Let C be the compact revision. Two kinds of rows are
-excluded, so that the hash does not depend on whether a member has finished compacting:
+excluded, so that the hash equals that of an etcd member, even one that is still compacting:
 
 * Rows at or below C that a compaction at R would delete, because their key was written again at or
   before R. As an exception copied from etcd, these rows are included if the store has no keys at
@@ -10,8 +10,8 @@ excluded, so that the hash does not depend on whether a member has finished comp
 * A tombstone exactly at C, which older etcd versions delete and newer versions retain.
 
 The hash is a pure function of the rows in the key bucket. It is computed in time slices and may run
-on a database snapshot in another thread. The caller must ensure that the compaction at C has
-deleted all its rows, and that no other row up to R is missing from the bucket. The bucket is
+on a database snapshot in another thread. The caller must wait until the compaction at C has
+finished deleting rows. Every row up to R that it retains must be in the bucket. The bucket is
 scanned twice. The first scan covers the rows above C, to find the keys that were written again. The
 second scan covers all rows up to R and computes the hash.
 

@@ -82,7 +82,8 @@ class PairEncoder:
     def __init__(self) -> None:
         self._key_bytes = self._value_bytes = -1
         self._key_start = self._value_start = b""
-        # Each block of 128 consecutive revisions differs only in the first byte of the varint.
+        # The mod revision is encoded as a varint. Within a block of 128 revisions that starts at a
+        # multiple of 128, the varints differ only in their first byte.
         # `_base` is the first revision of the current block. `_revision_end` caches the remaining
         # bytes of the varint, followed by the next field's tag.
         self._base = -128
