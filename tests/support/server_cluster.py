@@ -6,13 +6,12 @@ import json
 import socket
 import threading
 
-import uvloop
-
 from bench.ports import free_port
 from petcd.client.blocking.connection import Connection
 from petcd.server.config.settings import default_config
 from petcd.server.log import Logger
 from petcd.server.server import Server
+from petcd.transport.event_loop import new_event_loop
 
 
 class ServerCluster:
@@ -25,7 +24,7 @@ class ServerCluster:
         self._logs = []
         self._connections = {}
         self._sockets = {}
-        self._loop = uvloop.new_event_loop()
+        self._loop = new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._thread.start()
 

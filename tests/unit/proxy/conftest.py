@@ -6,7 +6,6 @@ import socket
 from contextlib import asynccontextmanager
 
 import pytest
-import uvloop
 
 from petcd.client.aio.connection import connect
 from petcd.client.endpoint import parse_endpoint
@@ -18,6 +17,7 @@ from petcd.proxy.membership import ClusterFile
 from petcd.proxy.proxy import Proxy, ProxySettings
 from petcd.proxy.upstreams import Upstreams
 from petcd.transport.dialing import Dialer
+from petcd.transport.event_loop import new_event_loop
 from petcd.transport.listener import Listener
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
@@ -237,7 +237,7 @@ class World:
             async with asyncio.timeout(60):
                 await work
 
-        with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(bounded())
 
     @staticmethod

@@ -6,12 +6,12 @@ import threading
 from collections.abc import Callable, Iterator
 
 import pytest
-import uvloop
 
 from petcd.client.blocking.connection import Connection
 from petcd.server.config.settings import default_config
 from petcd.server.log import Logger
 from petcd.server.server import Server
+from petcd.transport.event_loop import new_event_loop
 from petcd.wire.codec import Message
 from tests.support.in_memory_cluster import Cluster
 
@@ -27,7 +27,7 @@ class Running:
         self.log_path = data_dir + ".log"
         self.log = Logger(level="info", style="json", outputs=(self.log_path,))
         self.server = Server(config, self.log)
-        self._loop = uvloop.new_event_loop()
+        self._loop = new_event_loop()
         self._thread = threading.Thread(target=self._loop.run_forever, daemon=True)
         self._thread.start()
         try:
