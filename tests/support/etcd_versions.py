@@ -79,7 +79,6 @@ NEWER_OUTPUT_DIFFERS = {
     r"endpoint .*status": "prints the server's version and storage version",
     r"(get|put) .*--endpoints \{m4\}$": "a learner returns FailedPrecondition, not Unavailable",
     r"(role get root|user get root --detail)$": "3.7 lists a permission for the root role",
-    r"get s1 --debug --endpoints": "etcdctl 3.7 logs the endpoints in random order",
     r"member list -w table": "the box that etcdctl 3.7 draws depends on the random member ID",
     r"lease revoke .*-w protobuf": "etcdctl 3.7 prints a memory address",
 }

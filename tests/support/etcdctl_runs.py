@@ -285,6 +285,8 @@ def logs_reduced(text: str) -> str:
     """JSON log lines without what names one program's insides: time, place, addresses. And without
     what etcd says of commands that petcd keeps."""
     text = re.sub(r"Deprecated: Use `etcdutl [^\n]*\n\n", "", text)
+    # With --debug, grpc-go logs multi-line JSON that lists the endpoints in random order.
+    text = re.sub(r"(?m)^(.*(?:INFO|WARNING): .*\{)(?:\n[ }].*)+", r"\1", text)
     lines = []
     for line in text.split("\n"):
         if line.startswith('{"level"'):
