@@ -54,10 +54,6 @@ class Buckets(Lookup, Rows, Protocol):
         """Set a key's value. The key must not be empty."""
         ...
 
-    def put_ascending(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
-        """Put one or more rows whose keys are in strictly ascending order."""
-        ...
-
     def delete(self, bucket: bytes, key: bytes) -> None:
         """Delete a key. Deleting a missing key is not an error."""
         ...

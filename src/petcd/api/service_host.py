@@ -6,7 +6,7 @@ interfaces use callbacks instead of coroutines because results arrive in batches
 plain call per result is much cheaper than resuming a task.
 """
 
-from collections.abc import Callable, Generator, Iterable, Sequence
+from collections.abc import Callable, Generator, Sequence
 from typing import Any, Protocol
 
 from petcd.auth import Identity
@@ -295,20 +295,6 @@ class Host(Protocol):
 
     def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
         """Propose an encoded internal request, and call `finish` with its outcome."""
-        ...
-
-    def next_request_ids(self, count: int) -> int:
-        """Reserve `count` consecutive request IDs and return the first."""
-        ...
-
-    def propose_each(
-        self, first_id: int, payloads: list[bytes], finish: Finish, contexts: Iterable[Any]
-    ) -> None:
-        """Propose several requests with consecutive IDs, starting at `first_id`."""
-        ...
-
-    def forget_each(self, first_id: int, count: int) -> None:
-        """Cancel the `finish` callbacks of `count` proposals whose IDs start at `first_id`."""
         ...
 
     def read(self, serve: Callable[[Any, object], None], context: Any) -> None:

@@ -32,7 +32,6 @@ from petcd.member.alarms import AlarmStore
 from petcd.member.bare_requests import apply_bare_request
 from petcd.member.errors import ClusterCorrupt, NoSpace, NotSupported
 from petcd.member.membership_changes import publish_member, set_cluster_version
-from petcd.member.put_runs import PutRuns
 from petcd.member.quota import LEASE_OVERHEAD_BYTES, PUT_OVERHEAD_BYTES, Quota, puts_cost, txn_cost
 from petcd.member.user_requests import AUTHENTICATE, CHANGES
 from petcd.member.v2 import V2View
@@ -40,7 +39,6 @@ from petcd.member.v2.access import V2Access
 from petcd.member.v2.errors import V2Rejected
 from petcd.mvcc.errors import MvccError
 from petcd.mvcc.store import Store
-from petcd.raft.types import Entry
 from petcd.wire.codec import DecodeError
 from petcd.wire.hot import parse_internal, parse_put, parse_signed
 from petcd.wire.hot_txn import Puts, parse_puts
@@ -110,7 +108,6 @@ class Applier:
         self.access = AccessRules(users, lessor.keys_if_any)
         self.v2 = V2View(store, lessor, backend)
         self.v2_access = V2Access(users, self.v2)
-        self.put_runs = PutRuns(store)
         self.now_s = 0.0
         self._backend = backend
         self._who: Identity | None = None  # The current entry's user. None if auth is disabled.
@@ -137,18 +134,6 @@ class Applier:
         """
         self.now_s = now_s
         self._headroom_bytes = self.quota.headroom_bytes(self._backend.size_in_use())
-
-    def apply_run(self, entries: list[Entry], start: int) -> list[tuple[int, Outcome]]:
-        """Apply consecutive puts without a lease or options in bulk, from `entries[start]` on.
-
-        Returns (request ID, outcome) for each put. Puts that this member proposed as one batch
-        share a single outcome (see the `put_runs` module). If the list is empty, nothing was
-        applied, and the caller must pass the entry to `apply`.
-        """
-        if self.users.enabled or self.alarms.corrupt or self.alarms.nospace:
-            return []
-        outcomes, self._headroom_bytes = self.put_runs.apply(entries, start, self._headroom_bytes)
-        return outcomes
 
     def apply(self, data: bytes, index: int = 0) -> tuple[int, Outcome]:
         """Apply the normal entry at `index` and return (request ID, outcome).

@@ -35,7 +35,6 @@ from petcd.member.apply import Applier, Outcome
 from petcd.member.errors import NoLeader
 from petcd.member.membership_changes import change_membership
 from petcd.member.meta import save_applied, save_conf_state
-from petcd.member.put_runs import PUT_TAG
 from petcd.raft.changes import decode_conf_change
 from petcd.raft.errors import ProposalDropped
 from petcd.raft.kinds import STATE_NAMES
@@ -89,10 +88,6 @@ class Member:
         self._first_commit_term = 0
         self._was_leader = False
         self.leader_changes = 0
-        # Counts the applied Raft entries, except puts that were applied in bulk, which change only
-        # keys. If this count has not changed, then neither have the leases, users, alarms or
-        # membership.
-        self.others_applied = 0
         # The time at which this member learned of the current leader. While there is no leader, it
         # keeps the value for the previous leader.
         self.leader_since_s = 0.0
@@ -258,21 +253,8 @@ class Member:
         applier = self.applier
         applier.begin_batch(now_s)
         outcomes: list[tuple[int, Outcome]] = []
-        position = 0
-        while position < len(entries):
-            entry = entries[position]
-            assert entry.index == self.applied_index + 1 + position, (entry.index, position)
+        for entry in entries:
             data = entry.data
-            revision = self.store.revision
-            run = applier.apply_run(entries, position) if data and data[0] == PUT_TAG else None
-            if run:
-                outcomes += run
-                # Each put entry creates exactly one revision, so the increase in the store's
-                # revision equals the number of entries just applied.
-                position += self.store.revision - revision
-                continue
-            position += 1
-            self.others_applied += 1
             if entry.type != NORMAL:
                 outcomes.append(self._apply_conf_change(entry))
             elif data:

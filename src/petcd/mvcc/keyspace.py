@@ -121,41 +121,6 @@ class KeySpace:
             self.hidden.written(key, main)
         self.changes.append(Change(main, sub, PUT, key, kv, prev))
 
-    def put_each(self, keys: list[bytes], values: list[bytes], first: int) -> None:
-        """Put the keys in order, giving each put a separate revision: ``first``, ``first + 1``,
-        etc.
-
-        The caller must ensure that none of the keys currently has a lease. The new values are
-        written without a lease.
-        """
-        index, changes, hidden = self.index, self.changes, self.hidden.revisions
-        live, encoder = index.live, self._encoder
-        rows: list[bytes] = []
-        kvs: list[bytes] = []
-        main, size = first, 0
-        for key, value in zip(keys, values):  # noqa: B905 - only so mypyc makes it a plain loop
-            size += len(key) + len(value)
-            entry = live.get(key)
-            if entry is None:
-                kv = encoder.encode(key, main, main, 1, value, 0)
-                index.add(key, main, 0)
-                changes.append(Change(main, 0, PUT, key, kv, None))
-            else:
-                create, version, prev_main, prev_sub, key = entry
-                version += 1
-                kv = encoder.encode(key, create, main, version, value, 0)
-                index.supersede(entry, main)
-                live[key] = (create, version, main, 0, key)
-                changes.append(Change(main, 0, PUT, key, kv, (prev_main, prev_sub)))
-            if hidden and key in hidden:
-                self.hidden.written(key, main)
-            rows.append(_pack_row(main, SUB_ZERO))
-            kvs.append(kv)
-            main += 1
-        self.backend.put_ascending(KEY_BUCKET, rows, kvs)
-        self.counts.puts += len(keys)
-        self.counts.put_bytes += size
-
     def delete(self, keys: list[bytes], main: int, sub: int) -> None:
         """Delete existing keys, which must be given in ascending order, at the revision ``main``.
 

@@ -17,8 +17,7 @@ until they are compacted. The store does not cache values in memory.
 Invariants:
 
 * One Raft log entry corresponds to one call of ``put``, ``delete_range``, ``delete_keys``, ``txn``
-  or ``compact``, or to one key of ``put_each``. Results and errors depend only on the log, so they
-  are identical on all members.
+  or ``compact``. Results and errors depend only on the log, so they are identical on all members.
 * A call that raises an exception has changed nothing.
 * All rows of one call are passed to the backend together, so they are committed atomically.
 * ``take_changes`` returns each change exactly once, in order.
@@ -107,11 +106,6 @@ class Store:
     def compact_revision(self) -> int:
         """The revision of the last compaction, which is itself still readable, or -1 if none."""
         return self._space.compact_revision
-
-    @property
-    def leases_by_key(self) -> dict[bytes, int]:
-        """The lease ID of each key that has a lease. Callers must not modify the dict."""
-        return self._space.lease_of
 
     def __len__(self) -> int:
         """Return the current number of keys."""
@@ -329,15 +323,6 @@ class Store:
         space.put(key, value, 0, main, 0)
         space.revision = main
         return main
-
-    def put_each(self, keys: list[bytes], values: list[bytes]) -> None:
-        """Put each key at its own revision, like repeated calls of `put_plain`.
-
-        `keys` must not be empty, and none of the keys may currently have a lease.
-        """
-        space = self._space
-        space.put_each(keys, values, space.revision + 1)
-        space.revision += len(keys)
 
     def put(
         self,

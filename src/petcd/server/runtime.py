@@ -10,9 +10,8 @@ broken invariant or a failed write.
 """
 
 import os
-from collections.abc import Callable, Generator, Iterable
+from collections.abc import Callable, Generator
 from contextlib import suppress
-from itertools import repeat
 from typing import Any, Final, Protocol
 
 from petcd.api.service_host import (
@@ -61,10 +60,6 @@ BATCH_BYTES_MAX: Final = 4 << 20
 # With at least this many queued proposals, the Raft cycle runs immediately, instead of waiting one
 # more loop iteration for further proposals to share the fsync.
 GATHERED_PROPOSALS: Final = 64
-# A Raft cycle may skip the `after_cycle` hooks only for a proposal up to this size. One of the
-# hooks starts WAL truncation, which frees log entries. If a series of large proposals skipped that
-# hook, their entries could fill memory before the next tick runs it.
-SMALL_PROPOSAL_BYTES: Final = 4096
 _ID_MASK: Final = (1 << 48) - 1
 # The default value when a request ID is popped from `_waiters` but is no longer there, because the
 # proposal was abandoned. It has the form of a real item, and its callback does nothing.
@@ -124,7 +119,7 @@ class Runtime:
         self.max_txn_ops = max_txn_ops
         self.headroom_bytes = headroom()
         self.quota_bytes = quota_bytes
-        self.after_cycle: list[Callable[[], None]] = []  # may be skipped: see `_run_cycle`
+        self.after_cycle: list[Callable[[], None]] = []
         # Called at the start of a Raft cycle if no background fsync is running, for work that needs
         # the WAL. On a slow disk, an fsync is still running when the `after_cycle` hooks run.
         self.wal_is_free: Callable[[], None] = lambda: None
@@ -164,7 +159,6 @@ class Runtime:
         # not at the previous cycle's start, because the process may have been suspended in between.
         self._gathering_s = environment.loop.time()
         self._is_batching = self._stopped = self._cycle_is_redundant = False
-        self._others_seen = -1  # `Member.others_applied` when `after_cycle` last ran; -1 if never
         self._id_prefix = (member.id & 0xFFFF) << 48
         self._id_suffix = (environment.wall_ns() // 1_000_000 & 0xFF_FFFF_FFFF) << 8
 
@@ -209,33 +203,6 @@ class Runtime:
             self._ask_for_gathering()
         self._queue.append(data)
         self._waiters[request_id] = (finish, context, self._gathering_s)
-
-    def next_request_ids(self, count: int) -> int:
-        """Reserve `count` consecutive request IDs and return the first."""
-        if self._id_suffix & _ID_MASK >= _ID_MASK - count:  # the range would wrap around
-            self._id_suffix += count
-        first_id = self.next_request_id()
-        self._id_suffix += count - 1
-        return first_id
-
-    def propose_each(
-        self, first_id: int, payloads: list[bytes], finish: Finish, contexts: Iterable[Any]
-    ) -> None:
-        """Like `propose`, for several requests with consecutive IDs starting at `first_id`."""
-        ids = range(first_id, first_id + len(payloads))
-        if self._stopped or len(self._queue) + len(payloads) > PROPOSALS_MAX:
-            for request_id, data, context in zip(ids, payloads, contexts, strict=True):
-                self.propose(request_id, data, finish, context)
-            return
-        if not self._cycle_scheduled:
-            self._ask_for_gathering()
-        self._queue += payloads
-        waiters = zip(repeat(finish), contexts, repeat(self._gathering_s), strict=False)
-        self._waiters.update(zip(ids, waiters, strict=True))
-
-    def forget_each(self, first_id: int, count: int) -> None:
-        """Forget `count` pending requests with IDs from `first_id`, without calling `finish`."""
-        list(map(self._waiters.pop, range(first_id, first_id + count), repeat(_NO_WAITER)))
 
     def _ask_for_gathering(self) -> None:
         self._cycle_scheduled = True
@@ -413,7 +380,7 @@ class Runtime:
 
     def schedule_cycle(self) -> None:
         """Schedule a Raft cycle for the next loop iteration, unless one is already scheduled."""
-        self._cycle_is_redundant, self._others_seen = False, -1
+        self._cycle_is_redundant = False
         if not self._cycle_scheduled:
             self._cycle_scheduled = True
             self._gathering_s = self._loop.time()
@@ -444,9 +411,7 @@ class Runtime:
             and not self._is_batching
             and 0 < len(self._queue) <= UNBATCHED_REQUESTS_MAX
         ):
-            self._run_cycle(
-                is_small=len(self._queue) == 1 and len(self._queue[0]) <= SMALL_PROPOSAL_BYTES
-            )
+            self.run_cycle()
             # The event loop still has a callback scheduled for the Raft cycle that just ran early.
             # That callback is redundant unless work remains, such as sending the ReadIndex request
             # for a read that arrived meanwhile.
@@ -495,16 +460,6 @@ class Runtime:
 
     def run_cycle(self) -> None:
         """Run one Raft cycle over all queued events. Normally called by the event loop."""
-        self._run_cycle(is_small=False)
-
-    def _run_cycle(self, is_small: bool) -> None:
-        """Run one Raft cycle. `is_small` means that the cycle handles a single small proposal.
-
-        A small cycle skips the `after_cycle` hooks if, since the hooks last ran, the member has
-        applied only puts that took the bulk fast path (see `Member.others_applied`). Such a put
-        changes only one key, and the hooks would add a tenth to its cost. Skipped hooks run at the
-        latest in the cycle after the next tick.
-        """
         self._cycle_scheduled = False
         if self._stopped:
             return
@@ -527,10 +482,8 @@ class Runtime:
             if self._queue and not had_leader and self.member.leader_id != NONE:
                 # A leader was just elected, so the queued proposals can now be proposed.
                 more = True
-            if not is_small or self.member.others_applied != self._others_seen:
-                self._others_seen = self.member.others_applied
-                for hook in self.after_cycle:
-                    hook()
+            for hook in self.after_cycle:
+                hook()
             self.mailbox.send_held()
         except Exception as error:  # a broken invariant or a failed write is fatal
             self._die(error)

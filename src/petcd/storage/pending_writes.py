@@ -74,20 +74,6 @@ class PendingWrites:
         self._active_bytes += size
         self.pending += 1
 
-    def put_ascending(self, bucket: bytes, keys: list[bytes], values: list[bytes]) -> None:
-        """Buffer puts of `keys`, which must be in ascending order, with their `values`."""
-        overlay = self._active[bucket]
-        if len(keys) == 1 or keys[0] <= overlay.last:
-            for position, key in enumerate(keys):
-                self.put(bucket, key, values[position])
-            return
-        overlay.last = keys[-1]
-        overlay.puts.update(zip(keys, values, strict=True))
-        size = sum(map(len, values)) + ROW_BYTES * len(keys)
-        overlay.row_bytes += size
-        self._active_bytes += size
-        self.pending += len(keys)
-
     def delete(self, bucket: bytes, key: bytes) -> None:
         """Buffer a delete."""
         self._active[bucket].delete(key)

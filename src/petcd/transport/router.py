@@ -41,11 +41,6 @@ class Method:
     the complete request message. Streaming handlers are called as `handler(call)` when the request
     headers arrive. If `max_message_bytes` is None, the listener's limit applies.
 
-    `take_many(calls, bodies)` is an optional batch handler for unary calls that arrived together.
-    It may decline a batch by returning False without side effects, and `handler` is then called for
-    each call. While the `handler` attribute is replaced, for example by a wrapper, `take_many` is
-    not used, so that every call goes through the replacement.
-
     The counters feed the metrics: `started_by` counts calls by client version, `handled` counts
     finished calls by status code, and `msg_received` and `msg_sent` count messages. If `observe_s`
     is set, it is called as `observe_s(seconds, status_code)` for each finished call. The duration
@@ -53,7 +48,6 @@ class Method:
     """
 
     __slots__ = (
-        "_first_handler",
         "handled",
         "handler",
         "kind",
@@ -65,7 +59,6 @@ class Method:
         "path",
         "service",
         "started_by",
-        "take_many",
     )
 
     def __init__(
@@ -74,8 +67,6 @@ class Method:
         kind: int,
         handler: Callable[..., None],
         max_message_bytes: int | None = None,
-        *,
-        take_many: Callable[[list[Any], list[bytes]], bool] | None = None,
     ) -> None:
         service, _, name = path.lstrip(b"/").decode("ascii").rpartition("/")
         assert service and name and path[:1] == b"/", path
@@ -85,22 +76,12 @@ class Method:
         self.name = name
         self.kind = kind
         self.handler: Callable[..., Any] = handler
-        self._first_handler = handler
-        self.take_many = take_many
         self.max_message_bytes = max_message_bytes
         self.observe_s: Callable[[float, int], None] | None = None
         self.started_by: dict[str, StartedCalls] = {}
         self.handled = [0] * 17
         self.msg_received = 0
         self.msg_sent = 0
-
-    def offer(self, calls: list[Any], bodies: list[bytes]) -> bool:
-        """Pass a batch of calls to the method's batch handler, `take_many`, and return whether it
-        handled them. Return False if there is no batch handler, or if `handler` has been replaced.
-        """
-        if self.take_many is None or self.handler is not self._first_handler:
-            return False
-        return self.take_many(calls, bodies)
 
     @property
     def started(self) -> int:

@@ -37,18 +37,6 @@ class HeaderFields:
             self._before, self._after = start + header[:offset], header[offset + 1 :]
         return start + header
 
-    def counting(self, first: int, count: int, raft_term: int) -> list[bytes]:
-        """Return the header fields for ``count`` consecutive revisions, starting at ``first``."""
-        fields: list[bytes] = []
-        while len(fields) < count:
-            revision = first + len(fields)
-            fields.append(self.at(revision, raft_term))
-            if revision > 127:
-                low, before, after = (revision & 127) + 1, self._before, self._after
-                groups = MORE[low : low + count - len(fields)]
-                fields += [before + group + after for group in groups]
-        return fields
-
 
 def key_response(header_field: bytes, kv: bytes) -> bytes:
     """Encode a RangeResponse with one KeyValue. ``header_field`` comes from ``HeaderFields``."""

@@ -31,7 +31,7 @@ class FakeHost:
 
     def __init__(self):
         self.member = self.store = self.applier = self.maintenance = self.users = self
-        self.access = self.put_runs = None
+        self.access = None
         self.proposed = []
         self.outcome = None
         self.compact_revision = 7

@@ -90,11 +90,3 @@ def test_hidden_pairs_are_in_no_answer_and_in_every_hash(new_store, seed):
             pair.events()
     assert repr(pair.hiding.hash_kv(0)) == repr(pair.plain.hash_kv(0))
     assert pair.hiding.rows() == pair.plain.rows()
-
-
-def test_a_put_in_a_run_shows_a_key_that_was_hidden(store) -> None:
-    store.put_plain(b"/a/", b"")
-    store.hide([b"/a/"])
-    store.put_each([b"/b", b"/a/"], [b"1", b"2"])
-    assert not store.hides(b"/a/")
-    assert store.range(RangeRequest(key=b"/", range_end=b"0", count_only=True)).count == 2

@@ -143,7 +143,6 @@ class History:
         weighted: list[tuple[int, Callable[[], None]]] = [
             (10, self.put),
             (5, self.put_plain),
-            (3, self.put_each),
             (3, self.delete),
             (8, self.txn),
             (4, self.txn_answered_later),
@@ -200,16 +199,6 @@ class History:
         self.model.apply(RequestOp(request_put=PutRequest(key=key, value=value)))
         assert self.store.put_plain(key, value) == self.model.revision
         self.clean = False
-
-    def put_each(self) -> None:
-        keys = [self.requests.key() for _ in range(self.rng.randrange(1, 5))]
-        keys = [key for key in keys if key not in self.store.leases_by_key]
-        values = [self.rng.choice(VALUES) for _ in keys]
-        for key, value in zip(keys, values, strict=True):
-            self.model.apply(RequestOp(request_put=PutRequest(key=key, value=value)))
-        if keys:
-            self.store.put_each(keys, values)
-            self.clean = False
 
     def delete(self) -> None:
         request = self.requests.delete()

@@ -9,9 +9,9 @@ from http.client import HTTPConnection
 import pytest
 
 from petcd.member.apply import LEASE_GRANT
-from petcd.member.errors import TimedOut, TooManyRequests
+from petcd.member.errors import TimedOut
 from petcd.server.busy_polling import BusyPolling
-from petcd.server.runtime import EXTRA_SLICES_MAX, GATHERED_PROPOSALS, SMALL_PROPOSAL_BYTES
+from petcd.server.runtime import EXTRA_SLICES_MAX, GATHERED_PROPOSALS
 from petcd.server.slow_requests import SlowRequests
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
@@ -314,29 +314,6 @@ def test_after_a_lone_proposal_the_loop_finds_nothing_left_to_do(lone):
     assert len(cycles) == 3
 
 
-def test_hooks_wait_for_the_next_tick_behind_a_lone_plain_put(lone):
-    cycles = hooked(lone)
-    assert all(arrive(lone, 1))
-    lone.run(0.001)
-    assert not cycles
-    lone.run(0.1)
-    assert cycles
-
-
-def test_a_long_put_calls_the_hooks_which_cut_the_log(lone):
-    cycles = hooked(lone)
-    outcome = lone.put("a", b"k", bytes(SMALL_PROPOSAL_BYTES))
-    lone["a"].engine.runtime.received()
-    assert outcome and len(cycles) == 1
-
-
-def test_a_lone_put_that_takes_the_turn_of_something_else_calls_the_hooks(lone):
-    cycles = hooked(lone)
-    lone["a"].engine.runtime.schedule_cycle()
-    assert all(arrive(lone, 1))
-    assert len(cycles) == 1
-
-
 def slices_in_one_go(runtime, jobs):
     """How many slices each of some endless jobs gets before the loop goes round."""
     done = [0] * jobs
@@ -379,7 +356,7 @@ def test_a_lone_answer_does_not_wait_for_the_end_of_its_turn(start, by):
     for _ in range(3):
         answered.clear()
         if by == "gRPC":
-            put = PutRequest(key=b"k", prev_kv=True)  # no hooks would follow a plain one
+            put = PutRequest(key=b"k")
             member.call(b"/etcdserverpb.KV/Put", put, PutResponse)
         else:
             with contextlib.closing(HTTPConnection(*member.address, timeout=20)) as connection:
@@ -396,26 +373,3 @@ def test_the_answer_to_a_lone_read_may_be_followed_by_a_poll(start, monkeypatch)
     for _ in range(20):  # some may share their packet with a frame that is answered, too
         member.call(b"/etcdserverpb.KV/Range", RangeRequest(key=b"k"), RangeResponse)
     assert told.wait(5)
-
-
-@pytest.mark.parametrize("left", [0, 3, 9, 10, 11, 1000])
-def test_request_ids_count_up_also_where_the_counter_begins_again(lone, left):
-    runtime = lone["a"].engine.runtime
-    member_bits = runtime.next_request_id() >> 48
-    runtime._id_suffix = (1 << 48) - 1 - left
-    first = runtime.next_request_ids(10)
-    assert first >> 48 == first + 9 >> 48 == member_bits
-    assert runtime.next_request_id() not in range(first, first + 10)
-
-
-def test_of_proposals_together_those_beyond_the_limit_are_refused(lone, monkeypatch):
-    monkeypatch.setattr("petcd.server.runtime.PROPOSALS_MAX", 5)
-    runtime, outcomes = lone["a"].engine.runtime, {}
-    for names in ("abcd", "efg"):
-        first = runtime.next_request_ids(len(names))
-        body = PutRequest(key=b"k").encode()
-        payloads = [internal_request(first + place, PUT, body) for place in range(len(names))]
-        runtime.propose_each(first, payloads, outcomes.__setitem__, names)
-    lone.run(0.1)
-    assert [outcomes[name] for name in "abcde"] == [2, 3, 4, 5, 6]
-    assert {type(outcomes[name]) for name in "fg"} == {TooManyRequests}

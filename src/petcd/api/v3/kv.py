@@ -16,7 +16,6 @@ from petcd.api.errors import status_of
 from petcd.api.service_host import Finish, Host
 from petcd.api.v3.header import header_message
 from petcd.api.v3.proposing import propose_body
-from petcd.api.v3.put_batches import PutBatches
 from petcd.api.v3.range_stream import RangeStreamSender
 from petcd.auth import Identity
 from petcd.member.apply import COMPACTION, DELETE_RANGE, PUT, TXN
@@ -91,17 +90,15 @@ class KvService:
         self._last_header = b""
         self._store = host.member.store
         self._users = host.member.applier.users
-        self._put_runs = host.member.applier.put_runs
         self._rules = host.member.applier.access
         # Store the bound method, so that Python does not create a new one for every put.
         self._finish_put: Finish = self._respond_put
 
     def register(self, router: Router) -> None:
         """Add the methods to the router."""
-        batches = PutBatches(self._host, self._finish_put)
-        router.add(Method(_SERVICE + b"Range", UNARY, self.range))
-        router.add(Method(_SERVICE + b"Put", UNARY, self.put, take_many=batches.take))
         for name, handler in (
+            (b"Range", self.range),
+            (b"Put", self.put),
             (b"DeleteRange", self.delete_range),
             (b"Txn", self.txn),
             (b"Compact", self.compact),
@@ -274,8 +271,6 @@ class KvService:
         request_id, who = host.next_request_id(), call.identity
         if who is None:
             data = internal_put(request_id, body)
-            if not (lease or prev_kv or ignore_value or ignore_lease):
-                self._put_runs.remember(data, (request_id, key, value))
         else:
             data = internal_request(request_id, PUT, body, *who)
         if len(data) > host.max_request_bytes:

@@ -42,10 +42,10 @@ HOT: dict[str, tuple[str, ...]] = {
         "base64", "calls", "endpoints", "event_streams", "method_calls", "reading", "responses",
         "shapes", "stream_calls", "streams", "writing",
     ),
-    "member": ("apply", "member", "meta", "put_runs", "quota"),
+    "member": ("apply", "member", "meta", "quota"),
     "member/v2": ("view", "nodes", "notes", "markers", "paths", "expiry", "stats", "watch"),
     "api": ("http",),
-    "api/v3": ("kv", "put_batches"),
+    "api/v3": ("kv",),
     "api/v2": (
         "keys", "responses", "go_json", "keys_request", "form", "endpoints",
         "listing_chunks", "listing", "listings",
@@ -63,8 +63,8 @@ HOTTEST: dict[str, tuple[str, ...]] = {
     "storage": ("wal_record", "pending_writes"),
     "transport/http1": ("responder",),
     "transport/http2": ("server", "responses", "stream", "call"),
-    "member": ("apply", "member", "put_runs"),
-    "api/v3": ("kv", "put_batches"),
+    "member": ("apply", "member"),
+    "api/v3": ("kv",),
     "server": ("effects", "runtime"),
 }
 

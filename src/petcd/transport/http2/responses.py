@@ -2,11 +2,10 @@
 
 ```
   reply                    HEADERS + DATA + trailers in one join   (if windows and socket allow)
-  reply_many               one join for a whole batch of calls
   send_message(s), finish  step by step, through the queues of `output`
 ```
 
-`reply` and `reply_many` are the fast path: they write whole responses with one `bytes.join`.
+`reply` is the fast path: it writes a whole response with one `bytes.join`.
 
 Invariants:
 
@@ -20,7 +19,6 @@ Invariants:
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from petcd.transport import grpc_status as status
 from petcd.transport.hpack import Field, encode_block
@@ -58,17 +56,14 @@ class ResponseStream(MessageStream):
     """Metadata to send with the status. Names are lower case, and values are in wire format."""
 
 
-_StreamT = TypeVar("_StreamT", bound=ResponseStream)
-
-
 class Http2Responses(Http2Connection):
     """The part of a server connection that writes gRPC responses.
 
     `clock` returns the current time, on the same clock as the timestamps that are passed to
     `receive`. It is used to measure call latency.
 
-    `reply` and `reply_many` normally write a whole response in one step. During a graceful shutdown
-    (`draining`), they call `send_message` and `finish` instead, because only a response that ends
+    `reply` normally writes a whole response in one step. During a graceful shutdown
+    (`draining`), it calls `send_message` and `finish` instead, because only a response that ends
     through `finish` closes the connection after the last call.
     """
 
@@ -124,48 +119,9 @@ class Http2Responses(Http2Connection):
         if self.idle:
             self.wake()
 
-    def reply_many(self, calls: list[_StreamT], bodies: list[bytes]) -> None:
-        """Respond to several unary calls of one method, sending `bodies[i]` to `calls[i]`.
-
-        The caller must pass bodies whose lengths never decrease, because this method compares only
-        the first and the last body to decide whether all have the same length.
-        """
-        method, streams, size = calls[0].method, self.streams, len(bodies[0])
-        if (
-            size != len(bodies[-1])
-            or size >= SMALL_BODY
-            or size + 5 > self.fast_limit
-            or (size + 5) * len(calls) > self.send_window
-            or method.observe_s is not None
-        ):
-            for index, call in enumerate(calls):
-                self.reply(call, bodies[index])
-            return
-        start, prefix, open_before = DATA_START[size], MESSAGE_PREFIX[size], len(streams)
-        parts: list[bytes] = []
-        for call, body in zip(calls, bodies):  # noqa: B905 - only so mypyc makes it a plain loop
-            if call.state != DONE:
-                call.state = DONE
-                sid = call.sid
-                del streams[sid]
-                parts += (HEAD_START, sid, start, sid, prefix, body, TAIL_START, sid, TAIL_BLOCK)
-        count = open_before - len(streams)
-        if not count:
-            return
-        self.out.append(b"".join(parts))
-        self.send_window -= (size + 5) * count
-        self.message_bytes_sent += size * count
-        self.idle_frames = 0
-        self.sent_since_ping = True
-        method.msg_sent += count
-        method.handled[0] += count
-        if self.idle:
-            self.wake()
-
     def has_unbatched_response(self) -> bool:
         """Whether the output buffer holds only one item, and that item is a successful unary
-        response written by the fast path of `reply`, or a group of such responses written by
-        `reply_many`."""
+        response written by the fast path of `reply`."""
         return len(self.out) == 1 and self.out[0][: len(HEAD_START)] == HEAD_START
 
     def begin(self, call: ResponseStream, metadata: list[Field]) -> None:

@@ -4,7 +4,6 @@
   receive(data, now)
     HEADERS, cached block ---> a Call in `streams`                (one dict lookup)
     DATA, END_STREAM, whole message ---> handler(call, body)      (no object per frame)
-      consecutive calls of a batching method ---> take_many(calls, bodies)
     anything else ---> Http2Connection.frame                      (general, strict)
   call.reply(body) ---> Http2Responses.reply                      (one join of bytes)
 ```
@@ -52,7 +51,7 @@ from petcd.transport.limits import (
     UNSENT_WRITES_MAX,
 )
 from petcd.transport.options import TransportLimits
-from petcd.transport.router import UNARY, Method, Router
+from petcd.transport.router import UNARY, Router
 
 _KEEPALIVE: Final = b"\0keepali"
 _DRAIN: Final = b"\0\0drain\0"
@@ -63,9 +62,6 @@ _EXPIRED: Final = Rejection(200, status.DEADLINE_EXCEEDED, "context deadline exc
 """The response to a call whose timeout is zero. Older Go clients send a zero timeout when they
 retry a call after its deadline. The server must not run the retry: the first attempt may still be
 applied, so a write could take effect twice."""
-MANY_CALLS: Final = 4
-"""The minimum number of calls that must arrive together for the server to pass them to the method's
-batch handler (`take_many`). Smaller groups are faster to handle one call at a time."""
 
 
 def no_clock(at: float) -> None:
@@ -176,19 +172,13 @@ class Http2ServerEngine(Http2Dispatcher):
     def _fast_frames(self, data: bytes, pos: int) -> int:
         """The fast path: process frames that open a call or carry its whole request message.
 
-        Returns the position of the first frame that this path cannot handle. If a method has a
-        batch handler (`take_many`), its consecutive calls are collected into a batch. The batch
-        ends at the first frame that neither opens a call nor carries a whole request for that
-        method.
+        Returns the position of the first frame that this path cannot handle.
         """
         end = len(data)
         limit = end - 14
         streams, header_cache = self.streams, self.header_cache
         heads = header_cache.heads
         unpack, word_max = f.read_message_frame_header, f.WORD_MAX
-        calls: list[Call] = []
-        bodies: list[bytes] = []
-        gathering: Method | None = None
         while pos <= limit:
             word, flags, sid, compressed, size = unpack(data, pos)
             stop = pos + 9 + (word >> 8)
@@ -203,19 +193,7 @@ class Http2ServerEngine(Http2Dispatcher):
                     break
                 call: Call = stream  # type: ignore[assignment]  # no other has this state
                 self.received += size + 5
-                if call.method is not gathering:
-                    if calls:
-                        self._dispatch_gathered(calls, bodies)
-                        calls, bodies, gathering = [], [], None
-                    if call.method.take_many is None:
-                        self.dispatch(call, data[pos + 14 : stop])
-                        pos = stop
-                        continue
-                    gathering = call.method
-                call.state = OPEN
-                call.half_closed = True
-                calls.append(call)
-                bodies.append(data[pos + 14 : stop])
+                self.dispatch(call, data[pos + 14 : stop])
             elif kind == 1 and flags & 0x0D == 4 and self.last_sid < sid < b"\x80" and sid[3] & 1:
                 block = data[pos + 14 if flags & 0x20 else pos + 9 : stop]
                 head = heads.get(block) if heads else None
@@ -228,27 +206,7 @@ class Http2ServerEngine(Http2Dispatcher):
             else:
                 break
             pos = stop
-        if calls:
-            self._dispatch_gathered(calls, bodies)
         return pos
-
-    def _dispatch_gathered(self, calls: list[Call], bodies: list[bytes]) -> None:
-        """Dispatch complete calls of one method, as a batch if possible."""
-        if len(calls) >= MANY_CALLS and not self.is_full() and self._take_many(calls, bodies):
-            self.message_bytes_received += sum(map(len, bodies))
-            calls[0].method.msg_received += len(calls)
-            return
-        for index, call in enumerate(calls):
-            if call.state != DONE:
-                self.dispatch(call, bodies[index])
-
-    def _take_many(self, calls: list[Call], bodies: list[bytes]) -> bool:
-        try:
-            return calls[0].method.offer(calls, bodies)
-        except Exception as error:
-            for call in calls:
-                self._failed(call, error)
-            return True
 
     def on_overfull(self, stream: Stream) -> None:
         if isinstance(stream, Call):
