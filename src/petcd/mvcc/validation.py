@@ -23,6 +23,7 @@ Source: etcd's server/etcdserver/api/v3rpc/key.go.
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
+from collections.abc import Generator
 from typing import Final
 
 from petcd.mvcc.errors import (
@@ -46,6 +47,9 @@ from petcd.wire.kv import (
     SortTarget,
     TxnRequest,
 )
+from petcd.wire.stepwise import Pace
+
+_Steps = Generator[None, None, None]
 
 # The default of --max-txn-ops.
 TXN_OPERATIONS_MAX: Final = 128
@@ -114,9 +118,17 @@ def check_delete(request: DeleteRangeRequest) -> None:
 
 def check_txn(request: TxnRequest, operations_max: int = TXN_OPERATIONS_MAX) -> None:
     """Validate a transaction's list lengths, its operations and the duplicate-key rule."""
-    _check_lists(request, operations_max)
-    _check_branch(request.success)
-    _check_branch(request.failure)
+    for _ in check_txn_steps(request, operations_max):
+        pass
+
+
+def check_txn_steps(request: TxnRequest, operations_max: int) -> _Steps:
+    """Run the checks of `check_txn` in short steps."""
+    pace = Pace()
+    yield from _check_lists(request, operations_max, pace)
+    for branch in (request.success, request.failure):
+        if len(branch) > 1 or (branch and branch[0].request_txn is not None):
+            yield from _check_branch(branch, _Writes(), pace)
 
 
 def are_valid_puts(puts: Puts, operations_max: int) -> bool:
@@ -139,28 +151,31 @@ def is_serializable(request: TxnRequest) -> bool:
     return all(r is not None and r.serializable for r in ranges)
 
 
-def _check_lists(request: TxnRequest, operations_max: int) -> None:
+def _check_lists(request: TxnRequest, operations_max: int, pace: Pace) -> _Steps:
     operations = max(len(request.compare), len(request.success), len(request.failure))
     if operations > operations_max:
         raise TooManyOperations(operations, operations_max)
     for compare in request.compare:
         if not compare.key:
             raise EmptyKey
-    for op in request.success:
-        _check_op(op, operations_max - operations)
-    for op in request.failure:
-        _check_op(op, operations_max - operations)
+        if pace.is_due():
+            yield
+    for op in request.success + request.failure:
+        if pace.is_due(2):
+            yield
+        if op.request_txn is None:
+            _check_op(op)
+        else:
+            yield from _check_lists(op.request_txn, operations_max - operations, pace)
 
 
-def _check_op(op: RequestOp, operations_max: int) -> None:
+def _check_op(op: RequestOp) -> None:
     if op.request_range is not None:
         check_range(op.request_range)
     elif op.request_put is not None:
         check_put(op.request_put)
     elif op.request_delete_range is not None:
         check_delete(op.request_delete_range)
-    elif op.request_txn is not None:
-        _check_lists(op.request_txn, operations_max)
     else:
         raise KeyNotFound(b"")
 
@@ -168,64 +183,82 @@ def _check_op(op: RequestOp, operations_max: int) -> None:
 class _Intervals:
     """A union of half-open key intervals, stored sorted and disjoint. Lookups take O(log n)."""
 
-    __slots__ = ("_begins", "_ends")
+    __slots__ = ("begins", "ends")
 
     def __init__(self) -> None:
-        self._begins: list[bytes] = []
-        self._ends: list[bytes] = []
+        self.begins: list[bytes] = []
+        self.ends: list[bytes] = []
 
-    def add(self, begin: bytes, end: bytes) -> None:
-        """Add [begin, end). An empty or inverted interval is ignored."""
+    def add(self, begin: bytes, end: bytes) -> int:
+        """Add [begin, end), unless the interval is empty or inverted.
+
+        Returns the cost for `Pace`, which grows with the number of list elements that have to move.
+        """
         if begin >= end:
-            return
-        low = bisect_left(self._ends, begin)
-        high = bisect_right(self._begins, end)
+            return 1
+        low = bisect_left(self.ends, begin)
+        high = bisect_right(self.begins, end)
         if low < high:
-            begin = min(begin, self._begins[low])
-            end = max(end, self._ends[high - 1])
-        self._begins[low:high] = [begin]
-        self._ends[low:high] = [end]
-
-    def update(self, other: _Intervals) -> None:
-        """Add all intervals of ``other``."""
-        for begin, end in zip(other._begins, other._ends, strict=True):
-            self.add(begin, end)
+            begin = min(begin, self.begins[low])
+            end = max(end, self.ends[high - 1])
+        self.begins[low:high] = [begin]
+        self.ends[low:high] = [end]
+        return 4 + (len(self.ends) - low) // 1000
 
     def holds(self, key: bytes) -> bool:
         """Return whether one of the intervals contains the key."""
-        i = bisect_right(self._begins, key) - 1
-        return i >= 0 and key < self._ends[i]
+        i = bisect_right(self.begins, key) - 1
+        return i >= 0 and key < self.ends[i]
 
 
-def _check_branch(ops: list[RequestOp]) -> tuple[set[bytes], _Intervals]:
-    """Return the keys that a branch puts and the ranges it deletes, or raise DuplicateKey."""
-    deletes = _Intervals()
-    puts: set[bytes] = set()
+class _Writes:
+    """The keys that a branch puts and the ranges that the branch deletes."""
+
+    __slots__ = ("deletes", "puts")
+
+    def __init__(self) -> None:
+        self.puts: set[bytes] = set()
+        self.deletes = _Intervals()
+
+    def put(self, key: bytes) -> None:
+        """Add a put, or raise DuplicateKey if the branch already puts or deletes the key."""
+        if key in self.puts or self.deletes.holds(key):
+            raise DuplicateKey(key)
+        self.puts.add(key)
+
+
+def _check_branch(ops: list[RequestOp], writes: _Writes, pace: Pace) -> _Steps:
+    """Collect the writes of a branch in the empty `writes`, or raise DuplicateKey."""
     for op in ops:
         delete = op.request_delete_range
         if delete is not None:
-            deletes.add(delete.key, delete.range_end or delete.key + b"\0")
+            cost = writes.deletes.add(delete.key, delete.range_end or delete.key + b"\0")
+            if pace.is_due(cost):
+                yield
     for op in ops:
         if op.request_txn is not None:
-            _merge_inner(op.request_txn, puts, deletes)
+            yield from _merge_inner(op.request_txn, writes, pace)
     for op in ops:
         if op.request_put is not None:
-            _add_put(op.request_put.key, puts, deletes)
-    return puts, deletes
+            writes.put(op.request_put.key)
+        if pace.is_due(2):
+            yield
 
 
-def _merge_inner(inner: TxnRequest, puts: set[bytes], deletes: _Intervals) -> None:
-    """Add a nested transaction's puts and deletes to `puts` and `deletes`, which hold the keys put
-    and the ranges deleted by the enclosing branch."""
-    then_puts, then_deletes = _check_branch(inner.success)
-    else_puts, else_deletes = _check_branch(inner.failure)
-    for key in then_puts | else_puts:
-        _add_put(key, puts, deletes)
-    deletes.update(then_deletes)
-    deletes.update(else_deletes)
-
-
-def _add_put(key: bytes, puts: set[bytes], deletes: _Intervals) -> None:
-    if key in puts or deletes.holds(key):
-        raise DuplicateKey(key)
-    puts.add(key)
+def _merge_inner(inner: TxnRequest, writes: _Writes, pace: Pace) -> _Steps:
+    """Add a nested transaction's puts and deletes to the `writes` of the enclosing branch."""
+    then, otherwise = _Writes(), _Writes()
+    if pace.is_due(8):
+        yield
+    yield from _check_branch(inner.success, then, pace)
+    yield from _check_branch(inner.failure, otherwise, pace)
+    while then.puts or otherwise.puts:
+        key = (then.puts or otherwise.puts).pop()
+        otherwise.puts.discard(key)  # both branches may put a key
+        writes.put(key)
+        if pace.is_due(2):
+            yield
+    for deletes in (then.deletes, otherwise.deletes):
+        for begin, end in zip(deletes.begins, deletes.ends, strict=True):
+            if pace.is_due(writes.deletes.add(begin, end)):
+                yield

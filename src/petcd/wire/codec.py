@@ -279,6 +279,7 @@ def _tables_of(cls: type[Message]) -> Tables:
         if isinstance(target, str):
             target = getattr(sys.modules[cls.__module__], target)
         zero = target().encode() if f.kind == MESSAGE and f.mode == ALWAYS else b""
+        tables.is_flat &= f.kind != MESSAGE
         tables.rows.append((f.name, f.kind, f.mode, f.tag, zero))
         siblings = [g.name for g in cls.FIELDS if f.oneof and g.oneof == f.oneof and g is not f]
         tag = f.number << 3 | (LENGTH if f.kind >= BYTES else VARINT)

@@ -62,7 +62,7 @@ FIXED32: Final = 5
 class Tables:
     """The tables needed to encode and decode one message class."""
 
-    __slots__ = ("by_tag", "lists", "numbers", "plain", "rows")
+    __slots__ = ("by_tag", "is_flat", "lists", "numbers", "plain", "rows")
 
     def __init__(self, plain: list[tuple[str, Any]], lists: list[str], numbers: set[int]) -> None:
         self.plain = plain
@@ -70,6 +70,8 @@ class Tables:
         self.lists = lists
         """The attribute names of the repeated fields."""
         self.numbers = numbers
+        self.is_flat = not lists
+        """Whether the class has neither lists nor sub-messages."""
         self.rows: list[tuple[str, int, int, bytes, bytes]] = []
         """One row per field, in encoding order: (attribute, kind, mode, tag, default). For a
         sub-message with mode ALWAYS, `default` is the encoding to write if the value is None.
@@ -85,25 +87,32 @@ class Tables:
 def encode(message: Any, tables: Tables) -> bytes:
     """Encode a message. Raises ValueError if a number is out of range for its field."""
     out: list[bytes] = []
-    for name, kind, mode, tag, zero in tables.rows:
+    write_rows(out, message, tables.rows)
+    return b"".join(out)
+
+
+def write_rows(
+    out: list[bytes], message: Any, rows: list[tuple[str, int, int, bytes, bytes]]
+) -> None:
+    """Append the fields of ``message`` that ``rows``, a part of ``Tables.rows``, describes."""
+    for name, kind, mode, tag, zero in rows:
         value = getattr(message, name)
         if mode == IMPLICIT:
             if value:
-                _write(out, kind, tag, value)
+                write_field(out, kind, tag, value)
         elif mode == OPTIONAL:
             if value is not None:
-                _write(out, kind, tag, value)
+                write_field(out, kind, tag, value)
         elif mode == REPEATED:
             for element in value:
-                _write(out, kind, tag, element)
+                write_field(out, kind, tag, element)
         elif mode == ALWAYS:
             if value is None:
                 _write_length(out, tag, zero)
             else:
-                _write(out, kind, tag, value)
+                write_field(out, kind, tag, value)
         elif value:
             _write_length(out, tag, b"".join([_number(kind, n) for n in value]))
-    return b"".join(out)
 
 
 def _number(kind: int, value: int) -> bytes:
@@ -124,7 +133,7 @@ _LIMITS: Final = {
 }
 
 
-def _write(out: list[bytes], kind: int, tag: bytes, value: Any) -> None:
+def write_field(out: list[bytes], kind: int, tag: bytes, value: Any) -> None:
     """Append one field or list element."""
     out.append(tag)
     if kind < BYTES:
@@ -207,7 +216,7 @@ def merge(message: Any, tables: Tables, data: bytes, pos: int, end: int, depth: 
             elif kind == MESSAGE:
                 value = _read_message(message, name, mode, target, data, start, pos, depth)
             elif kind >= RUN:
-                _read_run(getattr(message, name), kind - RUN, data, start, pos)
+                read_run(getattr(message, name), kind - RUN, data, start, pos)
                 continue
             else:
                 value = _to_str(kind, data[start:pos])
@@ -272,7 +281,8 @@ def _read_message(
     return message
 
 
-def _read_run(values: list[int], kind: int, data: bytes, pos: int, stop: int) -> None:
+def read_run(values: list[int], kind: int, data: bytes, pos: int, stop: int) -> None:
+    """Append the numbers of the packed list in ``data[pos:stop]`` to ``values``."""
     while pos < stop:
         number, pos = read_varint(data, pos)
         values.append(_from_varint(kind, number))

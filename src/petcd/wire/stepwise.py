@@ -1,0 +1,343 @@
+"""Decodes, encodes and frees messages of any size in short steps.
+
+The cost of a message depends on its number of fields, not on its length: a megabyte value is one
+copy, but a megabyte of two-byte fields takes a third of a second. `is_light` tells the two cases
+apart in bounded time. The generators of this module yield after about a millisecond of work, and
+give the same results and errors as `Message.decode` and `Message.encode`, because they pass short
+runs of fields to the same code in `walking`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator
+from heapq import merge
+from typing import Any, Final, TypeVar
+
+from petcd.wire import walking
+from petcd.wire.codec import Message
+from petcd.wire.varint import DecodeError, read_varint, uvarint
+from petcd.wire.walking import (
+    ALWAYS,
+    FIELD_NUMBER_MAX,
+    GROUP_END,
+    GROUP_START,
+    IMPLICIT,
+    LENGTH,
+    MESSAGE,
+    MESSAGE_DEPTH_MAX,
+    PACKED,
+    REPEATED,
+    RUN,
+    Tables,
+    skip_field,
+)
+
+T = TypeVar("T")
+M = TypeVar("M", bound=Message)
+
+# A step handles about this many items, such as fields or keys, at about a microsecond each.
+STEP_ITEMS: Final = 1024
+# Copying this many bytes costs as much as one item.
+ITEM_BYTES: Final = 512
+# A field has at least two bytes, so a message of this length has at most STEP_ITEMS fields.
+LIGHT_BYTES: Final = 2 * STEP_ITEMS
+# The decoder passes runs of fields of about this length to `walking.merge`.
+_RUN_BYTES: Final = 256
+_SORTED_AT_ONCE: Final = 4 * STEP_ITEMS
+
+
+class Pace:
+    """Counts the work of a generator, and of the generators that it delegates to."""
+
+    __slots__ = ("_left",)
+
+    def __init__(self) -> None:
+        self._left = STEP_ITEMS
+
+    def is_due(self, items: int = 1) -> bool:
+        """Count `items` as done, and return whether the caller must yield now."""
+        self._left -= items
+        if self._left > 0:
+            return False
+        self._left = STEP_ITEMS
+        return True
+
+
+def finish(steps: Generator[None, None, T]) -> T:
+    """Run all steps of a generator without pausing, and return its result."""
+    while True:
+        try:
+            next(steps)
+        except StopIteration as end:
+            result: T = end.value
+            return result
+
+
+def sort_steps(items: list[T]) -> Generator[None, None, list[T]]:
+    """Return the items in ascending order. `items` is empty afterwards."""
+    runs: list[list[Any]] = []
+    while items:
+        run: list[Any] = items[-_SORTED_AT_ONCE:]
+        del items[-_SORTED_AT_ONCE:]
+        run.sort()
+        if not items and not runs:
+            return run
+        runs.append(run)
+        yield
+    ordered: list[T] = []
+    for item in merge(*runs):
+        ordered.append(item)
+        if len(ordered) % STEP_ITEMS == 0:
+            yield
+    return ordered
+
+
+# -- decoding --------------------------------------------------------------------------------------
+
+
+def is_light(kind: type[Message], data: bytes) -> bool:
+    """Return whether decoding `data` as a `kind` message takes at most one step."""
+    if len(data) <= LIGHT_BYTES:
+        return True
+    try:
+        return _items_left(kind.tables(), data, 0, len(data), STEP_ITEMS) > 0
+    except (DecodeError, IndexError):
+        return False
+
+
+def _items_left(tables: Tables, data: bytes, pos: int, end: int, left: int) -> int:
+    """Subtract the number of fields in `data[pos:end]` from `left`, and stop counting at zero.
+
+    A sub-message counts twice, because it needs an object. That also limits the recursion.
+    """
+    while pos < end and left > 0:
+        left -= 1
+        tag, pos = read_varint(data, pos)
+        entry = tables.by_tag.get(tag)
+        if entry is None:
+            if tag & 7 == GROUP_START:
+                return 0
+            pos = skip_field(data, pos, end, tag)
+            continue
+        number, pos = read_varint(data, pos)
+        if tag & 7 != LENGTH:
+            continue
+        if pos + number > end:
+            return 0
+        if entry[1] >= RUN:
+            left -= number
+        elif entry[1] == MESSAGE:
+            left = _items_left(entry[3].tables(), data, pos, pos + number, left - 1)
+        pos += number
+    return left
+
+
+class _ListTooLong(Exception):
+    """A list of the outermost message has exceeded the decoder's limit."""
+
+
+def decode_steps(kind: type[M], data: bytes, items_max: int = -1) -> Generator[None, None, M]:
+    """Decode a complete message. Raises DecodeError if `data` is malformed.
+
+    `items_max` is for callers that reject longer lists of strings or messages. The decoder then
+    discards most of the excess, but leaves each such list longer than `items_max`. If a list of the
+    outermost message is too long, the decoder returns immediately and ignores the rest of `data`.
+
+    Lists of enum values are decoded as sets: they hold each known value once, and no unknown value.
+    """
+    message: M = walking.blank(kind, kind.tables())
+    decoder = _Decoder(data, items_max)
+    try:
+        yield from decoder.merge(message, 0, len(data), MESSAGE_DEPTH_MAX)
+    except _ListTooLong:
+        pass
+    except IndexError:
+        raise DecodeError(f"{kind.__name__}: truncated") from None
+    except UnicodeDecodeError as error:
+        raise DecodeError(f"{kind.__name__}: invalid UTF-8: {error.reason}") from None
+    return message
+
+
+class _Decoder:
+    """The state of one `decode_steps` call."""
+
+    def __init__(self, data: bytes, items_max: int) -> None:
+        self._data = data
+        self._items_max = items_max
+        self._pace = Pace()
+
+    def merge(self, message: Any, pos: int, end: int, depth: int) -> Generator[None, None, None]:
+        """Read the fields in `data[pos:end]` into `message`, like `walking.merge`."""
+        tables: Tables = message.tables()
+        while pos < end:
+            stop = self._end_of_run(tables, pos, end)
+            if stop > pos:
+                walking.merge(message, tables, self._data, pos, stop, depth)
+                items = min(stop - pos, _RUN_BYTES) + (stop - pos) // ITEM_BYTES
+            else:
+                stop = yield from self._long_field(message, pos, end, depth)
+                items = 8
+            pos = stop
+            self._trim(message, depth)
+            if self._pace.is_due(items):
+                yield
+
+    def _end_of_run(self, tables: Tables, start: int, end: int) -> int:
+        """Return the end of the fields from `start` on that can be decoded at once.
+
+        A malformed field counts as such a field, because `walking.merge` stops at the error.
+        """
+        data, pos = self._data, start
+        try:
+            while pos < end and pos - start < _RUN_BYTES:
+                tag, after = read_varint(data, pos)
+                if tag & 7 == GROUP_START:
+                    return end if tag >> 3 in tables.numbers else pos
+                after = skip_field(data, after, end, tag)
+                if after - pos > _RUN_BYTES:
+                    entry = tables.by_tag.get(tag)
+                    if entry is not None and entry[1] >= MESSAGE:
+                        return pos
+                pos = after
+        except (DecodeError, IndexError):
+            return end
+        return pos
+
+    def _long_field(
+        self, parent: Any, pos: int, end: int, depth: int
+    ) -> Generator[None, None, int]:
+        """Read a long sub-message, a long packed list or a group. Returns the field's end."""
+        tag, start = read_varint(self._data, pos)
+        if tag & 7 == GROUP_START:
+            return (yield from self._skip_group(pos, end))
+        size, start = read_varint(self._data, start)
+        name, kind, mode, target, siblings = parent.tables().by_tag[tag]
+        if kind >= RUN:
+            yield from self._packed(parent, name, kind - RUN, start, start + size, depth)
+            return start + size
+        if depth <= 1:
+            raise DecodeError(f"messages nested deeper than {MESSAGE_DEPTH_MAX}")
+        message = getattr(parent, name) if mode in (IMPLICIT, ALWAYS) else None
+        if message is None:
+            message = walking.blank(target, target.tables())
+        if self._pace.is_due(8):
+            yield
+        yield from self.merge(message, start, start + size, depth - 1)
+        if mode >= REPEATED:
+            getattr(parent, name).append(message)
+        else:
+            setattr(parent, name, message)
+            for other in siblings:
+                setattr(parent, other, None)
+        return start + size
+
+    def _packed(
+        self, message: Any, name: str, kind: int, pos: int, end: int, depth: int
+    ) -> Generator[None, None, None]:
+        data = self._data
+        while pos < end:
+            stop = min(pos + _RUN_BYTES, end)
+            if stop < end:
+                stop = min(read_varint(data, stop - 1)[1], end)  # do not split a number
+            walking.read_run(getattr(message, name), kind, data, pos, stop)
+            pos = stop
+            self._trim(message, depth)
+            if self._pace.is_due(_RUN_BYTES):
+                yield
+
+    def _skip_group(self, pos: int, end: int) -> Generator[None, None, int]:
+        groups: list[int] = []
+        while True:
+            tag, pos = read_varint(self._data, pos)
+            is_legal = 0 < tag >> 3 <= FIELD_NUMBER_MAX
+            if is_legal and tag & 7 == GROUP_START:
+                groups.append(tag >> 3)
+                if len(groups) > MESSAGE_DEPTH_MAX:
+                    raise DecodeError(f"groups nested deeper than {MESSAGE_DEPTH_MAX}")
+            elif tag & 7 == GROUP_END and groups[-1] == tag >> 3:
+                groups.pop()
+            else:
+                pos = skip_field(self._data, pos, end, tag)
+            if pos > end:
+                raise DecodeError("truncated field")
+            if not groups:
+                return pos
+            if self._pace.is_due(2):
+                yield
+
+    def _trim(self, message: Any, depth: int) -> None:
+        """Keep the lists of `message` short, as `decode_steps` describes."""
+        if not message.tables().lists:
+            return
+        for field in message.FIELDS:
+            if field.mode < REPEATED:
+                continue
+            values = getattr(message, field.name)
+            if field.enum is not None:
+                values[:] = [number for number in field.enum.names() if number in values]
+            elif 0 <= self._items_max < len(values):
+                if depth == MESSAGE_DEPTH_MAX:
+                    raise _ListTooLong
+                del values[self._items_max + 1 :]
+
+
+# -- encoding --------------------------------------------------------------------------------------
+
+
+def encode_steps(message: Message) -> Generator[None, None, bytes]:
+    """Encode a message. Raises ValueError if a number is out of range for its field."""
+    return b"".join((yield from encode_parts_steps(message)))
+
+
+def encode_parts_steps(message: Message) -> Generator[None, None, list[bytes]]:
+    """Encode a message as a list of parts, each of which is the work of about one step."""
+    return (yield from _encode(message, Pace()))
+
+
+def _encode(message: Any, pace: Pace) -> Generator[None, None, list[bytes]]:
+    parts: list[bytes] = []
+    out: list[bytes] = []
+    for row in message.tables().rows:
+        name, kind, mode, tag, _ = row
+        value = getattr(message, name)
+        if mode == PACKED or value is None or (mode != REPEATED and kind != MESSAGE):
+            walking.write_rows(out, message, [row])
+            continue
+        for element in value if mode == REPEATED else (value,):
+            if kind == MESSAGE and not element.tables().is_flat:
+                inner = yield from _encode(element, pace)
+                out += (tag, uvarint(sum([len(part) for part in inner])), inner[0])
+                if len(inner) > 1:
+                    parts += (b"".join(out), *inner[1:])
+                    out.clear()
+            else:
+                walking.write_field(out, kind, tag, element)
+            copied = len(out[-1]) if out else 0
+            if pace.is_due((8 if kind == MESSAGE else 2) + copied // ITEM_BYTES):
+                parts.append(b"".join(out))
+                out.clear()
+                yield
+    parts.append(b"".join(out))
+    return parts
+
+
+def release_steps(message: Any) -> Generator[None, None, None]:
+    """Empty the lists of a decoded message, so that its objects are freed a few at a time.
+
+    Freeing the largest transaction at once would take tens of milliseconds.
+    """
+    pace, pending = Pace(), [message]
+    while pending:
+        parent = pending.pop()
+        for name, kind, mode, _, _ in parent.tables().rows:
+            value = getattr(parent, name)
+            if kind != MESSAGE or not value:
+                continue
+            if mode != REPEATED:
+                pending.append(value)
+                continue
+            pending += (parent, *value[-16:])
+            del value[-16:]
+            break
+        if pace.is_due(2):
+            yield
