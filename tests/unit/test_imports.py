@@ -24,6 +24,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "prometheus": (),
     "slices": (),
     "saved_text": (),
+    "memory_budget": (),
     "wire": (),
     "raft": (),
     "transport": (),
@@ -37,7 +38,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     ),
     "api": (
         *("wire", "member", "mvcc", "lease", "auth", "cluster", "transport", "version"),
-        *("go_text", "slices"),
+        *("memory_budget", "go_text", "slices"),
     ),
     "json_gateway": ("wire", "transport", "go_text", "slices"),
     "console": (
@@ -50,7 +51,7 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "server": (
         *("wire", "raft", "mvcc", "lease", "auth", "cluster", "storage", "member"),
         *("transport", "api", "json_gateway", "console", "peer", "client", "proxy", "version"),
-        *("buckets", "go_text", "prometheus", "saved_text"),
+        *("memory_budget", "buckets", "go_text", "prometheus", "saved_text"),
     ),
     "client": ("wire", "transport", "version", "go_text"),
     "errors": ("client", "embedded.errors"),

@@ -20,6 +20,7 @@ from petcd.cluster import (
 )
 from petcd.lease import LeaseExists, LeaseNotFound, TtlTooLarge
 from petcd.member import errors as member
+from petcd.memory_budget import Overloaded
 from petcd.mvcc import errors as mvcc
 from petcd.wire.codec import DecodeError
 
@@ -113,6 +114,9 @@ _STATUS: dict[type[Exception], tuple[int, str]] = {
         "petcd: v2 writes are rejected while the cluster has etcd members, which store v2 data "
         "separately, or members that have never started and might be etcd members",
     ),
+    # Memory can run out at any point, even after a write was applied. Clients treat UNAVAILABLE as
+    # an unknown outcome: they retry a read, but not a write.
+    MemoryError: (UNAVAILABLE, "petcd: the member ran out of memory while serving the request"),
     member.Stopped: (UNAVAILABLE, "etcdserver: server stopped"),
     auth.UserNameEmpty: (INVALID_ARGUMENT, "etcdserver: user name is empty"),
     auth.UserExists: (FAILED_PRECONDITION, "etcdserver: user name already exists"),
@@ -167,4 +171,6 @@ def status_of(error: Exception) -> tuple[int, str]:
         return INTERNAL, _UNPARSABLE.format(error)
     if isinstance(error, (ChangeRejected, member.MemberTooOld)):
         return FAILED_PRECONDITION, str(error)
-    return UNKNOWN, str(error)
+    if isinstance(error, Overloaded):
+        return RESOURCE_EXHAUSTED, str(error)
+    return UNKNOWN, str(error) or f"petcd: internal error ({type(error).__name__})"

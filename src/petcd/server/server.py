@@ -62,7 +62,9 @@ from petcd.server.listen_sockets import ClientPort, Sockets, address_of
 from petcd.server.log import Logger, rejections
 from petcd.server.login.logins import signed_tokens
 from petcd.server.loop_and_clocks import EndingLoop, Environment
+from petcd.server.memory_limits import MemoryMonitor
 from petcd.server.metrics.collection import observe_clients, observe_member
+from petcd.server.metrics.overload_samples import memory_families
 from petcd.server.peer_port import PeerPort
 from petcd.server.peer_requests import STATUS_PATH
 from petcd.server.start.bootstrap import describe
@@ -100,6 +102,7 @@ class Server:
         self.client_addresses: list[tuple[str, int]] = []
         self._log = log
         self._process = process or OwnProcess(config, log)
+        self._memory = MemoryMonitor(config.memory_budget_bytes, log)
         self._wal_worker = ThreadPoolExecutor(1, "wal-sync")
         self._backend_worker = ThreadPoolExecutor(3, "backend")
         # Password checks may use at most half of the CPUs.
@@ -166,6 +169,7 @@ class Server:
             signed_tokens=tokens,
         )
         self._metrics = observe_member(engine, port.network.counters)
+        self._metrics.add(lambda: memory_families(self._memory.budget))
         check = CorruptionCheck(engine.runtime, port.network.client, log, config.request_timeout_s)
         await self._compare(check, opened)
         port.connect(engine, self._removed)
@@ -224,6 +228,7 @@ class Server:
     def _environment(self, loop: asyncio.AbstractEventLoop) -> Environment:
         """Build the member's environment from real threads, clocks and randomness."""
         self._member_loop = self._process.loop(loop)
+        self._memory.start(self._member_loop)
         return Environment(
             self._member_loop,
             self._wal_worker,

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from petcd.server import cpu_quota as module
+from petcd.server import cgroups as module
 from petcd.server.cpu_quota import processors
 
 

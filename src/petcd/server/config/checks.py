@@ -2,6 +2,7 @@
 
 from urllib.parse import urlsplit
 
+from petcd.memory_budget import BUDGET_BYTES_MIN
 from petcd.server.config.flag import Support
 from petcd.server.config.flag_table import FLAGS
 from petcd.server.config.flag_texts import ConfigError, Settings, read_value
@@ -40,6 +41,11 @@ def check(settings: Settings) -> None:
             raise ConfigError(f"--{name} must be >0 (set to 0ms)")
     _check_comparison(settings)
     _check_tracing(settings)
+    if settings.value("memory-budget-bytes") < BUDGET_BYTES_MIN:
+        raise ConfigError(
+            f"--memory-budget-bytes must be at least {BUDGET_BYTES_MIN} "
+            f"(set to {settings.text('memory-budget-bytes')})"
+        )
     heartbeat, election = settings.value("heartbeat-interval"), settings.value("election-timeout")
     if 5 * heartbeat > election:
         raise ConfigError(

@@ -17,6 +17,7 @@ manifests work unchanged. If a default differs intentionally, the note says so.
 from petcd.server.config.discovery_flags import DISCOVERY
 from petcd.server.config.flag import Flag, Kind, Support
 from petcd.server.config.monitoring_flags import MONITORING
+from petcd.server.config.overload_flags import OVERLOAD
 from petcd.server.config.security_flags import AUTH, SECURITY
 
 USED, NO_EFFECT, REFUSED = Support.USED, Support.NO_EFFECT, Support.REFUSED
@@ -467,6 +468,7 @@ SECTIONS: tuple[tuple[str, tuple[Flag, ...]], ...] = (
     ("Security", SECURITY),
     ("Auth", AUTH),
     ("Profiling, monitoring and logging", MONITORING),
+    ("Overload protection", OVERLOAD),
     ("Tuning", TUNING),
     ("v2 proxy", PROXY),
     ("Unsafe", UNSAFE),

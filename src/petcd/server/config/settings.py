@@ -132,6 +132,7 @@ class ServerConfig:
     max_txn_ops: int
     max_request_bytes: int
     max_concurrent_streams: int
+    memory_budget_bytes: int
     keepalive_min_time_s: float
     keepalive_interval_s: float
     keepalive_timeout_s: float
@@ -258,6 +259,7 @@ def build(settings: Settings, notes: list[str]) -> ServerConfig:
         max_txn_ops=value("max-txn-ops"),
         max_request_bytes=value("max-request-bytes"),
         max_concurrent_streams=value("max-concurrent-streams"),
+        memory_budget_bytes=value("memory-budget-bytes"),
         keepalive_min_time_s=value("grpc-keepalive-min-time"),
         keepalive_interval_s=value("grpc-keepalive-interval"),
         keepalive_timeout_s=value("grpc-keepalive-timeout"),
