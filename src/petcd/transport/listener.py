@@ -16,6 +16,7 @@ import socket
 from collections.abc import Callable
 from typing import Any, cast
 
+from petcd.scheduling.scheduler import CLIENT, Scheduler
 from petcd.transport.http import HttpHandler
 from petcd.transport.options import TransportLimits
 from petcd.transport.router import Router
@@ -54,8 +55,13 @@ class Listener(ConnectionGroup):
         router: Router,
         http_handler: HttpHandler | None = None,
         limits: TransportLimits | None = None,
+        *,
+        scheduler: Scheduler | None = None,
+        priority: int = CLIENT,
     ) -> None:
-        super().__init__(router, http_handler, limits or TransportLimits())
+        """Each connection gets a share of `scheduler` with the given `priority`. If `scheduler` is
+        None, the listener creates a scheduler of its own."""
+        super().__init__(router, http_handler, limits or TransportLimits(), scheduler, priority)
         self._sweeper: asyncio.TimerHandle | None = None
         self._servers: list[asyncio.Server] = []
 

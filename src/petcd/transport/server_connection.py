@@ -23,6 +23,7 @@ from collections.abc import Callable
 from email.utils import formatdate
 from typing import NamedTuple, cast
 
+from petcd.scheduling.scheduler import CLIENT, Scheduler
 from petcd.transport.http import HttpHandler, HttpRequest, HttpResponder, SinkOpener
 from petcd.transport.http1.head import HttpError
 from petcd.transport.http1.server import Http1ServerEngine
@@ -92,6 +93,7 @@ class ServerConnection(asyncio.Protocol):
         self.listener = listener
         self.offer: Offer | ConnectionGroup = listener if offer is None else offer
         self.time = listener.loop.time
+        self.share = listener.scheduler.new_share(listener.priority)
         self.transport: asyncio.Transport | None = None
         self.engine: Http2ServerEngine | Http1ServerEngine | None = None
         self.peer = ""
@@ -202,6 +204,7 @@ class ServerConnection(asyncio.Protocol):
         engine.common_name = self._common_name()
         engine.on_output = self._output
         engine.on_failure = listener.failed
+        engine.share = self.share
         engine.open_sink = listener.open_sink
         return engine
 
@@ -215,6 +218,7 @@ class ServerConnection(asyncio.Protocol):
         engine.on_deadline = self._deadline
         engine.on_failure = listener.failed
         engine.http_date = listener.date
+        engine.share = self.share
         engine.clock = self.time
         return engine
 
@@ -346,12 +350,19 @@ class ConnectionGroup:
     timer and counters. `Listener` adds the listening sockets and documents the callbacks."""
 
     def __init__(
-        self, router: Router, http_handler: HttpHandler | None, limits: TransportLimits
+        self,
+        router: Router,
+        http_handler: HttpHandler | None,
+        limits: TransportLimits,
+        scheduler: Scheduler | None = None,
+        priority: int = CLIENT,
     ) -> None:
         self.router = router
         self.http_handler = http_handler
         self.limits = limits
         self.loop = asyncio.get_running_loop()
+        self.scheduler = scheduler or Scheduler(self.loop, time.perf_counter)
+        self.priority = priority
         self.on_failure: Callable[[str, Exception], None] = self._log
         self.after_receive: Callable[[], None] | None = None
         self.open_sink: SinkOpener | None = None

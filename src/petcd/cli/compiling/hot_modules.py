@@ -28,6 +28,7 @@ HOT: dict[str, tuple[str, ...]] = {
     "storage": (
         "wal", "wal_reader", "wal_record", "overlay", "pending_writes", "lmdb_backend", "memory",
     ),
+    "scheduling": ("scheduler",),
     "transport": ("hpack", "huffman", "router", "http", "listener", "server_connection"),
     "transport/http1": ("server", "responder", "head", "body"),
     "transport/http2": (

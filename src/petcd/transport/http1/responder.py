@@ -11,6 +11,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from petcd.scheduling.scheduler import Share
 from petcd.transport.http import Header
 
 REASONS: Final = {
@@ -117,6 +118,7 @@ class Http1Output:
         "minor",
         "needs_reset",
         "on_output",
+        "share",
     )
 
     def __init__(self, http_date: Callable[[], bytes]) -> None:
@@ -130,6 +132,7 @@ class Http1Output:
         self.method = ""
         self.minor = 1
         self.on_output: Callable[[], None] = lambda: None
+        self.share: Share | None = None
         self.needs_reset = False
         """Whether the handler aborted a response whose end is marked only by closing the connection
         (HTTP/1.0). A TCP reset is then the only way to show the client that the response is
@@ -176,6 +179,7 @@ class Http1Responder:
         "_chunked",
         "_engine",
         "_started",
+        "cancelled",
         "closed",
         "is_endless",
         "on_close",
@@ -188,12 +192,18 @@ class Http1Responder:
         self._chunked = False
         self._bodiless = False
         self.closed = False
+        self.cancelled = False
         self.on_close: Callable[[], Any] | None = None
         self.on_drain: Callable[[], Any] | None = None
         self.is_endless = False
         """Whether the response has no fixed end, like a watch or a wait for a lock. If the client
         half-closes the connection, the server assumes that the client has left and does not keep
         such a response open."""
+
+    @property
+    def share(self) -> Share | None:
+        """The connection's share of the scheduler, or None if the connection has no scheduler."""
+        return self._engine.share
 
     @property
     def started(self) -> bool:
@@ -279,6 +289,8 @@ class Http1Responder:
         """Mark an unfinished response as closed without sending the rest of it, and call the
         handler's `on_close` callback."""
         if not self.closed:
-            self.closed = True
+            self.closed = self.cancelled = True
+            if self._engine.share is not None:
+                self._engine.share.caller_left()
             if self.on_close is not None:
                 self.on_close()

@@ -19,6 +19,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Protocol
 
+from petcd.scheduling.scheduler import Share
 from petcd.transport import grpc_status as status
 from petcd.transport.hpack import Field
 from petcd.transport.http import HttpHandler
@@ -117,6 +118,11 @@ class Call(ResponseStream):
     def peer(self) -> str:
         """The client's address, `host:port`."""
         return self.engine.peer
+
+    @property
+    def share(self) -> Share | None:
+        """The connection's share of the scheduler, or None if the connection has no scheduler."""
+        return self.engine.share
 
     @property
     def has_ended(self) -> bool:
@@ -247,6 +253,7 @@ class Call(ResponseStream):
         """Mark the call as cancelled and call `on_cancel`, at most once."""
         if not self.cancelled:
             self.cancelled = True
+            self.engine.caller_left()
             callback = self.on_cancel
             if callback is not None:
                 self.engine.guard(self, callback)
@@ -280,6 +287,7 @@ class Http2Dispatcher(Http2Responses):
         "message_bytes_received",
         "on_failure",
         "peer",
+        "share",
     )
 
     def __init__(
@@ -294,6 +302,12 @@ class Http2Dispatcher(Http2Responses):
         self.message_bytes_received = 0
         self.on_failure: Callable[[str, Exception], None] = no_log
         self.peer = peer
+        self.share: Share | None = None
+
+    def caller_left(self) -> None:
+        """Tell the scheduler that a request was cancelled."""
+        if self.share is not None:
+            self.share.caller_left()
 
     def dispatch(self, call: Call, body: bytes) -> None:
         """Run the handler of a unary call whose request is complete. While too much output is

@@ -11,6 +11,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 
+from petcd.scheduling.scheduler import Share
 from petcd.transport.hpack import encode_block
 from petcd.transport.http import Header, HttpRequest, RequestBudget, target_text
 from petcd.transport.http2 import frame_format as f
@@ -57,6 +58,11 @@ class Http2Exchange(Stream):
         """The request target, still percent-encoded."""
         return target_text(self.head.first(b":path") or b"")
 
+    @property
+    def share(self) -> Share | None:
+        """The connection's share of the scheduler, or None if the connection has no scheduler."""
+        return self.engine.share
+
     def feed(self, payload: bytes) -> None:
         self.body += payload
         length, limits = len(self.body), self.engine.limits
@@ -98,6 +104,7 @@ class Http2Exchange(Stream):
 
     def aborted(self, code: int) -> None:
         self.cancelled = True
+        self.engine.caller_left()
         self._close()
 
     def sent(self) -> None:

@@ -1,0 +1,495 @@
+"""Runs long operations in short steps, within a time budget per event-loop iteration.
+
+    priority     work                                   runs
+    RAFT         peer connections, applying entries     first
+    URGENT       lease renewals, health checks          second
+    CLIENT       requests                               third, in fair shares by connection
+    BACKGROUND   everything that no caller waits for    last, with a guaranteed minimum
+
+Each priority has its own budget, so no priority can starve another. Raft ticks and cycles are plain
+callbacks of the event loop. They never queue here, and wait for at most one iteration.
+
+Work starts inline, without queueing, while its priority has budget left. Queued work is ordered by
+virtual time, as in fair queueing (Demers, Keshav and Shenker, 1989): the `Share` that has used the
+least time runs next, and a share that was idle has a bounded credit.
+
+Invariants:
+
+* A share is in its lane's heap exactly when the share has work ready and is not running.
+* `done` is called exactly once for each task, unless the event loop stops first.
+* The scheduler reads time only from its stopwatch. If the stopwatch does not advance during a step,
+  as in the simulator, each priority runs one step per iteration.
+
+`petcd.slices` defines how much work one step may do.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Generator
+from heapq import heappop, heappush
+from typing import Any, Final, Protocol
+
+RAFT: Final = 0
+URGENT: Final = 1
+CLIENT: Final = 2
+BACKGROUND: Final = 3
+
+BUDGETS_S: Final = (0.004, 0.001, 0.002, 0.0005)
+"""For each priority, the time per loop iteration after which no further queued step starts. Work
+that starts inline has a second budget of the same size."""
+STEP_S: Final = 0.001
+"""The time after which `Scheduler.is_step_over` tells a step to return."""
+CREDIT_S: Final = 0.004
+"""How far the virtual time of an idle share may lag. A new share starts with half of this credit,
+so that a burst of new connections does not delay a quiet connection that is already open."""
+BACKGROUND_FRACTION: Final = 0.2
+"""While clients are queued, background work gets this fraction of the time that clients get."""
+INTERLEAVED_TASKS_MAX: Final = 16
+"""How many tasks of one connection advance in turn. Later tasks wait until one of these finishes or
+waits, which bounds the memory of partly built responses."""
+LONG_STEP_S: Final = 0.1
+"""A step that takes longer is reported to `Scheduler.on_long_step`."""
+_UNCOUNTED_FRACTION: Final = 0.25
+"""The scheduler asks the loop to mark the next iteration only after inline work has used this
+fraction of a budget. A lightly loaded member therefore needs no extra callback per request."""
+
+Steps = Generator[object, None, Any]
+Done = Callable[[Any, object], None]
+
+
+class Timers(Protocol):
+    """The part of the event loop that the scheduler uses."""
+
+    def call_later(self, delay_s: float, callback: Callable[[], object], /) -> object:
+        """Schedule `callback` to run after `delay_s` seconds."""
+
+
+class CallerGone(Exception):
+    """The outcome of a task that was cancelled because nobody waits for its result."""
+
+    def __init__(self) -> None:
+        super().__init__("context canceled")
+
+
+class Wakeup:
+    """Lets a task wait without using time: the task yields a `Wakeup`, and resumes after `set`.
+
+    If `set` was called before the task yields, the task does not wait. A `Wakeup` resets when the
+    task resumes, so one task can use it repeatedly.
+    """
+
+    __slots__ = ("is_set", "task")
+
+    def __init__(self) -> None:
+        self.is_set = False
+        self.task: Task | None = None
+
+    def set(self) -> None:
+        """Queue the waiting task. The task never runs inside this call."""
+        task = self.task
+        if task is None:
+            self.is_set = True
+        else:
+            task.stop_waiting()
+            task.share.push(task)
+
+
+class Work:
+    """Something that a `Share` runs in steps. `name` and `caller` identify it in the report of a
+    long step."""
+
+    __slots__ = ("caller", "name", "share")
+
+    def __init__(self, share: Share, name: str, caller: object) -> None:
+        self.share = share
+        self.name = name
+        self.caller = caller
+
+    def step(self) -> bool:
+        """Run one step. Return True if another step is ready to run."""
+        raise NotImplementedError
+
+
+class Task(Work):
+    """A generator in progress. `Scheduler.run` creates tasks."""
+
+    __slots__ = ("_context", "_done", "_is_cancelled", "_steps", "_wakeup")
+
+    def __init__(
+        self, share: Share, name: str, caller: object, steps: Steps, done: Done, context: Any
+    ) -> None:
+        super().__init__(share, name, caller)
+        self._steps = steps
+        self._done = done
+        self._context = context
+        self._is_cancelled = False
+        self._wakeup: Wakeup | None = None
+
+    @property
+    def is_abandoned(self) -> bool:
+        """Whether the task was cancelled or its caller has gone."""
+        return self._is_cancelled or bool(getattr(self.caller, "cancelled", False))
+
+    def cancel(self) -> None:
+        """Close the generator instead of running its next step, and pass `CallerGone` to `done`.
+        Does nothing if the task has finished."""
+        self._is_cancelled = True
+        if self._wakeup is not None:
+            self._wakeup.set()
+
+    def stop_waiting(self) -> None:
+        """Detach the task from the `Wakeup` that it yielded."""
+        assert self._wakeup is not None, self.name
+        self._wakeup.task = None
+        self._wakeup = None
+        del self.share.waiting[self]
+
+    def step(self) -> bool:
+        outcome: object
+        try:
+            if not self.is_abandoned:
+                yielded = next(self._steps)
+                return not isinstance(yielded, Wakeup) or not self._wait(yielded)
+            self._steps.close()
+            outcome = CallerGone()
+        except StopIteration as end:
+            outcome = end.value
+        except Exception as error:  # the caller receives the error as the outcome
+            outcome = error
+        self._done(self._context, outcome)
+        return False
+
+    def _wait(self, wakeup: Wakeup) -> bool:
+        """Start waiting for `wakeup`. Return False if there is no need to wait."""
+        if wakeup.is_set or self.is_abandoned:
+            wakeup.is_set = False
+            return False
+        assert wakeup.task is None, f"{self.name} yields a Wakeup that another task waits for"
+        wakeup.task, self._wakeup = self, wakeup
+        self.share.waiting[self] = None
+        return True
+
+
+class Job(Work):
+    """Recurring work: after `start`, a step function is called until it returns False. An exception
+    from the function goes to the event loop, and `start` can then restart the job."""
+
+    __slots__ = ("_is_queued", "_step")
+
+    def __init__(self, share: Share, name: str, step: Callable[[], bool]) -> None:
+        super().__init__(share, name, None)
+        self._step = step
+        self._is_queued = False
+
+    def start(self) -> None:
+        """Queue the job, unless it is already queued. The job never runs inside this call."""
+        if not self._is_queued:
+            self._is_queued = True
+            self.share.push(self)
+
+    def step(self) -> bool:
+        self._is_queued = False
+        if not self._step() or self._is_queued:
+            return False
+        self._is_queued = True
+        return True
+
+
+class Share:
+    """The work of one connection, and the virtual time that the connection has used.
+
+    `io` is the job that handles the connection's socket. It alternates with the other work, so that
+    renewals and cancellations are read however many requests are in progress.
+    """
+
+    __slots__ = (
+        "_has_abandoned",
+        "_io_is_ready",
+        "_io_ran_last",
+        "_ready",
+        "io",
+        "is_queued",
+        "lane",
+        "used_s",
+        "waiting",
+    )
+
+    def __init__(self, lane: Lane) -> None:
+        self.lane = lane
+        self.used_s = lane.virtual_s - CREDIT_S / 2
+        self.is_queued = False
+        self.io: Job | None = None
+        self.waiting: dict[Task, None] = {}
+        self._ready: deque[Work] = deque()
+        self._io_is_ready = self._io_ran_last = self._has_abandoned = False
+
+    @property
+    def scheduler(self) -> Scheduler:
+        """The scheduler that this share belongs to."""
+        return self.lane.scheduler
+
+    @property
+    def has_work(self) -> bool:
+        """Whether a step is ready to run."""
+        return self._io_is_ready or self._has_abandoned or bool(self._ready)
+
+    def push(self, work: Work) -> None:
+        """Queue work whose next step is ready to run."""
+        if work is self.io:
+            self._io_is_ready = True
+        else:
+            self._ready.append(work)
+        self.lane.push(self)
+
+    def caller_left(self) -> None:
+        """Report that a caller has gone, so that its tasks are closed even if they are waiting."""
+        if self.waiting:
+            self._has_abandoned = True
+            self.lane.push(self)
+
+    def pop(self) -> Work | None:
+        """Remove and return the work that runs next, if any."""
+        if self._has_abandoned:
+            self._has_abandoned = False
+            for task in [task for task in self.waiting if task.is_abandoned]:
+                task.cancel()
+        self._io_ran_last = self._io_is_ready and not (self._io_ran_last and bool(self._ready))
+        if self._io_ran_last:
+            self._io_is_ready = False
+            return self.io
+        return self._ready.popleft() if self._ready else None
+
+    def put_back(self, work: Work) -> None:
+        """Queue work that has just run a step and has more steps."""
+        if self.io is not None and isinstance(work, Task):
+            self._ready.insert(INTERLEAVED_TASKS_MAX - 1, work)
+        else:
+            self.push(work)
+
+
+class Lane:
+    """The shares of one priority, ordered by the virtual time that they have used."""
+
+    __slots__ = ("_pushed", "budget_s", "heap", "inline_s", "scheduler", "virtual_s")
+
+    def __init__(self, scheduler: Scheduler, budget_s: float) -> None:
+        self.scheduler = scheduler
+        self.budget_s = budget_s
+        self.heap: list[tuple[float, int, Share]] = []
+        self.inline_s = 0.0  # time spent on inline work since the scheduler last ran its queues
+        self.virtual_s = 0.0  # the time that a share has used if it always had work
+        self._pushed = 0
+
+    def push(self, share: Share) -> None:
+        """Queue a share that has work, unless the share is already queued or running."""
+        if not share.is_queued:
+            share.is_queued = True
+            share.used_s = max(share.used_s, self.virtual_s - CREDIT_S)
+            self._pushed += 1
+            heappush(self.heap, (share.used_s, self._pushed, share))
+            self.scheduler.wake()
+
+    def charge(self, share: Share, took_s: float) -> None:
+        """Add the duration of a step to the virtual time of `share` and of the lane."""
+        share.used_s = max(share.used_s, self.virtual_s - CREDIT_S) + took_s
+        self.virtual_s += took_s / (len(self.heap) + 1)
+
+
+def _ignore_long_step(name: str, caller: object, took_s: float) -> None:
+    """The default `on_long_step`, which does nothing."""
+
+
+class Scheduler:
+    """Runs the tasks and jobs of one event loop. Not thread-safe.
+
+    `on_long_step(name, caller, took_s)` is called after each step that took longer than
+    `LONG_STEP_S`.
+    """
+
+    def __init__(
+        self,
+        loop: Timers,
+        stopwatch_s: Callable[[], float],
+        on_long_step: Callable[[str, object, float], None] = _ignore_long_step,
+    ) -> None:
+        self.stopwatch_s = stopwatch_s
+        self.on_long_step = on_long_step
+        self._loop = loop
+        self._lanes = [Lane(self, budget_s) for budget_s in BUDGETS_S]
+        self._common = [Share(lane) for lane in self._lanes]  # for work without a connection
+        self._is_awake = False
+        self._is_in_step = False
+        self._step_started_s = 0.0
+        self._background_credit_s = 0.0
+
+    def new_share(self, priority: int = CLIENT) -> Share:
+        """Return a share for a new connection."""
+        return Share(self._lanes[priority])
+
+    def common_share(self, priority: int) -> Share:
+        """Return the share of all work of this priority that belongs to no connection."""
+        return self._common[priority]
+
+    def run(
+        self,
+        steps: Steps,
+        done: Done,
+        context: Any,
+        *,
+        name: str,
+        caller: object = None,
+        priority: int = CLIENT,
+        cancellable: bool = True,
+    ) -> Task:
+        """Run a generator, letting other work run between its yields.
+
+        The first step runs inside this call if budget is left, so `done` may be called before this
+        call returns. Otherwise even the first step runs later.
+
+        Args:
+            steps: The generator. It may yield a `Wakeup` to wait. Other values are ignored.
+            done: Called as `done(context, outcome)`. The outcome is the generator's return value,
+                the exception that the generator raised, or `CallerGone`.
+            context: Passed to `done`.
+            name: Identifies the operation in the report of a long step. It must not contain values
+                or passwords.
+            caller: The gRPC call or HTTP responder that waits for the result. CLIENT work is
+                charged to `caller.share`, if there is one. The generator is closed once
+                `caller.cancelled` is true.
+            priority: RAFT, URGENT, CLIENT or BACKGROUND.
+            cancellable: False if the generator must finish even after its caller has gone.
+        """
+        own: Share | None = getattr(caller, "share", None) if priority == CLIENT else None
+        share = self._common[priority] if own is None else own
+        task = Task(share, name, caller if cancellable else None, steps, done, context)
+        if self._is_in_step:  # the enclosing step is measured and charged
+            has_more = (priority != URGENT and self.is_step_over()) or task.step()
+        elif self.admits(share):
+            self.begin_step()
+            try:
+                has_more = task.step()
+            finally:
+                self.end_inline_step(share, name, caller)
+        else:
+            has_more = True
+        if has_more:
+            share.push(task)
+        return task
+
+    def job(self, name: str, step: Callable[[], bool], priority: int = BACKGROUND) -> Job:
+        """Return a `Job` for `step`, which works for about a millisecond and returns True if work
+        remains."""
+        return Job(self._common[priority], name, step)
+
+    def is_step_over(self) -> bool:
+        """Whether the running step has used its time. A step that handles items of unknown cost can
+        check this after each item. Outside a step, the result is False."""
+        return self._is_in_step and self.stopwatch_s() - self._step_started_s > STEP_S
+
+    # -- inline steps, for code that needs no task -------------------------------------------------
+
+    def admits(self, share: Share) -> bool:
+        """Whether `share` may run a step now, between `begin_step` and `end_inline_step`. While
+        other work is queued, only a share that has used less than its fair part may do so."""
+        lane = share.lane
+        if self._is_in_step or lane.inline_s >= lane.budget_s:
+            return False
+        return not lane.heap or (share.used_s <= lane.virtual_s and not share.is_queued)
+
+    def begin_step(self) -> None:
+        """Start measuring a step."""
+        assert not self._is_in_step
+        self._is_in_step = True
+        self._step_started_s = self.stopwatch_s()
+
+    def end_inline_step(self, share: Share, name: str, caller: object) -> None:
+        """Charge the time since `begin_step` to `share` and to this iteration's budget."""
+        lane = share.lane
+        lane.inline_s += self._end_step(share, name, caller)
+        if lane.inline_s > lane.budget_s * _UNCOUNTED_FRACTION:
+            self.wake()
+
+    def _end_step(self, share: Share, name: str, caller: object) -> float:
+        took_s = self.stopwatch_s() - self._step_started_s
+        self._is_in_step = False
+        share.lane.charge(share, took_s)
+        if took_s > LONG_STEP_S:
+            self.on_long_step(name, caller, took_s)
+        return took_s
+
+    # -- queued steps ------------------------------------------------------------------------------
+
+    def wake(self) -> None:
+        """Run the queues and renew the budgets in the next loop iteration."""
+        if not self._is_awake:
+            self._is_awake = True
+            self._loop.call_later(0, self._run_queues)  # a timer lets the loop poll sockets first
+
+    def _run_queues(self) -> None:
+        raft, urgent, clients, background = self._lanes
+        try:
+            self._run_lane(raft)
+            self._run_lane(urgent)
+            clients_s = self._run_lane(clients)
+            if not clients.heap or not background.heap:
+                self._background_credit_s = 0.0
+                self._run_lane(background)
+            else:
+                self._background_credit_s += clients_s * BACKGROUND_FRACTION
+                if self._background_credit_s >= 0:
+                    self._background_credit_s -= self._run_lane(background)
+        finally:
+            self._is_awake = False
+            for lane in self._lanes:
+                lane.inline_s = 0.0
+                if lane.heap:
+                    self.wake()
+
+    def _run_lane(self, lane: Lane) -> float:
+        """Run queued steps until the lane's budget is used. Return the time that they took."""
+        spent_s = 0.0
+        while lane.heap and spent_s < lane.budget_s:
+            took_s = self._run_next(heappop(lane.heap)[2])
+            if took_s <= 0:
+                break
+            spent_s += took_s
+        return spent_s
+
+    def _run_next(self, share: Share) -> float:
+        """Run one step of `share`. Return the time that the step took."""
+        self.begin_step()
+        work = share.pop()
+        try:
+            if work is not None and work.step():
+                share.put_back(work)
+        finally:
+            if work is None:
+                took_s = self._end_step(share, "cancellation", None)
+            else:
+                took_s = self._end_step(share, work.name, work.caller)
+            share.is_queued = False
+            if share.has_work:
+                share.lane.push(share)
+        return took_s
+
+
+def run_for(caller: object, steps: Steps, done: Done, context: Any, *, name: str) -> None:
+    """Like `Scheduler.run`, on the scheduler of the caller's connection.
+
+    If `caller` has no connection, all steps run inside this call, and `steps` must not wait.
+    """
+    share: Share | None = getattr(caller, "share", None)
+    if share is not None:
+        share.scheduler.run(steps, done, context, name=name, caller=caller)
+        return
+    outcome: object
+    try:
+        while True:
+            yielded = next(steps)
+            assert not isinstance(yielded, Wakeup), f"{name} waits, but has no scheduler"
+    except StopIteration as end:
+        outcome = end.value
+    except Exception as error:  # the caller receives the error as the outcome
+        outcome = error
+    done(context, outcome)
