@@ -12,6 +12,8 @@ from typing import Any, Protocol
 from petcd.auth import Identity
 from petcd.auth.store import Login
 from petcd.member import Member
+from petcd.memory_budget import MemoryBudget
+from petcd.scheduling.scheduler import Scheduler
 from petcd.transport.http2.call import UnaryCall
 from petcd.wire.kv import RangeRequest
 
@@ -268,6 +270,8 @@ class Host(Protocol):
     """The interface of the running member that the services use."""
 
     member: Member
+    scheduler: Scheduler
+    memory: MemoryBudget
     maintenance: Maintenance
     member_changes: MemberChanges
     leases: Leases
@@ -293,11 +297,15 @@ class Host(Protocol):
         """Return a request ID that is unique across the cluster and across restarts."""
         ...
 
-    def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
+    def propose(
+        self, request_id: int, data: bytes, finish: Finish, context: Any, caller: object = None
+    ) -> None:
         """Propose an encoded internal request, and call `finish` with its outcome."""
         ...
 
-    def read(self, serve: Callable[[Any, object], None], context: Any) -> None:
+    def read(
+        self, serve: Callable[[Any, object], None], context: Any, caller: object = None
+    ) -> None:
         """Call serve(context, None) as soon as a linearizable read can be served.
 
         If the read cannot be served, the second argument is an exception.

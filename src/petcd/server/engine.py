@@ -20,7 +20,9 @@ from petcd.api.v3.credentials import Credentials
 from petcd.api.v3.maintenance import status_message
 from petcd.cluster import MemberInfo
 from petcd.member import Member
+from petcd.memory_budget import MemoryBudget
 from petcd.mvcc.watch_hub import WatchHub
+from petcd.scheduling.scheduler import Scheduler
 from petcd.server.auto_compaction import auto_compaction
 from petcd.server.change_listeners import ChangeListeners
 from petcd.server.cluster_events import ClusterEvents
@@ -77,8 +79,11 @@ class Engine:
         calls: PeerCalls | None = None,
         ask_versions: AskVersions = assume_same_version,
         signed_tokens: Tokens | None = None,
+        memory: MemoryBudget | None = None,
     ) -> None:
         """`die` is called on a fatal error, and must ensure that no further Raft cycle runs."""
+        self.scheduler = Scheduler(environment.loop, environment.stopwatch_s)
+        self.memory = memory or MemoryBudget()
         self.opened = opened
         self.member: Member = opened.member
         self.quota = opened.quota
@@ -149,6 +154,8 @@ class Engine:
         backend, quota = opened.backend, opened.quota
         self.runtime = Runtime(
             environment=self._environment,
+            scheduler=self.scheduler,
+            memory=self.memory,
             network=network,
             member=self.member,
             wal=opened.wal,

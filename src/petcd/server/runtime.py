@@ -28,8 +28,10 @@ from petcd.member import Member
 from petcd.member.apply import ALARM, LEASE_REVOKE
 from petcd.member.bare_requests import request_id_of
 from petcd.member.errors import NoLeader, Stopped, TooManyRequests, V2NotWritable
+from petcd.memory_budget import MemoryBudget
 from petcd.raft.kinds import NONE
 from petcd.raft.types import ConfChange
+from petcd.scheduling.scheduler import Scheduler
 from petcd.server.committer import Committer
 from petcd.server.effects import UNBATCHED_REQUESTS_MAX, Effects
 from petcd.server.linear_reads import LinearReads
@@ -64,15 +66,6 @@ _ID_MASK: Final = (1 << 48) - 1
 # The default value when a request ID is popped from `_waiters` but is no longer there, because the
 # proposal was abandoned. It has the form of a real item, and its callback does nothing.
 _NO_WAITER: tuple[Finish, Any, float] = (lambda context, outcome: None, None, 0.0)
-# Pause between two time slices of background work. Even a pause of 0 lets the event loop poll its
-# sockets between the slices.
-SLICE_PAUSE_S: Final = 0.0
-# Time-sliced work (see `Runtime.drive`) normally runs one slice per loop iteration. It gets one
-# extra slice for each `CYCLE_S_PER_EXTRA_SLICE` seconds that the last Raft cycle took, up to
-# `EXTRA_SLICES_MAX`. Otherwise a response that takes ten slices to build would wait for ten long
-# cycles.
-CYCLE_S_PER_EXTRA_SLICE: Final = 0.003
-EXTRA_SLICES_MAX: Final = 8
 
 
 class Watchers(Protocol):
@@ -96,6 +89,8 @@ class Runtime:
         self,
         *,
         environment: Environment,
+        scheduler: Scheduler,
+        memory: MemoryBudget,
         network: Network,
         member: Member,
         wal: WriteAheadLog,
@@ -113,6 +108,8 @@ class Runtime:
         max_txn_ops: int,
     ) -> None:
         self.member = member
+        self.scheduler = scheduler
+        self.memory = memory
         self.maintenance = maintenance
         self.header_prefix = header_prefix(member.membership.cluster_id, member.id)
         self.max_request_bytes = max_request_bytes
@@ -133,9 +130,6 @@ class Runtime:
         self._transfer = self.mailbox.transfer
         self.connections = Connections(member, network, election_timeout_s)
         self._loop = environment.loop
-        self._stopwatch_s = environment.stopwatch_s
-        # Extra time slices allowed after a long Raft cycle, shared by all `drive` calls.
-        self._extra_slices = 0
         self._watchers = watchers
         self._committer = committer
         self._headroom = headroom
@@ -190,7 +184,9 @@ class Runtime:
         self._id_suffix += 1
         return self._id_prefix | self._id_suffix & _ID_MASK
 
-    def propose(self, request_id: int, data: bytes, finish: Finish, context: Any) -> None:
+    def propose(
+        self, request_id: int, data: bytes, finish: Finish, context: Any, caller: object = None
+    ) -> None:
         """Queue an encoded internal request for the Raft log.
 
         `finish(context, outcome)` is called with the result of applying the request, or with an
@@ -336,7 +332,9 @@ class Runtime:
         """Number of proposals that timed out or were lost in a leader change."""
         return self._pending.failed_total
 
-    def read(self, serve: Callable[[Any, object], None], context: Any) -> None:
+    def read(
+        self, serve: Callable[[Any, object], None], context: Any, caller: object = None
+    ) -> None:
         """Call `serve(context, None)` as soon as a linearizable read may be served.
 
         If the read fails, the second argument is the exception.
@@ -466,7 +464,6 @@ class Runtime:
         effects = self.effects
         effects.start_cycle()
         self._is_batching = len(self._queue) > UNBATCHED_REQUESTS_MAX
-        started_s = self._stopwatch_s() if self._is_batching else 0.0
         more, had_leader = False, self.member.leader_id != NONE
         try:
             if not effects.is_syncing:
@@ -488,8 +485,6 @@ class Runtime:
         except Exception as error:  # a broken invariant or a failed write is fatal
             self._die(error)
             return
-        took_s = self._stopwatch_s() - started_s if started_s else 0.0
-        self._extra_slices = min(int(took_s / CYCLE_S_PER_EXTRA_SLICE), EXTRA_SLICES_MAX)
         if more and not effects.is_syncing:
             self.schedule_cycle()
 
@@ -562,17 +557,7 @@ class Runtime:
 
         Calls `done(context, outcome)` with the generator's return value or the exception it raised.
         """
-        try:
-            next(steps)
-            while self._extra_slices:
-                self._extra_slices -= 1
-                next(steps)
-        except StopIteration as end:
-            done(context, end.value)
-        except Exception as error:  # the caller receives the error as the outcome
-            done(context, error)
-        else:
-            self._loop.call_later(SLICE_PAUSE_S, self.drive, steps, done, context)
+        self.scheduler.run(steps, done, context, name=getattr(steps, "__qualname__", "request"))
 
     # -- shutdown ----------------------------------------------------------------------------------
 

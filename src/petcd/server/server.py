@@ -167,6 +167,7 @@ class Server:
             calls=calls,
             ask_versions=port.ask_versions,
             signed_tokens=tokens,
+            memory=self._memory.budget,
         )
         self._metrics = observe_member(engine, port.network.counters)
         self._metrics.add(lambda: memory_families(self._memory.budget))

@@ -1,7 +1,6 @@
 """When a turn is taken: at once for a lone client, shared by all that a round brings."""
 
 import contextlib
-import itertools
 import queue
 import threading
 from http.client import HTTPConnection
@@ -11,7 +10,7 @@ import pytest
 from petcd.member.apply import LEASE_GRANT
 from petcd.member.errors import TimedOut
 from petcd.server.busy_polling import BusyPolling
-from petcd.server.runtime import EXTRA_SLICES_MAX, GATHERED_PROPOSALS
+from petcd.server.runtime import GATHERED_PROPOSALS
 from petcd.server.slow_requests import SlowRequests
 from petcd.wire.hot import internal_request
 from petcd.wire.kv import PutRequest, PutResponse, RangeRequest, RangeResponse
@@ -312,32 +311,6 @@ def test_after_a_lone_proposal_the_loop_finds_nothing_left_to_do(lone):
     runtime.schedule_cycle()  # something else came up
     lone.run(0.001)
     assert len(cycles) == 3
-
-
-def slices_in_one_go(runtime, jobs):
-    """How many slices each of some endless jobs gets before the loop goes round."""
-    done = [0] * jobs
-
-    def work(job):
-        while True:
-            done[job] += 1
-            yield
-
-    for job in range(jobs):
-        runtime.drive(work(job), lambda context, outcome: None, None)
-    return done
-
-
-@pytest.mark.parametrize(
-    ("turn_s", "slices"), [(0.001, [1, 1]), (0.010, [4, 1]), (5.0, [1 + EXTRA_SLICES_MAX, 1])]
-)
-def test_a_long_turn_earns_slices_for_all_long_work_together(lone, turn_s, slices):
-    runtime = lone["a"].engine.runtime
-    runtime._stopwatch_s = itertools.count(1.0, turn_s).__next__
-    for i in range(50):
-        lone.put("a", b"k%d" % i, b"v")
-    runtime.run_cycle()
-    assert slices_in_one_go(runtime, 2) == slices
 
 
 @pytest.mark.parametrize("by", ["gRPC", "HTTP"])
